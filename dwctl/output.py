@@ -64,7 +64,7 @@ class Output:
 
         return EscapingConsole()
 
-    def stderr_console(self) -> Console:
+    def create_stderr_console(self) -> Console:
         from dwctl.rich_console import EscapingConsole
 
         return EscapingConsole(stderr=True)
@@ -139,7 +139,7 @@ class Output:
             parts.BarColumn(),
             *counts,
             parts.TimeRemainingColumn(),
-            console=self.stderr_console(),
+            console=self.create_stderr_console(),
             disable=self.as_json or not sys.stderr.isatty(),
             transient=True,
             # rich would send all that is printed meanwhile to stderr, and a file or a pipe would lack it.
@@ -165,7 +165,7 @@ class Output:
             return
         from rich.text import Text
 
-        with self.stderr_console().status("starting") as status:
+        with self.create_stderr_console().status("starting") as status:
             yield lambda text: status.update(Text(escape_invisible(text)))
 
     def error(self, error: DwError) -> None:

@@ -94,7 +94,7 @@ def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
         if peer_certificate is not None:
             return _report_refusal(address, error, ours)
         why = getattr(error, "reason", None) or error.strerror
-        return _not_grpc(address) or _report_no_answer(address, f"closed the connection: {why}")
+        return _detect_plain_http(address) or _report_no_answer(address, f"closed the connection: {why}")
     return problem or _report_no_answer(
         address, "responds now, but dropped the request: it may be starting or overloaded"
     )
@@ -178,7 +178,7 @@ def _report_refusal(address: str, error: OSError, ours: Credentials) -> ProbeRes
 _WRONG_PORT = "use the gRPC port (7400 by default), not the S3 or admin HTTP port: run `dwctl context find HOST:PORT`"
 
 
-def _not_grpc(address: str) -> ProbeResult | None:
+def _detect_plain_http(address: str) -> ProbeResult | None:
     """Detects a plain HTTP server, such as the S3 or admin listener addressed by mistake."""
     try:
         with _connect(address) as connection, connection.makefile("rb") as answer:

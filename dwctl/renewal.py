@@ -37,7 +37,7 @@ def renew_when_due(client: AdminClient, cluster: ClusterContext) -> None:
             return
         _record_attempt(cluster)
         renew(client, cluster, credentials, seconds=RENEW_SECONDS)
-        _tried(cluster).unlink(missing_ok=True)
+        _get_attempt_marker_path(cluster).unlink(missing_ok=True)
     except (DwError, OSError):
         return
 
@@ -89,7 +89,7 @@ def _write(path: Path, content: bytes) -> None:
         ) from error
 
 
-def _tried(cluster: ClusterContext) -> Path:
+def _get_attempt_marker_path(cluster: ClusterContext) -> Path:
     """Returns the path of the marker file whose modification time records the last renewal attempt."""
     return cluster.certificate.with_name(f".{cluster.certificate.name}.renewal")
 
@@ -97,7 +97,7 @@ def _tried(cluster: ClusterContext) -> Path:
 def _has_failed_recently(cluster: ClusterContext) -> bool:
     """Returns whether a renewal failed recently. A timestamp in the future is ignored."""
     try:
-        return 0 <= time.time() - _tried(cluster).stat().st_mtime < RETRY_SECONDS
+        return 0 <= time.time() - _get_attempt_marker_path(cluster).stat().st_mtime < RETRY_SECONDS
     except OSError:
         return False
 
@@ -108,4 +108,4 @@ def _record_attempt(cluster: ClusterContext) -> None:
     Raises OSError if that directory is read-only. The caller then skips the renewal, because it could not save the new
     certificate.
     """
-    write_atomically(_tried(cluster), "")
+    write_atomically(_get_attempt_marker_path(cluster), "")

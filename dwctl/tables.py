@@ -169,10 +169,10 @@ def lay_out_table(found: Table, width: int) -> list[Line]:
     widths = _measure_columns(found.columns, cells)
     chosen = _select_columns(found.columns, widths, width)
     columns, sizes = [found.columns[i] for i in chosen], _shrink_columns([widths[i] for i in chosen], width)
-    if _total(sizes) > width:
+    if _compute_total_width(sizes) > width:
         return list(_render_blocks(found.columns, cells, width))
     lines = list(_render_row(columns, sizes, [(column.name, "bold") for column in columns]))
-    lines.append([("─" * _total(sizes), "")])
+    lines.append([("─" * _compute_total_width(sizes), "")])
     for row in cells:
         lines += _render_row(columns, sizes, [(row[i], _choose_style(found.columns[i], row[i])) for i in chosen])
     return lines
@@ -204,7 +204,7 @@ def _measure_columns(columns: Sequence[Column], cells: Sequence[Sequence[str]]) 
     return [max([len(column.name), *(display_width(row[i]) for row in cells)]) for i, column in enumerate(columns)]
 
 
-def _total(sizes: Sequence[int]) -> int:
+def _compute_total_width(sizes: Sequence[int]) -> int:
     """Returns the total width of columns with these sizes, including the padding between them."""
     return sum(sizes) + PADDING * (len(sizes) - 1)
 
@@ -216,7 +216,10 @@ def _select_columns(columns: Sequence[Column], widths: Sequence[int], width: int
     """
     chosen = list(range(len(columns)))
     while (
-        _total([*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], columns[chosen[-1]].folded_chars)]) > width
+        _compute_total_width(
+            [*(widths[i] for i in chosen[:-1]), min(widths[chosen[-1]], columns[chosen[-1]].folded_chars)]
+        )
+        > width
     ):
         least = max(chosen, key=lambda i: (columns[i].rank, i))
         if not columns[least].rank or len(chosen) == 1:
@@ -229,7 +232,7 @@ def _shrink_columns(widths: Sequence[int], width: int) -> list[int]:
     """Narrows the last column, then the widest ones, but none below FOLDED_CHARS_MIN."""
     sizes = list(widths)
     for i in (-1, *sorted(range(len(sizes)), key=lambda i: -sizes[i])):
-        sizes[i] = min(sizes[i], max(FOLDED_CHARS_MIN, sizes[i] - (_total(sizes) - width)))
+        sizes[i] = min(sizes[i], max(FOLDED_CHARS_MIN, sizes[i] - (_compute_total_width(sizes) - width)))
     return sizes
 
 

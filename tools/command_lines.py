@@ -97,7 +97,7 @@ def _fault(line: Line) -> str:
 
 
 def _fault_of(root: Any, words: Sequence[str], *, whole: bool) -> str:
-    found = tree.find(root, words)
+    found = tree.resolve_command(root, words)
     command, rest = found.command, list(found.rest)
     if list_subcommands(command) and rest and not rest[0].startswith("-"):
         if "|" in rest[0]:

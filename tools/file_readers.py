@@ -10,10 +10,10 @@ ALLOWED = {
     "a program that stands alone": "dwd/base/formats/audit/verifier.py",
     "answers and keys at a terminal": "dwctl/output.py",
     "objects, archives and signed files, which are streamed as bytes": """
-        dwctl/commands/features/compliance/evidence.py:verify dwctl/commands/objects/bucket_rules.py:_head
+        dwctl/commands/features/compliance/evidence.py:verify dwctl/commands/objects/bucket_rules.py:_read_file_start
         dwctl/commands/objects/object_.py:put dwctl/copying/ dwd/features/backup/repository/targets/directory.py
-        dwd/features/upgrade/slots/artefact.py dwd/features/vulnerabilities/database_builder.py:_files
-        dwd/features/vulnerabilities/inputs.py:_consult
+        dwd/features/upgrade/slots/artefact.py dwd/features/vulnerabilities/database_builder.py:_iter_record_files
+        dwd/features/vulnerabilities/inputs.py:_query_offline_database
     """,
     "files of the kernel, of Kubernetes or of the package": """
         dwctl/commands/features/audit/exports.py dwctl/manual.py dwd/api/admin/rpc/status.py dwd/base/former_paths.py

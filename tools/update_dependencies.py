@@ -19,7 +19,7 @@ from typing import Any
 
 from dwd.base.units import counted, join_first_few
 from dwd.features.vulnerabilities.core.locks import parse_pins
-from dwd.features.vulnerabilities.core.matcher import day_of
+from dwd.features.vulnerabilities.core.matcher import to_utc_date
 from dwd.runtime.clock import SystemClock
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -35,7 +35,7 @@ def main() -> None:
     cut = words.index("--") if "--" in words else len(words)
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("packages", nargs="*", metavar="PACKAGE")
-    parser.add_argument("--branch", default=f"update-dependencies-{day_of(SystemClock().unix_ms())}")
+    parser.add_argument("--branch", default=f"update-dependencies-{to_utc_date(SystemClock().unix_ms())}")
     given = parser.parse_args(words[:cut])
     options = ["--pip-audit", str(ROOT / ".venv-security/bin/pip-audit"), *words[cut + 1 :]]
     if update(ROOT, given.branch, given.packages, options):

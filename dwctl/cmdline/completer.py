@@ -21,7 +21,7 @@ _PLAIN = re.compile(r"[\w.,:/=@+-]+")
 
 def completions(load: Load, words: Sequence[str]) -> list[str]:
     *before, typed = words or [""]
-    resolved = tree.find(tree.build_command_tree(load(before[0] if before else HELP[0]), before), before)
+    resolved = tree.resolve_command(tree.build_command_tree(load(before[0] if before else HELP[0]), before), before)
     offered = _list_candidates(resolved, typed)
     return [f"{word}\t{about}" for word, about in offered.items() if word.startswith(typed) and _PLAIN.fullmatch(word)]
 

@@ -37,7 +37,7 @@ def run(load: Load, words: Sequence[str]) -> int:
             return Exit.DONE
         words = [*words[1:], HELP[0]]
     words = tree.insert_implied_verb(words)
-    resolved = tree.find(tree.build_command_tree(load(words[0] if words else HELP[0]), words), words)
+    resolved = tree.resolve_command(tree.build_command_tree(load(words[0] if words else HELP[0]), words), words)
     name, command, rest = " ".join(("dwctl", *resolved.path)), resolved.command, resolved.rest
     if list_subcommands(command) and rest and not rest[0].startswith("-"):
         raise _make_unknown_command_error(load, resolved)

@@ -62,7 +62,7 @@ def walk_runnable_commands(command: Any, path: str = "") -> Iterator[tuple[str, 
     return ((words, inner) for words, inner in walk_commands(command, path) if is_runnable(inner))
 
 
-def find(root: Any, words: Sequence[str]) -> Found:
+def resolve_command(root: Any, words: Sequence[str]) -> Found:
     command, depth = root, 0
     while depth < len(words) and words[depth] in getattr(command, "commands", {}):
         command, depth = command.commands[words[depth]], depth + 1

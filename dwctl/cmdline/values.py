@@ -156,7 +156,7 @@ def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
         if "context" in kinds:
             return {name: path for name, (path, _) in list_contexts().items()}
         cluster = find_cluster(context)
-        cache = _cache(cluster, kinds)
+        cache = _ensure_cache_path(cluster, kinds)
         _refresh(cluster, kinds, cache)
         return dict(json.loads(cache.read_text()))
     except (DwError, OSError, ValueError):
@@ -182,7 +182,7 @@ def compression_name(level: int) -> str:
     return f"zstd:{level}" if level else "off"
 
 
-def _cache(cluster: ClusterContext, kinds: Sequence[str]) -> Path:
+def _ensure_cache_path(cluster: ClusterContext, kinds: Sequence[str]) -> Path:
     """Returns the path of the completion cache for this cluster and these kinds, creating its directory."""
     folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "dwctl"
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -184,7 +184,7 @@ def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -
         with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
             for name, content in files.items():
                 write_atomically(Path(scratch, name), content, mode=0o600)
-            who = who_am_i(read_cluster(Path(scratch, "cluster.json")))
+            who = fetch_own_identity(read_cluster(Path(scratch, "cluster.json")))
             folder.mkdir(mode=0o700, exist_ok=True)
             for name in files:
                 Path(scratch, name).replace(folder / name)
@@ -195,13 +195,13 @@ def log_in(addresses: Sequence[str], authority: Path, word: str, folder: Path) -
     return who
 
 
-def who_am_i(cluster: ClusterContext) -> WhoAmIReply:
+def fetch_own_identity(cluster: ClusterContext) -> WhoAmIReply:
     with connected(cluster) as client:
         return client.ask(client.operators.WhoAmI, client.operators_pb.WhoAmIRequest())
 
 
 def _show_token(sink: Output, cluster: contexts.ClusterContext) -> None:
-    who, nodes = who_am_i(cluster), [node.grpc for node in cluster.nodes]
+    who, nodes = fetch_own_identity(cluster), [node.grpc for node in cluster.nodes]
     document = {"cluster_id": who.cluster_id, "path": str(cluster.path), "token": who.name, "role": who.role}
     sink.print_result(
         {**document, "ends_unix_ms": who.ends_unix_ms, "nodes": nodes},
@@ -216,7 +216,7 @@ def _show_token(sink: Output, cluster: contexts.ClusterContext) -> None:
 def _fetch_role(cluster: contexts.ClusterContext) -> tuple[str | None, DwError | None]:
     """Returns the caller's role according to the cluster, or None and the error."""
     try:
-        reply = who_am_i(cluster)
+        reply = fetch_own_identity(cluster)
     except DwError as error:
         return None, error
     return reply.role, None

@@ -36,14 +36,14 @@ class Bucket:
     def list_objects(self) -> Iterator[Listed]:
         after, more = "", True
         while more:
-            page = self._list(after)
+            page = self._fetch_page(after)
             yield from map(_to_listed, page.objects)
             after, more = page.next_after, page.truncated
 
     def find(self, key: str) -> Listed | None:
         """Looks up a key, fetching listing pages as needed. Call it from one thread, with keys in ascending order."""
         while self._more and key > self._after:  # code points sort as their UTF-8 does
-            page = self._list(max(self._after, key[:-1]))
+            page = self._fetch_page(max(self._after, key[:-1]))
             self._page = {entry.key: _to_listed(entry) for entry in page.objects}
             self._after, self._more = page.next_after, page.truncated
         return self._page.get(key)
@@ -78,7 +78,7 @@ class Bucket:
             and file_etag(file, listed.size, parts, lambda _: self.nodes.raise_if_stopped()) == listed.etag
         )
 
-    def _list(self, after: str) -> admin_pb2.ListObjectsReply:
+    def _fetch_page(self, after: str) -> admin_pb2.ListObjectsReply:
         page: admin_pb2.ListObjectsReply = self.nodes.call_with_retries(
             lambda client: client.ask(
                 client.stub.ListObjects,

@@ -107,7 +107,7 @@ class Download:
     def _needs_copy(self, item: Item) -> bool:
         with suppress(FileNotFoundError), self.tree.read(item.path) as file:
             if self.bucket.file_matches_object(file, _require_listed(item)):
-                self.tally.count_same()
+                self.tally.count_unchanged()
                 return False
         if self.dry_run:
             self.tally.count_copied(item.size)

@@ -57,7 +57,7 @@ class Nodes:
             except DwError as error:
                 if not error.retryable:
                     raise
-                self._drop(threading.get_ident())
+                self._close_connection(threading.get_ident())
             self._stopping.wait(pause)
         return act(self._get_client())
 
@@ -73,7 +73,7 @@ class Nodes:
     def close(self) -> None:
         """Closes the connections, which ends the calls that are still under way."""
         for thread in list(self._held):
-            self._drop(thread)
+            self._close_connection(thread)
 
     def _get_client(self) -> AdminClient:
         from dwctl.client import connect
@@ -92,6 +92,6 @@ class Nodes:
                     self._held[thread] = (self._first, stack)
         return self._held[thread][0]
 
-    def _drop(self, thread: int) -> None:
+    def _close_connection(self, thread: int) -> None:
         if (held := self._held.pop(thread, None)) is not None:
             held[1].close()

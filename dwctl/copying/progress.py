@@ -42,7 +42,7 @@ class CopyProgress:
             self.copied += 1
             self.copied_bytes += size
 
-    def count_same(self) -> None:
+    def count_unchanged(self) -> None:
         with self._lock:
             self.same += 1
 
@@ -57,7 +57,7 @@ class CopyProgress:
             if len(self.troubles) < NAMED_MAX:
                 self.troubles.append((name.encode(errors="backslashreplace").decode(), why))
         if self.failed > TROUBLES_MAX:
-            raise self.incomplete_error()
+            raise self.make_incomplete_error()
 
     @contextmanager
     def catch_file_errors(self, name: str) -> Iterator[None]:
@@ -77,7 +77,7 @@ class CopyProgress:
                 raise
             self.count_failed(name, error.message)
 
-    def incomplete_error(self) -> DwError:
+    def make_incomplete_error(self) -> DwError:
         named = "".join(f"\n  {name!r}: {why}" for name, why in self.troubles)
         return DwError(
             "dwctl.copy_incomplete",

@@ -69,7 +69,7 @@ def run(
     pool = ThreadPoolExecutor(parallel + (counted is not None), thread_name_prefix="dwctl-cp")
     try:
         if counted is not None:
-            pool.submit(_count, direction, nodes, counted)
+            pool.submit(_report_total_bytes, direction, nodes, counted)
         for task in _plan_tasks(direction, tally):
             running = _wait_until_fewer_running(running, parallel)
             running.add(pool.submit(task))
@@ -143,7 +143,7 @@ def _copy_large(direction: Direction, tally: CopyProgress, item: Item) -> None:
     meter.advance_to(item.size)
 
 
-def _count(direction: Direction, nodes: Nodes, counted: Callable[[int], None]) -> None:
+def _report_total_bytes(direction: Direction, nodes: Nodes, counted: Callable[[int], None]) -> None:
     """Adds up the sizes of all source items, and passes the total to the callback `counted`."""
     with suppress(Stopped, DwError):  # the copy itself hits and reports the same error
         total = 0

@@ -93,7 +93,7 @@ class Upload:
 
     def _needs_copy(self, file: BinaryIO, item: Item) -> bool:
         if item.listed is not None and self.bucket.file_matches_object(file, item.listed):
-            self.tally.count_same()
+            self.tally.count_unchanged()
             return False
         if self.dry_run:
             self.tally.count_copied(item.size)

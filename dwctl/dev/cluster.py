@@ -247,7 +247,7 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
                     missing = describe_instability(
                         status, len(plan.nodes), groups=1 + plan.shards, devices=plan.devices
                     )
-                    missing = missing or unplaced(
+                    missing = missing or describe_unplaced_devices(
                         client.ask(client.layouts.ShowLayout, client.layout_pb.ShowLayoutRequest())
                     )
                     if missing not in {"", last_note}:
@@ -283,7 +283,7 @@ def describe_instability(found: admin_pb2.ClusterStatusReply, nodes: int, *, gro
     return "" if found.health == "healthy" else f"health: {', '.join(found.reasons) or found.health}"
 
 
-def unplaced(layout: layout_pb2.LayoutView) -> str:
+def describe_unplaced_devices(layout: layout_pb2.LayoutView) -> str:
     """Describes how many devices the placement layout does not include yet.
 
     Returns an empty string if no device is waiting, or if automatic layouts are off.

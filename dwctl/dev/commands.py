@@ -97,7 +97,7 @@ def up(
     supervision = parse_supervision(folder, slots, release)
     with lock_folder(folder), sink.report_steps() as report:
         if names or folder.federation.exists():
-            _check_federation(tls=tls, sql=sql)
+            _check_federation_options(tls=tls, sql=sql)
             spec = FederationSpec(
                 regions=names, witness=witness, nodes=nodes or 3, profile=profile, shards=shards, devices=devices
             )
@@ -151,7 +151,7 @@ def _format_psql_line(document: dict[str, Any]) -> str:
     return f"  sql         psql 'postgresql://{s3['access_key']}@{address}/dwd{trust}'  # password: the secret key\n"
 
 
-def _check_federation(*, tls: bool, sql: bool) -> None:
+def _check_federation_options(*, tls: bool, sql: bool) -> None:
     if tls:
         raise InvalidArgument("dev.bad_tls", "a development federation does not support S3 over TLS", hint="omit --tls")
     if sql:

@@ -121,13 +121,13 @@ class IdentityPlanner:
             return
         if is_used:
             self._record_stricter_access(f"policy {name}", policy)
-        target = self._claim_name("policy", name)
+        target = self._reserve_name("policy", name)
         if (
             target in self._policies
             and self._policies[target].built_in
             and not self._has_same_policy(target, translated.document)
         ):
-            target = self._claim_name("policy", name, prefix=RENAMED_PREFIX)
+            target = self._reserve_name("policy", name, prefix=RENAMED_PREFIX)
         if target not in self._policies:
             request = client.iam_pb.PutIamPolicyRequest(name=target, document=translated.document)
             plan.add("policy", client.iam.PutIamPolicy, request)
@@ -145,7 +145,7 @@ class IdentityPlanner:
         return is_same_policy(client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name)).document, document)
 
     def _plan_group(self, name: str) -> str:
-        plan, client, target = self._plan, self._client, self._claim_name("group", name)
+        plan, client, target = self._plan, self._client, self._reserve_name("group", name)
         wanted = self._map_policy_names(f"group {name}", self._get_group_policies(name))
         if not self._export.groups[name].enabled:
             plan.notes.append(f"group {name} is disabled, so its policies are not attached")
@@ -203,7 +203,7 @@ class IdentityPlanner:
         target, holders = _sanitize_name("user", name), {self._holders.get(key.id) for key in keys}
         is_taken = target in self._users and self._users[target].admin and target not in holders | self._kept
         was_renamed = _sanitize_name("user", RENAMED_PREFIX + name) in holders
-        return self._claim_name("user", name, prefix=RENAMED_PREFIX if is_taken or was_renamed else "")
+        return self._reserve_name("user", name, prefix=RENAMED_PREFIX if is_taken or was_renamed else "")
 
     def _plan_user_status(
         self, name: str, target: str, existing: admin_pb2.User, held: set[str], *, enabled: bool
@@ -314,7 +314,7 @@ class IdentityPlanner:
             self._plan.conflicts.append(f"{holder} has over {REFERENCES_MAX} policies; merge some in MinIO")
         return names
 
-    def _claim_name(self, kind: str, name: str, *, prefix: str = "") -> str:
+    def _reserve_name(self, kind: str, name: str, *, prefix: str = "") -> str:
         """Converts a MinIO name to a name that dwd accepts, and reserves it. A collision is recorded as a conflict.
 
         Access key IDs do not change, so applications do not notice a renaming.

@@ -60,7 +60,7 @@ def translate_minio_policy(policy: Any, *, of_bucket: bool = False) -> Translati
     try:
         statements = _read_statements(policy)
         for statement in statements:
-            if of_bucket and not _is_for_everybody(statement):
+            if of_bucket and not _has_wildcard_principal(statement):
                 dropped.append("statements for named principals, which MinIO ignores")
                 continue
             dropped += sorted(action for action in statement.get("Action", ()) if not expand_actions([action]))
@@ -313,7 +313,7 @@ def _depends_on_caller(statement: Statement) -> bool:
     return any(key in text for key in _OF_CALLER)
 
 
-def _is_for_everybody(statement: dict[str, Any]) -> bool:
+def _has_wildcard_principal(statement: dict[str, Any]) -> bool:
     principal = statement.get("Principal")
     return "*" in _to_list(principal.get("AWS") if isinstance(principal, dict) else principal)
 

@@ -59,19 +59,19 @@ class Method:
         message = f"argument {field} of {self._descriptor.name} {problem}"
         return InvalidArgument("dwctl.arguments", message, hint="see the method's signature with help()")
 
-    def _bind(self, admin: AdminClient) -> Any:
+    def _get_stub_method(self, admin: AdminClient) -> Any:
         return getattr(self._stub(admin.channel), self._descriptor.name)
 
     def _send(self, connections: Connections, request: object, seconds: float | None) -> Any:
         with connections.borrow() as admin:
             try:
-                return self._bind(admin)(request, timeout=seconds)
+                return self._get_stub_method(admin)(request, timeout=seconds)
             except grpc.RpcError as error:
                 raise translate(error, changing=self._changing, version=admin.version) from None
 
     def _stream(self, connections: Connections, request: Message) -> Iterator[Any]:
         with connections.borrow() as admin:
             try:
-                yield from self._bind(admin)(request)
+                yield from self._get_stub_method(admin)(request)
             except grpc.RpcError as error:
                 raise translate(error, changing=self._changing, version=admin.version) from None

@@ -67,10 +67,10 @@ def render_screen(picture: Picture, view: View, width: int, height: int) -> list
 def render_snapshot(picture: Picture, view: View, width: int) -> list[Line]:
     """Renders the header and all rows of every panel, for output that is not limited to one screen."""
     lines = render_header(picture.found, picture.rates, width, reasons_max=len(picture.found.status.reasons) + 1)
-    return below(lines, picture.panels, view, width)
+    return append_panels(lines, picture.panels, view, width)
 
 
-def below(lines: list[Line], panels: Sequence[Panel], view: View, width: int) -> list[Line]:
+def append_panels(lines: list[Line], panels: Sequence[Panel], view: View, width: int) -> list[Line]:
     """Appends every panel, with all rows that pass the filter, to `lines`. Returns the lines cut to `width`."""
     for number, panel in enumerate(panels):
         rows = view.rows(panel)

@@ -83,7 +83,7 @@ class Bar:
             parts.TextColumn("{task.fields[counts]}", markup=False),
             parts.TimeRemainingColumn(compact=True),
             parts.TextColumn("{task.fields[blocker]}", markup=False, style="yellow"),
-            console=sink.stderr_console(),
+            console=sink.create_stderr_console(),
             transient=True,
         )
 

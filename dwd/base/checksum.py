@@ -23,7 +23,7 @@ _extend: Callable[[int, object], int] = google_crc32c.extend
 _piece_at = (ctypes.c_ubyte * PIECE_BYTES).from_address
 
 
-def extend_by_google(crc: int, address: int, size: int) -> int:
+def extend_with_google_crc32c(crc: int, address: int, size: int) -> int:
     """Continues a CRC32C over memory at `address`, using google-crc32c. Implements `Routine`.
 
     That library accepts no memoryviews. So full pieces are passed as ctypes arrays, and the remainder is copied.
@@ -34,7 +34,7 @@ def extend_by_google(crc: int, address: int, size: int) -> int:
     return _extend(crc, ctypes.string_at(address, size)) if size else crc
 
 
-_routine: Routine = extend_by_google
+_routine: Routine = extend_with_google_crc32c
 
 
 def install(routine: Routine) -> None:
@@ -44,7 +44,7 @@ def install(routine: Routine) -> None:
 
 def crc32c(content: bytes | bytearray | memoryview, crc: int = 0) -> int:
     """Returns the CRC32C of `content`. To continue a checksum, pass that of the bytes before as `crc`."""
-    if len(content) < PIECE_BYTES or (type(content) is bytes and _routine is extend_by_google):
+    if len(content) < PIECE_BYTES or (type(content) is bytes and _routine is extend_with_google_crc32c):
         return _extend(crc, bytes(content))
     view = memoryview(content)
     address, size = address_of(view), view.nbytes

@@ -16,7 +16,7 @@ def conflict_suffix(region: str, dot: int) -> str:
     return f"{CONFLICT_MARK}{region}-{dot:015x}"
 
 
-def original_key(key: str) -> str | None:
+def strip_conflict_suffixes(key: str) -> str | None:
     """Returns the key with all conflict suffixes removed, or None if it has none."""
     original = None
     while True:

@@ -55,7 +55,7 @@ class FormerPathFinder:
             return None
         # A former package stays empty. Were it the current one, Python would load its modules a second time.
         is_package = spec.submodule_search_locations is not None or any(
-            former.startswith(f"{name}.") for former in _table()
+            former.startswith(f"{name}.") for former in _load_path_table()
         )
         return ModuleSpec(name, self, is_package=is_package)  # type: ignore[arg-type]  # importlib.abc loads slowly
 
@@ -79,8 +79,8 @@ class FormerPathFinder:
 
 def current_path(name: str) -> str:
     """Returns the path that a module has now."""
-    if name in _table():
-        return _table()[name].partition(" ")[0]
+    if name in _load_path_table():
+        return _load_path_table()[name].partition(" ")[0]
     package, _, last = name.rpartition(".")
     return f"{current_path(package)}.{last}" if package else name
 
@@ -93,9 +93,9 @@ def _offer_moved_names(module: ModuleType, origin: str) -> None:
 
     def load_moved_name(name: str) -> object:
         if name == "__all__":  # without it, `import *` takes only the names in `vars(module)`
-            moved = (former.removeprefix(f"{origin}.") for former, row in _table().items() if ":" in row)
+            moved = (former.removeprefix(f"{origin}.") for former, row in _load_path_table().items() if ":" in row)
             return sorted(key for key in {*vars(module), *moved} if key.isidentifier() and not key.startswith("_"))
-        path, _, member = _table().get(f"{origin}.{name}", "").partition(":")
+        path, _, member = _load_path_table().get(f"{origin}.{name}", "").partition(":")
         if not member:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
         return getattr(import_module(path), member)
@@ -122,15 +122,15 @@ def _add_former_method(owner: type[Any], former: str, current: str) -> None:
 
 def _list_renames(module: str) -> list[list[str]]:
     """Returns pairs of a former and a current name."""
-    return [rename.split("=") for rename in _table().get(module, "").split()[1:]]
+    return [rename.split("=") for rename in _load_path_table().get(module, "").split()[1:]]
 
 
 @cache
 def _list_modules_with_moved_names() -> set[str]:
-    return {former.rpartition(".")[0] for former, row in _table().items() if ":" in row}
+    return {former.rpartition(".")[0] for former, row in _load_path_table().items() if ":" in row}
 
 
 @cache
-def _table() -> dict[str, str]:
+def _load_path_table() -> dict[str, str]:
     lines = Path(__file__).with_suffix(".txt").read_text(encoding="ascii").splitlines()
     return dict(line.split(" ", 1) for line in lines if not line.startswith("#"))

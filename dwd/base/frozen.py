@@ -66,11 +66,11 @@ class _DeferredMember:
 
     def __get__(self, instance: object, owner: type) -> object:
         options = {"init": False, "repr": False, "eq": False} | dict.fromkeys(_OPTIONS_BY_MEMBER[self._name], True)
-        member = vars(dataclass(kw_only=self._kw_only, **options)(self._template()))[self._name]
+        member = vars(dataclass(kw_only=self._kw_only, **options)(self._build_template_class()))[self._name]
         setattr(self._kind, self._name, member)
         return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
 
-    def _template(self) -> type:
+    def _build_template_class(self) -> type:
         """Builds a plain class with the same fields. It has no bases, so it is not listed among their subclasses."""
         kind = self._kind
         inherited = {spec.name: spec for base in kind.__mro__[:0:-1] if is_dataclass(base) for spec in fields(base)}

@@ -106,7 +106,7 @@ class FederationConfig:
         """Returns the bucket's strong-consistency configuration, if that mode is on or is being turned on or off."""
         return next((pact for pact in self.pacts if pact.identity == identity and pact.bucket == bucket), None)
 
-    def strong_buckets_only_in(self, region: Region, *, but_not: Region) -> list[str]:
+    def list_strong_buckets_only_in(self, region: Region, *, but_not: Region) -> list[str]:
         """Returns the strongly consistent buckets that `region` serves and `but_not` does not."""
         return [
             pact.bucket for pact in self.pacts if region.number in pact.holders and but_not.number not in pact.holders
@@ -121,7 +121,7 @@ class FederationConfig:
                 target.seeding,
                 target.number != region.successor,
                 target.state,
-                len(self.strong_buckets_only_in(region, but_not=target)),
+                len(self.list_strong_buckets_only_in(region, but_not=target)),
                 bool(target.successor),
                 -target.priority,
             ),
@@ -172,7 +172,7 @@ class Federation:
             for failover in self.charter.failovers
         )
 
-    def why_closed(self) -> str:
+    def explain_write_refusal(self) -> str:
         """Returns why this region rejects writes and where to write instead, or "" if it accepts them."""
         if self.own.takes_writes:
             return ""
@@ -184,7 +184,7 @@ class Federation:
 
 
 def region_closed_error(why: str) -> Unavailable:
-    """Returns the error for a rejected write. `why` comes from `Federation.why_closed`."""
+    """Returns the error for a rejected write. `why` comes from `Federation.explain_write_refusal`."""
     return Unavailable(REGION_CLOSED, why, hint="`dwctl region health` shows which regions take writes")
 
 

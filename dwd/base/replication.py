@@ -134,7 +134,7 @@ class Replication:
             sorted({(rule.prefix, rule.tags) for rule in self.rules if rule.region == region.name and rule.enabled})
         )
 
-    def seeding_name(self, region: Region, identity: int) -> str:
+    def compute_seeding_id(self, region: Region, identity: int) -> str:
         """Returns the name that identifies the bucket's initial copy (seeding) to the region, or "" if none is needed.
 
         `identity` is the bucket's creation timestamp.
@@ -178,7 +178,7 @@ class Replication:
         """
         return dict(self.added).get(region.name, region.joined_unix_ms) + RECENT_MS < self.moved_unix_ms
 
-    def is_settled_replica(self, region: Region) -> bool:
+    def is_established_replica(self, region: Region) -> bool:
         """Returns whether the region has been a full replica long enough that it should have all old versions."""
         return self.is_full_replica(region) and (region.name not in dict(self.added) or self.can_seed_others(region))
 

@@ -191,7 +191,7 @@ class Latencies:
         record.probe_due = now + PROBE_SECONDS
         return True
 
-    def inflight(self, device: DeviceId) -> int:
+    def count_in_flight(self, device: DeviceId) -> int:
         record = self._records.get(device)
         return 0 if record is None else record.inflight
 

@@ -101,7 +101,7 @@ class MetaClient:
             rng=rng,
         )
         self._proposer = Proposer(
-            self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.admit, check=check
+            self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.check_command, check=check
         )
         self.deletion_checks: list[deletion.Hook] = []
         self.deletion_finalizers: list[deletion.Hook] = []

@@ -18,7 +18,7 @@ _scope: ContextVar[Sequence[Fence]] = ContextVar("dwd_fence", default=())
 
 
 @contextmanager
-def fenced_by(fence: Fence) -> Iterator[None]:
+def use_fencing_token(fence: Fence) -> Iterator[None]:
     """Makes `MetaClient` attach the fencing token to the control and shard commands proposed inside this context.
 
     Commands that already have a token keep theirs.

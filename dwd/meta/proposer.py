@@ -40,7 +40,7 @@ An attempt can fail when the session table is full and other registrations are e
 
 
 class _Session:
-    """Tracks a session's pending sequence numbers. The group may discard the results below `lowest`."""
+    """Tracks a session's pending sequence numbers. The group may discard the results below `get_lowest_pending`."""
 
     def __init__(self, session: int) -> None:
         self.session = session
@@ -48,7 +48,7 @@ class _Session:
         self._in_flight: dict[int, None] = {}
 
     def begin(self) -> int:
-        if len(self._in_flight) >= IN_FLIGHT_MAX or self._next >= self.lowest() + IN_FLIGHT_MAX:
+        if len(self._in_flight) >= IN_FLIGHT_MAX or self._next >= self.get_lowest_pending() + IN_FLIGHT_MAX:
             raise Busy("meta.in_flight", f"too many pending commands (limit: {IN_FLIGHT_MAX})")
         sequence = self._next
         self._next += 1
@@ -58,7 +58,7 @@ class _Session:
     def end(self, sequence: int) -> None:
         del self._in_flight[sequence]
 
-    def lowest(self) -> int:
+    def get_lowest_pending(self) -> int:
         """Returns the lowest pending sequence number, or the next number if no command is pending."""
         return next(iter(self._in_flight), self._next)
 
@@ -120,7 +120,7 @@ class Proposer:
                 envelope = Envelope(
                     session=session.session,
                     sequence=sequence,
-                    lowest=session.lowest(),
+                    lowest=session.get_lowest_pending(),
                     version=needed_version(command, once=once is not None),
                     command=command,
                     fence=fence,
@@ -134,7 +134,7 @@ class Proposer:
                 if isinstance(outcome, WrongShard):
                     self._forget(group, session)
                     outcome = (
-                        await self._ask_children(group, payload, owner, deadline)
+                        await self._resend_to_child_shard(group, payload, owner, deadline)
                         if ambiguous
                         else make_closed_error(group)
                     )
@@ -149,7 +149,7 @@ class Proposer:
                 raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was in flight")
         raise Busy("meta.sessions", "the group evicts sessions before they can be used")
 
-    async def _ask_children(
+    async def _resend_to_child_shard(
         self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float
     ) -> Outcome:
         """Resends the command's envelope to the shard that replaced the closed shard, and returns the outcome.

@@ -100,7 +100,7 @@ class Router:
                     return await self._local.propose(group, payload, deadline=until), ambiguous
                 return await self._peers.propose(target, group, payload, deadline=until), ambiguous
             except NotLeader as error:
-                self._learn(group, error, attempts, target)
+                self._record_redirect(group, error, attempts, target)
             except OutcomeUnknown as error:
                 ambiguous = True
                 attempts.record_failure(target, error)
@@ -133,7 +133,7 @@ class Router:
                     return await self._local.answer(group, query, deadline=until)
                 return await self._peers.answer(target, group, query, deadline=until)
             except NotLeader as error:
-                self._learn(group, error, attempts, target)
+                self._record_redirect(group, error, attempts, target)
             except WrongShard as error:
                 raise make_closed_error(group) from error
             except (Unavailable, DeadlineExceeded, OutcomeUnknown, Corrupt, StorageFailed) as error:
@@ -199,7 +199,7 @@ class Router:
                 group, lambda leader, _term, _here: self._peers.leader_changed(group, leader) if leader else None
             )
 
-    def _learn(self, group: GroupId, error: NotLeader, attempts: _Attempts, target: NodeId) -> None:
+    def _record_redirect(self, group: GroupId, error: NotLeader, attempts: _Attempts, target: NodeId) -> None:
         """Records a NotLeader reply, and remembers the leader that it names for the next attempt."""
         leader = NodeId(error.leader_node)
         attempts.record_failure(target, error)

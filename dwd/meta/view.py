@@ -157,7 +157,7 @@ class ControlView:
             name, self._versions[Part.BUCKETS], lambda: self._read(lambda reader: accounts.identity_of(reader, name))
         )
 
-    def pact(self, bucket: str) -> Pact | None:
+    def get_strong_config(self, bucket: str) -> Pact | None:
         """Returns the bucket's configuration for strong consistency across regions, if it has one."""
         federation = self.federation()
         if federation is None or not federation.charter.pacts:
@@ -306,7 +306,7 @@ class ControlView:
         return self._read(partial(read.read_key_with_attributes, name=access_key))
 
     def was_key_shared(self, access_key: str) -> bool:
-        return self._read(partial(iam_regions.was_key_shared, name=access_key))
+        return self._read(partial(iam_regions.was_key_replicated, name=access_key))
 
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
         """Returns the entities of a kind that have the attribute, without caching."""

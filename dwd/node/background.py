@@ -61,7 +61,7 @@ from dwd.node.device_processes.host import ProcessHost
 from dwd.node.identity.renewal import build_certificate_worker
 from dwd.node.job_runner import is_finalizing, open_job_runner
 from dwd.node.membership.announce import AnnounceWorker
-from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, write_removed
+from dwd.node.membership.removal import ASK_SECONDS, RemovalWorker, record_removal
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.worker import MetadataCopy, open_copy
 from dwd.node.network import Network
@@ -220,7 +220,7 @@ class Background:
 
         async def on_removed(told_by: NodeId) -> None:
             error = await asyncio.to_thread(
-                write_removed, context.files, context.paths, context.identity, told_by, context.clock
+                record_removal, context.files, context.paths, context.identity, told_by, context.clock
             )
             _log.critical("this node was removed from its cluster", error=error.message, hint=error.hint)
             context.on_fatal(error)
@@ -297,7 +297,7 @@ class Background:
             UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_remove_block_lists),
             wakes_on=WATCHED,
         )
-        leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.busy_shard_loads
+        leaderships, loads = GrpcLeaderships(node, host, channels, clock), self.shards.balancer.get_busy_shard_loads
         self._start(LeadershipWorker(client=meta, leaderships=leaderships, loads=loads, clock=clock))
         self._start(ClaimsWorker(meta=meta, clock=clock), DeletionWorker(client=meta, clock=clock))
         self._start(

@@ -105,5 +105,5 @@ def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseExcep
         descriptors=compute_fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),
         on_fatal=on_fatal,
         ports=ports,
-        passes=Passes(clock, PassDirectory(files=files, path=paths.passes)),
+        passes=Passes(clock, PassDirectory(files=files, path=paths.scan_progress_dir)),
     )

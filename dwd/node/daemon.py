@@ -39,7 +39,7 @@ from dwd.node.network import Network
 from dwd.node.ports import Ports
 from dwd.node.serving.listeners import Listeners
 from dwd.node.serving.shutdown import GracefulShutdown
-from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, raise_versions
+from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, upgrade_group_versions
 from dwd.node.setup.initialise import load_bootstrap
 from dwd.node.storage import Storage
 from dwd.node.upgrade.offline import run_offline_migrations
@@ -108,7 +108,7 @@ class Daemon:
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         lag.pulse = metadata.host.pulse
         window = await stack.enter_async_context(guard_version(node_context, metadata))
-        audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
+        audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.audit_log)
         collector = await stack.enter_async_context(export_traces(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
         stack.callback(start_disk_workers(disk, node_context, storage.log, metadata, background.workers))
@@ -128,7 +128,7 @@ class Daemon:
                 clock=node_context.clock,
                 paths=node_context.paths,
             )
-            await raise_versions(metadata.client, bootstrap, node_context.clock)
+            await upgrade_group_versions(metadata.client, bootstrap, node_context.clock)
             await metadata.trail_parts.founder.work()
         background.workers.add(window)
         metadata.client.view.watch(partial(background.workers.wake, window.name))

@@ -63,7 +63,7 @@ class Metadata:
     trail_parts: AuditContext
 
     @property
-    def trail(self) -> AuditLog:
+    def audit_log(self) -> AuditLog:
         return self.trail_parts.recorder
 
     def begin_shutdown(self, seconds: float = LEAVE_SECONDS) -> None:
@@ -79,7 +79,7 @@ class Metadata:
         clocks = GrpcClocks(network.channels, node_context.clock)
         clocks.register(network.server)
         databases = _build_databases(node_context)
-        lanes, bulk, machine_resources = await _prepare_machines(node_context, databases)
+        lanes, bulk, machine_resources = await _prepare_state_machines(node_context, databases)
         host = Host(
             node=node_context.identity.node_id,
             log=log,
@@ -150,7 +150,7 @@ async def open_audit_log(
 
     async def report_suspect(holder: NodeId, why: str) -> None:
         if holder == node:
-            checker.suspect(AUDIT_GROUP, NO_REPLICA, why)
+            checker.record_suspicion(AUDIT_GROUP, NO_REPLICA, why)
         else:
             await remote.suspect(holder, AUDIT_GROUP, NO_REPLICA, why, seconds=SUSPECT_SECONDS)
 
@@ -172,7 +172,7 @@ def _report_poor_links(network: Network, host: Host) -> None:
         host.report_poor_links()
 
 
-async def _prepare_machines(
+async def _prepare_state_machines(
     node_context: NodeContext, databases: Databases
 ) -> tuple[ThreadLanes, ThreadLanes, AsyncExitStack]:
     """Starts the child processes that run the state machines of metadata shards, if any are configured.

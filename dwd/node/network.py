@@ -70,8 +70,8 @@ class Network:
         membership = Membership(node_id, load_peers(node_context.files, node_context.paths), address_table.hints)
         async with node_context.ports.ways(node_id, membership) as directory:
             network = cls._assemble(directory, node_context, membership, address_table)
-            unwatch = OPERATORS_LEFT.watch(lambda: _operators_left(membership, node_context.clock.unix_ms()))
-            unwatch_detours = DETOURS.watch(lambda: _detours(network.routes.detours(), membership))
+            unwatch = OPERATORS_LEFT.watch(lambda: _measure_operator_expiry(membership, node_context.clock.unix_ms()))
+            unwatch_detours = DETOURS.watch(lambda: _measure_detours(network.routes.detours(), membership))
             try:
                 yield network
             finally:
@@ -164,7 +164,7 @@ class Network:
             if topology is None:
                 return
             for node in self.membership.update(topology):
-                self._cut_off(node)
+                self._disconnect_removed(node)
             addresses = dict(self.membership.get_committed_addresses())
             if addresses != saved_addresses:
                 saved_addresses = addresses
@@ -178,7 +178,7 @@ class Network:
         view.watch(apply_changes)
         apply_changes()
 
-    def _cut_off(self, node: NodeId) -> None:
+    def _disconnect_removed(self, node: NodeId) -> None:
         _log.info("node is no longer a member", peer=hex_id(node))
         self.channels.forget(node)
         self.server.close_peer(node)
@@ -194,11 +194,13 @@ def _make_bulk_listener(node_context: NodeContext) -> BulkListener | None:
     return BulkListener(node_context.settings.listen.grpc.host, rpc.bulk_port, credential)
 
 
-def _operators_left(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:
+def _measure_operator_expiry(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:
     """Returns the seconds until each operator's certificate expires, if its expiry is known."""
     rows = membership.list_enabled_operators()
     return [((row.expires_unix_ms - now_ms) / 1000, {"operator": row.name}) for row in rows if row.expires_unix_ms]
 
 
-def _detours(routes: Mapping[NodeId, Route], membership: Membership) -> list[tuple[float, dict[str, str | int]]]:
+def _measure_detours(
+    routes: Mapping[NodeId, Route], membership: Membership
+) -> list[tuple[float, dict[str, str | int]]]:
     return [(1, {"peer": membership.name_of(node), "route": route.kind}) for node, route in routes.items()]

@@ -261,7 +261,7 @@ class NodeRegions:
             return error.message
         return "" if self._first_check.is_set() else STARTING
 
-    def why_diverted(self, federation: Federation) -> str:
+    def explain_diversion(self, federation: Federation) -> str:
         """Returns why load balancers should send clients to another region, or an empty string."""
         if get_isolation_policy(self._view, federation) is WhenCutOff.SERVE:
             return ""

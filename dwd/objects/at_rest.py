@@ -209,9 +209,9 @@ class Protection:
 
         For an object stored in blocks, `inline` and the returned data are None.
         """
-        return (None, self.key_envelope()) if inline is None else self.seal_inline(inline)
+        return (None, self.build_key_envelope()) if inline is None else self.seal_inline(inline)
 
-    def key_envelope(self) -> bytes:
+    def build_key_envelope(self) -> bytes:
         """Returns the key envelope for an upload, or for an object stored in blocks."""
         return self._build_envelope(0, b"" if self.scheme is Scheme.NONE else self._ensure_data_key())
 
@@ -319,7 +319,7 @@ class Unsealer:
             return Packer(level=level, cipher=None) if level else None
         return Packer(level=level, cipher=self._get_cipher(salt))
 
-    def block_decoder(
+    def make_block_decoder(
         self, *, packing: int, length: int, plain_length: int, position: int, salt: bytes
     ) -> PackedBlock | None:
         """Returns a block's decoder, or None if it is stored unchanged. Raises Corrupt or VersionRefused."""
@@ -340,7 +340,7 @@ class Unsealer:
         packed = PackedBlock(packing=packing, length=len(data), plain_length=size, position=0, cipher=cipher)
         return packed.unpack(data, 0, size, None)
 
-    def key_envelope_for(self, key: str) -> bytes:
+    def build_copy_envelope(self, key: str) -> bytes:
         """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
         if not self._data_key:
             return encode_key_envelope(self._envelope)

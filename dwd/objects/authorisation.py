@@ -114,7 +114,7 @@ class BucketAccess:
             return self.row.owner
         return decode_object(headers.access, self.row.owner).owner
 
-    def initiator_to_record(self, headers: ObjectHeaders) -> str:
+    def choose_recorded_initiator(self, headers: ObjectHeaders) -> str:
         """Returns the user to record as the initiator of a new multipart upload.
 
         Returns "" if no record is needed, because the caller owns the upload or has unrestricted access.

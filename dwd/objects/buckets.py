@@ -212,7 +212,7 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
     """Deletes a bucket. Raises NotFound objects.no_such_bucket, Conflict objects.bucket_not_empty, PermissionDenied."""
     row = await authorize_bucket(context, caller, Action.DELETE_BUCKET, bucket, deadline=deadline)
     await context.gate.await_open(deadline=deadline)
-    if context.meta.view.pact(row.name):
+    if context.meta.view.get_strong_config(row.name):
         raise strong_unsupported_error(row.name, "deleting the bucket")
     await context.meta.delete_bucket(row.name, deadline=deadline)
 

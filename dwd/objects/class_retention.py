@@ -64,7 +64,7 @@ def with_class_lock(classification: Classification, version: ObjectRow) -> Objec
     """
     if version.marker or not classification.has_retention_or_hold:
         return version
-    classes = classification.classes_of(version.key, decode_headers(version.headers).tags)
+    classes = classification.classify_object(version.key, decode_headers(version.headers).tags)
     lock = extend_retention(version.lock, classification.retention_end_ms(classes, stamp_ms(version.modified)))
     return replace(version, lock=replace(lock, hold=lock.hold or classification.find_hold(classes) is not None))
 
@@ -73,7 +73,7 @@ def require_deletable(classification: Classification, version: ObjectRow, now_un
     """Raises PermissionDenied classification.held or classification.retained if a class protects the version."""
     if version.marker:
         return
-    classes = classification.classes_of(version.key, decode_headers(version.headers).tags)
+    classes = classification.classify_object(version.key, decode_headers(version.headers).tags)
     if hold := classification.find_hold(classes):
         raise PermissionDenied(
             "classification.held",
@@ -95,8 +95,8 @@ def require_class_kept(
 
     Raises PermissionDenied classification.lowering, or the errors of `require_deletable`.
     """
-    before = classification.classes_of(version.key, decode_headers(version.headers).tags)
-    after = classification.classes_of(version.key, changed.tags)
+    before = classification.classify_object(version.key, decode_headers(version.headers).tags)
+    after = classification.classify_object(version.key, changed.tags)
     lost = tuple(label for label in classification.labels if label.data_class in before - after)
     require_deletable(replace(classification, labels=lost), version, now_unix_ms)
     if is_downgrade(before, after) and not caller.admin:

@@ -112,7 +112,7 @@ async def end_write(majority: Majority | None, version: int) -> None:
 
 async def sync_strong_key(context: Context, row: BucketRow, key: str, *, deadline: float) -> None:
     """Brings a key of a strongly consistent bucket up to date in this region. Raises as `StrongReads` does."""
-    if pact := context.meta.view.pact(row.name):
+    if pact := context.meta.view.get_strong_config(row.name):
         await require_port(context.regions.strong_reads).settle(pact, key, deadline=deadline)
 
 
@@ -128,7 +128,7 @@ async def begin_listing(
     if context.meta.view.federation() is not None:
         await context.regions.await_first_check(context.clock, deadline=deadline)
     require_region_can_serve(context, caller, row, listing=True)
-    pact = context.meta.view.pact(row.name)
+    pact = context.meta.view.get_strong_config(row.name)
     if pact is not None and _get_strong_read_level(caller) is Consistency.STRONG:
         return await require_port(context.regions.strong_reads).settle_range(pact, prefix, after, deadline=deadline)
     return {}
@@ -208,7 +208,7 @@ def _resolve_level(
     settings = context.meta.view.replication(row.name)
     if not settings.is_stored_in(federation.own):
         raise wrong_region_error(federation, settings, row.name)
-    if pact := context.meta.view.pact(row.name):
+    if pact := context.meta.view.get_strong_config(row.name):
         _require_voter(federation, pact)
         if pact.state is not PactState.OPENING:  # until then this region may lack earlier writes
             return settings, _get_strong_read_level(caller)

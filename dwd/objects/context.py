@@ -204,7 +204,7 @@ async def propose(
 def _commit(
     context: Context, row: BucketRow, command: KeyedCommand, once: Once | None, deadline: float
 ) -> Awaitable[Receipt]:
-    if (pact := context.meta.view.pact(row.name)) and isinstance(command, Change):
+    if (pact := context.meta.view.get_strong_config(row.name)) and isinstance(command, Change):
         return require_port(context.regions.strong_writes).write(pact, row, command, once=once, deadline=deadline)
     return context.meta.keyed(
         command, deadline=deadline, once=once, origin=build_notification_origin(context.meta, row)
@@ -246,7 +246,7 @@ def lock_for(context: Context, row: BucketRow, key: str, headers: ObjectHeaders)
     now, classes = context.clock.unix_ms(), retention_classes(context.meta.view, row)
     lock = choose_version_lock(rule, headers.lock, now) if headers.origin is None else headers.lock or UNLOCKED
     return (
-        extend_retention(lock, classes.retention_end_ms(classes.classes_of(key, headers.tags), now))
+        extend_retention(lock, classes.retention_end_ms(classes.classify_object(key, headers.tags), now))
         if classes.retentions
         else lock
     )

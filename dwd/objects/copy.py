@@ -33,7 +33,7 @@ from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.multipart import prepare_part_upload, put_part
-from dwd.objects.new_objects import admit
+from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.ports import ObjectReader
 from dwd.objects.put import encode_stored_headers, put, shard_precondition
 from dwd.objects.read import Reader, open_object
@@ -124,7 +124,7 @@ async def copy(
     onto_itself = (source.bucket, source.key) == (bucket, key) and _has_same_headers(new_headers, reader.info.headers)
     alike = (checksum is None or reusable) and new_headers.storage_class == reader.info.headers.storage_class
     if alike and not (must_inspect or onto_itself) and _is_shareable(context, source, row, key, reader, encryption):
-        admitted = await admit(context, access, key, new_headers, acl, encryption, deadline=deadline)
+        admitted = await authorize_new_object(context, access, key, new_headers, acl, encryption, deadline=deadline)
         if shared := await _share(context, caller, row, key, source, reader, admitted, precondition, deadline=deadline):
             return shared
     body = ReaderBody(reader, reusable) if reusable else with_checksum(context, ReaderBody(reader, None), kind)
@@ -311,7 +311,7 @@ async def _share(
     """Commits a copy that shares the source's blocks. Returns None if a shard split has separated the two keys."""
     encoded = encode_stored_headers(context, headers)
     condition, info = shard_precondition(precondition), reader.info
-    sealing = reader.unsealer.key_envelope_for(key)
+    sealing = reader.unsealer.build_copy_envelope(key)
     majority = await begin_write(context, caller, row, key, blind=precondition == NO_CONDITION, deadline=deadline)
     try:
         receipt = await propose(

@@ -126,7 +126,7 @@ async def store_document(
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
         _require_feed_events(document)
         document = to_legacy_rules(document)
-    federation, pact = context.meta.view.federation(), context.meta.view.pact(bucket)
+    federation, pact = context.meta.view.federation(), context.meta.view.get_strong_config(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
     previous, must_read_previous = replaces, replaces is None and has_current_request()

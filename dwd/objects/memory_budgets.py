@@ -100,7 +100,7 @@ class DownloadBudget:
         share = max(self.budget.limit // max(1, self.downloads - len(self.slow)), self.budget.free // SPARE_SHARE)
         return 1 << max(NARROW_BYTES, min(share, BLOCK_BYTES)).bit_length() - 1
 
-    def tier_fetch_bytes(self, tier: str) -> int:
+    def get_tier_fetch_bytes(self, tier: str) -> int:
         return self._tier_bytes.get(tier, TIER_FIRST_BYTES)
 
     def record_tier_read(self, tier: str, size: int, seconds: float) -> None:

@@ -13,7 +13,9 @@ from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 _ANY_TIME = Stamp((1 << 63) - 1)
 
 
-async def find_moved(meta: MetaClient, row: ObjectRow, placed: PlacedBlock, deadline: float) -> PlacedBlock | None:
+async def find_moved_block(
+    meta: MetaClient, row: ObjectRow, placed: PlacedBlock, deadline: float
+) -> PlacedBlock | None:
     """Returns the block's new location, or None if no other location is known."""
     try:
         current = await _find_in_object(meta, row, placed, deadline) or await _find_by_id(meta, placed, deadline)

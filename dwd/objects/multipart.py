@@ -49,7 +49,7 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.encryption import Encryption
 from dwd.objects.listing import build_part_info, upload_info
-from dwd.objects.new_objects import admit
+from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.part_access import authorize_part
 from dwd.objects.put import encode_stored_headers, shard_precondition
 from dwd.objects.regions_port import Majority, require_port
@@ -95,7 +95,9 @@ async def create_upload(
     NEW_KEY.check(key)
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
     row = access.row
-    headers = await admit(context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline)
+    headers = await authorize_new_object(
+        context, access, key, headers, acl, encryption, said=NOT_CREATING, deadline=deadline
+    )
     require_region_can_serve(context, caller, row)
     validator = await load_validator(context, row, deadline=deadline)
     if validator is not None:
@@ -104,8 +106,8 @@ async def create_upload(
     digits = f"{context.meta.random_id():016x}{context.meta.random_id():016x}"
     upload = upload_ids.build_upload_id(digits, context.meta.view.federation())
     protection = choose_protection(context.keys, row, key, encryption, headers)
-    sealing = protection.key_envelope()
-    encoded = encode_stored_headers(context, headers, initiator=access.initiator_to_record(headers))
+    sealing = protection.build_key_envelope()
+    encoded = encode_stored_headers(context, headers, initiator=access.choose_recorded_initiator(headers))
     require_checksum_supported(context, checksum_kind)
     checksum = encode_checksum_spec(checksum_kind, composite=checksum_composite)
     receipt = await propose(
@@ -305,7 +307,7 @@ async def _replay_completion(
     if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
         raise _no_such_upload_error(bucket, key, upload_id)
     if is_draft(completed.version):
-        pact, writes = context.meta.view.pact(bucket), require_port(context.regions.strong_writes)
+        pact, writes = context.meta.view.get_strong_config(bucket), require_port(context.regions.strong_writes)
         if pact is None:
             raise _no_such_upload_error(bucket, key, upload_id)
         await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)

@@ -29,7 +29,7 @@ from dwd.objects.grantees import resolve_requested_acl
 from dwd.objects.values import Caller, ObjectHeaders
 
 
-async def admit(
+async def authorize_new_object(
     context: Context,
     at: BucketAccess,
     key: str,

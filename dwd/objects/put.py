@@ -22,7 +22,7 @@ from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.documents import require_control_version
 from dwd.objects.encryption import Encryption
 from dwd.objects.idempotency import await_original_receipt, build_dedup_token
-from dwd.objects.new_objects import admit
+from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.regions_port import Majority
 from dwd.objects.upload import Stored, Target, Upload
 from dwd.objects.upload_port import Body
@@ -134,7 +134,7 @@ async def _authorize_put(
     NEW_KEY.check(key)
     context.gate.require_open()
     access = await load_bucket_access(context, caller, bucket, deadline=deadline)
-    return access.row, await admit(context, access, key, headers, acl, encryption, deadline=deadline)
+    return access.row, await authorize_new_object(context, access, key, headers, acl, encryption, deadline=deadline)
 
 
 def encode_stored_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:

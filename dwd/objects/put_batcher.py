@@ -97,7 +97,7 @@ class PutBatcher:
         if batch_key in self._writing:
             with tracing.span("objects.bundle") as span:
                 put = _Put(data, key, deadline, asyncio.get_running_loop().create_future(), span)
-                self._gather(batch_key, put)
+                self._add_to_batch(batch_key, put)
                 if entry := await put.seat:
                     return entry
         self._writing[batch_key] += 1
@@ -113,11 +113,11 @@ class PutBatcher:
         if not seat.taken:
             self._blocks.discard((seat.stored,))
 
-    def _gather(self, batch_key: BatchKey, put: _Put) -> None:
+    def _add_to_batch(self, batch_key: BatchKey, put: _Put) -> None:
         batch = self._gathered.get(batch_key)
         if batch is None or len(batch.puts) == MEMBERS_MAX or batch.length + len(put.data) > BLOCK_BYTES:
-            self._send(batch_key)
-            timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._send, batch_key)
+            self._flush_batch(batch_key)
+            timer = asyncio.get_running_loop().call_later(WAIT_SECONDS_MAX, self._flush_batch, batch_key)
             batch = self._gathered[batch_key] = _Batch(timer)
         batch.puts.append(put)
         batch.length += len(put.data)
@@ -126,9 +126,9 @@ class PutBatcher:
         self._writing[batch_key] -= 1
         if not self._writing[batch_key]:
             del self._writing[batch_key]
-        self._send(batch_key)
+        self._flush_batch(batch_key)
 
-    def _send(self, batch_key: BatchKey) -> None:
+    def _flush_batch(self, batch_key: BatchKey) -> None:
         """Flushes the puts that are waiting."""
         batch = self._gathered.pop(batch_key, None)
         if batch is None:

@@ -41,7 +41,7 @@ from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, object_info
 from dwd.objects.core.checksums import parse_checksum
 from dwd.objects.core.ranges import ByteRange, RangeRequest, resolve
-from dwd.objects.moved_blocks import find_moved
+from dwd.objects.moved_blocks import find_moved_block
 from dwd.objects.ports import STEP_SECONDS
 from dwd.objects.read_spans import Span, SpanQueue, read_remote_spans
 from dwd.objects.read_through import RemoteAnswer
@@ -332,7 +332,7 @@ class Reader:
         start = placed.start + position - placed.offset
         end = start + length
         deadline = self._compute_step_deadline()
-        packed = self._unsealer.block_decoder(
+        packed = self._unsealer.make_block_decoder(
             packing=stored.packing,
             length=stored.length,
             plain_length=stored.plain_length,
@@ -340,18 +340,18 @@ class Reader:
             salt=placed.salt,
         )
         if packed is None:
-            return await self._read(placed, start, end, deadline)
+            return await self._read_stored_bytes(placed, start, end, deadline)
         table, span = None, packed.table_span()
         if span is not None and (start, end) != (0, stored.plain_length):
-            table = packed.read_table(_join_pieces(await self._read(placed, *span, deadline)))
+            table = packed.read_table(_join_pieces(await self._read_stored_bytes(placed, *span, deadline)))
         first, last = packed.stored_range(start, end, table)
-        data = _join_pieces(await self._read(placed, first, last, deadline))
+        data = _join_pieces(await self._read_stored_bytes(placed, first, last, deadline))
         if last - first <= UNPACK_INLINE_BYTES_MAX:
             return [packed.unpack(data, start, end, table)]
         loop = asyncio.get_running_loop()
         return [await loop.run_in_executor(self._context.hashing, packed.unpack, data, start, end, table)]
 
-    async def _read(self, placed: PlacedBlock, start: int, end: int, deadline: float) -> list[memoryview]:
+    async def _read_stored_bytes(self, placed: PlacedBlock, start: int, end: int, deadline: float) -> list[memoryview]:
         """Reads the stored bytes [start, end) of the block, retrying and following moves."""
         owner, pause = Owner(bucket=placed.owned.bucket, key=placed.owned.key), AGAIN_SECONDS_MIN
         if self._last_moved is not None and self._last_moved.offset == placed.offset:
@@ -378,7 +378,7 @@ class Reader:
                 moved = (
                     None
                     if isinstance(error, Busy)
-                    else await find_moved(self._context.meta, self._row, placed, deadline)
+                    else await find_moved_block(self._context.meta, self._row, placed, deadline)
                 )
                 if moved is not None:
                     placed = self._last_moved = moved

@@ -117,7 +117,7 @@ class SpanQueue:
         placed = blocks[0]
         profile = placed.owned.stored.profile
         tier = profile if self._pace is not None and is_remote_tier(profile) else ""
-        widest = held.tier_fetch_bytes(tier) if tier else BLOCK_BYTES
+        widest = held.get_tier_fetch_bytes(tier) if tier else BLOCK_BYTES
         if self._pace is not None and self._pace.span_bytes:
             lease = held.reserve_spare(min(widest, TIERED_BYTES)) if tier else None
             length = self._compute_span_length(placed, lease.size if lease else self._pace.span_bytes)

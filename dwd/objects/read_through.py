@@ -46,7 +46,7 @@ def open_seeding(view: ControlView, own: Region, settings: Replication, bucket: 
     """Returns the name of the bucket's unfinished initial copy to this region, or an empty string."""
     if not (own.joined_unix_ms or settings.added):
         return ""
-    name = settings.seeding_name(own, view.shared_bucket_id(bucket))
+    name = settings.compute_seeding_id(own, view.shared_bucket_id(bucket))
     return name if name and view.documents(bucket).get(SEEDED) != name.encode() else ""
 
 

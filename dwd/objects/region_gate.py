@@ -48,7 +48,7 @@ class RegionGate:
         if (federation := self.view.federation()) is not None:
             self.require_lease()
             if not federation.own.takes_writes and not federation.is_in_planned_failover():
-                raise region_closed_error(federation.why_closed())
+                raise region_closed_error(federation.explain_write_refusal())
 
     def require_lease(self) -> None:
         """Checks the region's write lease. Call it before acknowledging a retry of an earlier write."""
@@ -79,7 +79,7 @@ class RegionGate:
         self.require_open()
         while (federation := self.view.federation()) is not None and not federation.own.takes_writes:
             if self.clock.monotonic() >= until:
-                raise region_closed_error(federation.why_closed())
+                raise region_closed_error(federation.explain_write_refusal())
             await asyncio.sleep(LOOK_SECONDS)
             self.require_open()
 

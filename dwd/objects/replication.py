@@ -148,7 +148,7 @@ def serving_url(context: Context, bucket: str) -> str:
     federation = context.meta.view.federation()
     if federation is None or not (settings := context.meta.view.replication(bucket)).redirect:
         return ""
-    strong_config = context.meta.view.pact(bucket)
+    strong_config = context.meta.view.get_strong_config(bucket)
     fallbacks = [
         region
         for region in federation.charter.rank_failover_targets(federation.own)

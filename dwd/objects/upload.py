@@ -338,7 +338,7 @@ class Upload:
                 deadline=self.deadline,
             )
         except DwError as error:
-            if not may_have_happened(error):
+            if not may_take_effect(error):
                 self.stored.blocks[:0] = batch
             raise
         self.stored.staged_blocks += len(batch)
@@ -348,7 +348,7 @@ class Upload:
         try:
             return await proposing
         except DwError as error:
-            if not may_have_happened(error):
+            if not may_take_effect(error):
                 await self.discard()
             raise
 
@@ -387,7 +387,7 @@ def _apply_packing(stored: StoredBlock, packed: Packed, plain: int) -> StoredBlo
     return replace(stored, plain=plain, packing=packed.packing) if packed.packing else stored
 
 
-def may_have_happened(error: DwError) -> bool:
+def may_take_effect(error: DwError) -> bool:
     """Returns whether the failed command may still take effect, in which case its blocks must be kept."""
     return isinstance(error, OutcomeUnknown) or DRAFTED_FIELD in error.fields
 

@@ -105,7 +105,7 @@ async def delete_version(
         await context.meta.refresh_view(deadline=deadline)  # this node then knows every restore that has started
         is_covered = await restores.cover(access.row, key)
         row = await restores.unplaced(access.row, key, name, deadline=deadline)
-        if not is_covered and not context.meta.view.pact(bucket) and await read_row() is None:
+        if not is_covered and not context.meta.view.get_strong_config(bucket) and await read_row() is None:
             # Send no command: a restore that starts now would treat it as deleting its version, even a locked one.
             await context.gate.await_open(deadline=deadline)
             await end_write(majority, name)
@@ -238,13 +238,13 @@ async def lock_version(
         hold=hold,
         bypass=bypass,
     )
-    locked = await _lock(context, access.row, command, deadline)
+    locked = await _commit_lock(context, access.row, command, deadline)
     await end_write(majority, locked)
     answer = await context.meta.read(HeadObject(bucket=bucket, key=key, version=locked), deadline=deadline)
     return object_info(require_object(answer, bucket, key, version))
 
 
-async def _lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
+async def _commit_lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
     """Commits the lock and returns the version's internal id. Audits the lock that was actually replaced."""
     query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
     compares = has_current_request() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION

@@ -51,7 +51,7 @@ def install_fastest_crc32c() -> None:
     if (isal := load_crc32c()) is None:
         return
     sample = memoryview(bytes(range(256)) * (checksum.PIECE_BYTES // 256))
-    default, arguments = checksum.extend_by_google, (1, address_of(sample), len(sample))
+    default, arguments = checksum.extend_with_google_crc32c, (1, address_of(sample), len(sample))
     if isal(*arguments) == default(*arguments) and _measure(isal, *arguments) < _measure(default, *arguments):
         checksum.install(isal)
 

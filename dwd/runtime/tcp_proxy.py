@@ -32,7 +32,7 @@ class Shaper:
     carried_bytes: int = 0
     free_at: float = 0.0
 
-    async def take(self, reader: asyncio.StreamReader, pieces: Pieces) -> None:
+    async def read_chunks(self, reader: asyncio.StreamReader, pieces: Pieces) -> None:
         """Reads at the limited rate and queues each chunk with its delivery time. An empty chunk marks the end."""
         loop = asyncio.get_running_loop()
         while data := await reader.read(PIECE_BYTES_MAX):
@@ -78,7 +78,7 @@ async def forward(
             async with asyncio.TaskGroup() as tasks:
                 for (shaper, hold), source, sink in ((out, reader, far_writer), (back, far_reader, writer)):
                     pieces: Pieces = asyncio.Queue(shaper.read_ahead)
-                    tasks.create_task(shaper.take(source, pieces))
+                    tasks.create_task(shaper.read_chunks(source, pieces))
                     tasks.create_task(shaper.deliver(pieces, sink, hold))
     except* (OSError, EOFError):
         pass  # the other end learns it from its connection, which closes

@@ -28,7 +28,7 @@ async def connect(protocol: asyncio.BaseProtocol, sock: socket.socket, tls: ssl.
 
 
 def has_aiofastnet() -> bool:
-    return _library() is not None
+    return _load_aiofastnet() is not None
 
 
 def lacks_shared_openssl() -> bool:
@@ -36,13 +36,13 @@ def lacks_shared_openssl() -> bool:
 
     That happens if OpenSSL is statically linked into Python, as in the Python builds that uv installs.
     """
-    library = _library()
+    library = _load_aiofastnet()
     return library is not None and library.OPENSSL_DYN_LIBS is None
 
 
 async def _run_handshake(method: str, protocol: asyncio.BaseProtocol, **arguments: Any) -> None:
     loop, handshake = asyncio.get_running_loop(), _Handshake(protocol)
-    if (library := _library()) is None:
+    if (library := _load_aiofastnet()) is None:
         _ = await getattr(loop, method)(lambda: protocol, **arguments)
         return
     if loop.get_exception_handler() is None:
@@ -112,7 +112,7 @@ class _DeferredPauseTransport:
 
 
 @cache
-def _library() -> ModuleType | None:
+def _load_aiofastnet() -> ModuleType | None:
     """Imports and returns aiofastnet, or returns None if it cannot be loaded."""
     try:
         import aiofastnet

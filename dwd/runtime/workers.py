@@ -130,40 +130,40 @@ class WorkerRunner:
 
     async def stop(self, name: str) -> None:
         """Stop a worker; returns once it has ended. Waking it then does nothing. Raises NotFound."""
-        if (task := self._run(name).task) is not None:
+        if (task := self._get_run(name).task) is not None:
             task.cancel()
             await asyncio.wait({task})
         self._failing.discard(name)
 
     def wake(self, name: str) -> None:
         """Ends the worker's idle wait, because it may have work. Raises NotFound."""
-        run = self._run(name)
+        run = self._get_run(name)
         run.woken = True
         run.signal.set()
 
     def pause(self, name: str) -> None:
         """Pauses the worker until `resume`. A run in progress finishes normally. Raises NotFound."""
-        run = self._run(name)
+        run = self._get_run(name)
         run.paused = True
         changes.notify()
         run.signal.set()
 
     def resume(self, name: str) -> None:
         """Resumes a paused worker immediately. Raises NotFound."""
-        run = self._run(name)
+        run = self._get_run(name)
         run.paused = False
         changes.notify()
         run.signal.set()
 
     def set_pace(self, name: str, pace: float) -> None:
         """Sets the seconds of pause per second of work. 0 is full speed. Raises NotFound."""
-        self._run(name).pacer.set_pace(pace)
+        self._get_run(name).pacer.set_pace(pace)
 
     def snapshot(self) -> tuple[WorkerStatus, ...]:
         """Returns the status of all workers, sorted by name."""
         return tuple(self._runs[name].status() for name in sorted(self._runs))
 
-    def _run(self, name: str) -> _Run:
+    def _get_run(self, name: str) -> _Run:
         """Returns the named worker's scheduling state. Raises NotFound."""
         run = self._runs.get(name)
         if run is None:
@@ -192,7 +192,7 @@ class WorkerRunner:
             match progress:
                 case None:
                     await self._sleep_until_woken(
-                        run, WorkerState.BACKING_OFF, self._backoff_seconds(run.failures_in_row)
+                        run, WorkerState.BACKING_OFF, self._compute_backoff_seconds(run.failures_in_row)
                     )
                 case Progress.BUSY:
                     await self._sleep_until_woken(run, WorkerState.RESTING, run.pacer.compute_pause(seconds))
@@ -229,7 +229,7 @@ class WorkerRunner:
         _RUNS.add(worker=run.worker.name, outcome=progress.value)
         return progress
 
-    def _backoff_seconds(self, failures_in_row: int) -> float:
+    def _compute_backoff_seconds(self, failures_in_row: int) -> float:
         full = backoff.exponential(failures_in_row - 1, BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX)
         return backoff.add_jitter(full, self._rng)
 

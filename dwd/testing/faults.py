@@ -140,7 +140,7 @@ class Faults:
             disk=self.on(disk),
             clock=self.clock,
             ways=self.ways,
-            detour=self._detour,
+            detour=self._get_proxy_address,
             fragments=lambda _clock: self.fragments(),
         )
 
@@ -169,7 +169,7 @@ class Faults:
             _ = tasks.spawn(self.run(), name="rules")
             yield
 
-    def _detour(self, node: NodeId, port: int) -> tuple[str, int]:
+    def _get_proxy_address(self, node: NodeId, port: int) -> tuple[str, int]:
         return self._relay.detour(node, port)
 
     def relay(self, own: NodeId, directory: Directory) -> FaultProxy:
@@ -217,12 +217,14 @@ def load_rules(path: Path) -> Rules:
     try:
         document = json.loads(path.read_bytes())
         return Rules(
-            cut=frozenset((_node(source), _node(target)) for source, target in document.pop("cut", ())),
-            delay_ms={(_node(a), _node(b)): float(ms) for a, b, ms in document.pop("delay_ms", ())},
-            clock_ms={_node(node): int(ms) for node, ms in document.pop("clock_ms", {}).items()},
-            full=frozenset(_node(node) for node in document.pop("full", ())),
-            sync_ms={_node(node): float(ms) for node, ms in document.pop("sync_ms", {}).items()},
-            slow_ms={_node(node): float(ms) for node, ms in document.pop("slow_ms", {}).items()},
+            cut=frozenset(
+                (_parse_node_id(source), _parse_node_id(target)) for source, target in document.pop("cut", ())
+            ),
+            delay_ms={(_parse_node_id(a), _parse_node_id(b)): float(ms) for a, b, ms in document.pop("delay_ms", ())},
+            clock_ms={_parse_node_id(node): int(ms) for node, ms in document.pop("clock_ms", {}).items()},
+            full=frozenset(_parse_node_id(node) for node in document.pop("full", ())),
+            sync_ms={_parse_node_id(node): float(ms) for node, ms in document.pop("sync_ms", {}).items()},
+            slow_ms={_parse_node_id(node): float(ms) for node, ms in document.pop("slow_ms", {}).items()},
             **document,
         )
     except FileNotFoundError:
@@ -235,7 +237,7 @@ def _log_failure(name: str, error: BaseException) -> None:
     _log.error("following the fault rules failed", task=name, exc_info=error)
 
 
-def _node(text: str) -> NodeId:
+def _parse_node_id(text: str) -> NodeId:
     return NodeId(parse_hex_id(text))
 
 

@@ -47,7 +47,7 @@ class MemoryFiles:
                     raise build_enoent_error(path)
                 self._check_directory(path.parent)
                 inode = Inode()
-                self._change(NameChange(directories=frozenset({path.parent}), links=((path, inode),)))
+                self._apply_name_change(NameChange(directories=frozenset({path.parent}), links=((path, inode),)))
             return _MemoryFile(self, inode, path)
 
     def read(self, path: Path) -> bytes:
@@ -74,14 +74,14 @@ class MemoryFiles:
     def remove(self, path: Path) -> None:
         with self.lock:
             _ = self._get_inode(path)
-            self._change(NameChange(directories=frozenset({path.parent}), unlinks=(path,)))
+            self._apply_name_change(NameChange(directories=frozenset({path.parent}), unlinks=(path,)))
 
     def rename(self, source: Path, target: Path) -> None:
         with self.lock:
             inode = self._get_inode(source)
             self._check_directory(target.parent)
             parents = frozenset({source.parent, target.parent})
-            self._change(NameChange(directories=parents, links=((target, inode),), unlinks=(source,)))
+            self._apply_name_change(NameChange(directories=parents, links=((target, inode),), unlinks=(source,)))
 
     def sync_directory(self, path: Path) -> None:
         with self.lock:
@@ -133,7 +133,7 @@ class MemoryFiles:
                 inode.seen = bytearray(inode.durable)
                 inode.unsynced = []
 
-    def _change(self, change: NameChange) -> None:
+    def _apply_name_change(self, change: NameChange) -> None:
         apply_names(self._names, change)
         self._changes.append(change)
 
@@ -162,7 +162,7 @@ class _MemoryFile:
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
         content = b"".join(buffers)
         with self._files.lock:
-            self._check()
+            self._require_open()
             self._reserve(offset + len(content))
             if content:
                 change = Write(offset=offset, content=content)
@@ -172,7 +172,7 @@ class _MemoryFile:
 
     def read_at(self, offset: int, length: int) -> bytes:
         with self._files.lock:
-            self._check()
+            self._require_open()
             return bytes(self._inode.seen[offset : offset + length])
 
     def read_cached(self, offset: int, length: int) -> Buffer | None:
@@ -180,7 +180,7 @@ class _MemoryFile:
 
     def sync(self) -> None:
         with self._files.lock:
-            self._check()
+            self._require_open()
             inode = self._inode
             if self._files.loses_next_sync:
                 self._files.loses_next_sync, inode.has_lost_pages = False, True
@@ -194,20 +194,20 @@ class _MemoryFile:
 
     def allocate(self, length: int) -> None:
         with self._files.lock:
-            self._check()
+            self._require_open()
             if length > len(self._inode.seen):
                 self._reserve(length)
                 self._resize(length)
 
     def truncate(self, length: int) -> None:
         with self._files.lock:
-            self._check()
+            self._require_open()
             self._reserve(length)
             self._resize(length)
 
     def size(self) -> int:
         with self._files.lock:
-            self._check()
+            self._require_open()
             return len(self._inode.seen)
 
     def drop_cache(self, offset: int, length: int) -> None:
@@ -235,7 +235,7 @@ class _MemoryFile:
         if growth > 0 and self._files.used_bytes() + growth > self._files.capacity_bytes:
             raise NoSpace("storage.no_space", f"no space left while writing {self._path}", errno="ENOSPC")
 
-    def _check(self) -> None:
+    def _require_open(self) -> None:
         if self._closed or self._life != self._files.life:
             raise StorageFailed("storage.failed", f"EBADF while using {self._path}", errno="EBADF")
 

@@ -2,11 +2,11 @@
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import level
+from dwd.features.alerting.rules.signals import build_gauge_signal
 
 RULE = Rule(
     name="BucketsUnversioned",
-    condition=Threshold(level("dwd.unversioned.buckets"), Is.ABOVE, 0, "Buckets: {value}"),
+    condition=Threshold(build_gauge_signal("dwd.unversioned.buckets"), Is.ABOVE, 0, "Buckets: {value}"),
     severity=Severity.WARNING,
     for_seconds=0,
     clear_seconds=0,

@@ -68,14 +68,14 @@ async def measure(directory: Path, objects: int) -> float:
             await searches.remove(scope_record_prefix(SCOPE))
             began = time.perf_counter()
             with suppress(Unavailable):
-                await search.prove(SCOPE)
+                await search.verify_no_plaintext(SCOPE)
             taken.append(1_000 * (time.perf_counter() - began))
         began = time.perf_counter()
         for _ in range(objects):
             if await search.probe(SCOPE) is None:
                 break
         rest_ms = 1_000 * (time.perf_counter() - began)
-        assert f"all {objects} " in (await search.prove(SCOPE)).replace(",", "")
+        assert f"all {objects} " in (await search.verify_no_plaintext(SCOPE)).replace(",", "")
     print(Figure(name=f"{objects:,} objects: a self-test", value=statistics.median(taken), unit="ms"))
     print(Figure(name=f"{objects:,} objects: the rest of the daily search", value=rest_ms, unit="ms"))
     return statistics.median(taken)

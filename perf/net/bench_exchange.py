@@ -40,7 +40,7 @@ from dwd.net.pki.authority import Authority, create_authority
 from dwd.net.pki.credentials import Credential, generate_key_and_csr
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, count_bytes
 from dwd.net.rpc.exchange.core.server import Call
 from dwd.net.rpc.exchange.grpc_carriers import GrpcServed, GrpcStream
 from dwd.net.rpc.exchange.server import ServerStream
@@ -80,7 +80,7 @@ class Echo:
         return 0
 
     def size(self, answer: Pieces) -> int:
-        return size_of(answer)
+        return count_bytes(answer)
 
     def refusal(self, _: memoryview, error: Exception) -> Pieces:
         return [repr(error).encode()]

@@ -10,7 +10,7 @@ from types import ModuleType
 
 import pytest
 
-from dwd.base.former_paths import FormerNameLoader, _table, current_path
+from dwd.base.former_paths import FormerNameLoader, _load_path_table, current_path
 
 ROOT = Path(__file__).parents[2]
 MODULES = sorted({name for path in ROOT.glob("tests/compat/kept/*/modules.txt") for name in path.read_text().split()})
@@ -104,7 +104,7 @@ def test_star_import_includes_moved_and_renamed_names(tmp_path):
 
 def test_star_import_of_a_copied_module_includes_its_own_former_names(tmp_path, monkeypatch):
     row = "dwd.features.upgrade.rollback CHECK_SECONDS=UNCHECKED FormerKind=RollbackKind"
-    monkeypatch.setitem(_table(), "dwd.copied", row)
+    monkeypatch.setitem(_load_path_table(), "dwd.copied", row)
     names = import_star("dwd.copied", tmp_path)
     del sys.modules["dwd.copied"], sys.modules["dwd"].copied
     assert names["CHECK_SECONDS"] == names["UNCHECKED"]
@@ -145,7 +145,7 @@ class Store:
 
 def test_renamed_functions_can_be_called_and_overridden_by_their_former_names(tmp_path, monkeypatch):
     (tmp_path / "sample.py").write_text(RENAMED)
-    monkeypatch.setitem(_table(), "dwd.sample", "dwd.sample visit=load Store.look=read Store.keep=write")
+    monkeypatch.setitem(_load_path_table(), "dwd.sample", "dwd.sample visit=load Store.look=read Store.keep=write")
     module = ModuleType("dwd.sample")
     FormerNameLoader("dwd.sample", str(tmp_path / "sample.py")).exec_module(module)
 

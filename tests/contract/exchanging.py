@@ -11,7 +11,7 @@ from dwd.base import wire
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier, Opened
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, count_bytes
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
@@ -33,7 +33,7 @@ class Answers:
         return int.from_bytes(asked[1:5]) if len(asked) >= HEAD_BYTES else 0
 
     def size(self, answer: Pieces) -> int:
-        return size_of(answer)
+        return count_bytes(answer)
 
     def refusal(self, asked: memoryview, error: Exception) -> Pieces:
         told = error if isinstance(error, DwError) else DwError("test.bug", repr(error))
@@ -111,7 +111,7 @@ def ask(
     peer: Peer, how: int, answer_bytes: int = 10, *, more: int = 0, deadline: float | None = None, tag: str = "t"
 ) -> asyncio.Future[memoryview]:
     pieces = request(how, answer_bytes, more)
-    return peer.ask(pieces, size=size_of(pieces), answer_bytes=answer_bytes, deadline=deadline or soon(), tag=tag)
+    return peer.ask(pieces, size=count_bytes(pieces), answer_bytes=answer_bytes, deadline=deadline or soon(), tag=tag)
 
 
 def _failed(task: str, error: BaseException) -> None:

@@ -129,7 +129,7 @@ async def test_given_up_requests_fail_and_the_others_go_on(make: Any) -> None:
     async with asking(await make(service)) as peer:
         one, other = ask(peer, HOLD, tag="one"), ask(peer, HOLD, tag="other")
         await until(lambda: service.started == 2)
-        peer.give_up(lambda asked: asked.tag == "one", Unavailable("test.moved", "it moved"))
+        peer.fail_matching(lambda asked: asked.tag == "one", Unavailable("test.moved", "it moved"))
         with pytest.raises(Unavailable, match="one: it moved"):
             await one
         service.gate.set_result(None)

@@ -22,7 +22,7 @@ from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
-from dwd.meta.core.absences import AbsenceKind, key_of
+from dwd.meta.core.absences import AbsenceKind, absence_setting_name
 from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, SettingRow
 from dwd.meta.core.membership import choose_members
 from dwd.meta.core.pins import Pin, encode_pin, pin_setting_name
@@ -109,7 +109,7 @@ class Scenario:
         self.groups = [replace(g, working=g.working - {NodeId(number)}) for g in self.groups]
 
     def do_failover(self, node: str) -> None:
-        self.settings[key_of(AbsenceKind.FAILOVER, NodeId(int(node[1:])))] = "{}"
+        self.settings[absence_setting_name(AbsenceKind.FAILOVER, NodeId(int(node[1:])))] = "{}"
 
     def do_draining(self, node: str) -> None:
         number = int(node[1:])

@@ -21,7 +21,7 @@ from dwd.meta.core.migrations.commands import IRREVERSIBLE
 from dwd.meta.core.migrations.migration import Migration
 from dwd.meta.core.migrations.steps import Stepper
 from dwd.meta.core.versions import NEWEST, Versions
-from dwd.meta.store.databases import folder_of
+from dwd.meta.store.databases import get_group_directory
 from dwd.testing.full_vfs import FullVfs
 from tests.golden.nodes import RELEASES, unpack
 from tests.migrations.populations import traffic
@@ -176,7 +176,7 @@ def test_databases_of_every_release_are_migrated(release: str, tmp_path: Path) -
     unpack(release, tmp_path)
     released = next(one.version for one in SERIES if one.name == Release.parse(release).series)
     for number in GROUPS:
-        with Subject.of_release(folder_of(tmp_path / "data" / "groups", number), number, KNOWN) as group:
+        with Subject.of_release(get_group_directory(tmp_path / "data" / "groups", number), number, KNOWN) as group:
             assert group.machine.version() == released
             for version in range(released + 1, NEWEST + 1):
                 _forward_back_forward(group, Case(version, number))

@@ -23,7 +23,7 @@ from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.resharding.commands import CloseShard, TrimShard
 from dwd.meta.core.versions import NEWEST, Versions
-from dwd.meta.store.databases import Databases, folder_of
+from dwd.meta.store.databases import Databases, get_group_directory
 from dwd.meta.store.dry_run import dry_run_migrations
 from dwd.meta.store.machine import WALKING_MS
 from dwd.meta.store.meter import Meter
@@ -93,7 +93,7 @@ def test_time_of_a_walk_is_no_reason_to_split_a_shard() -> None:
     meter = Meter()
     meter.applied(SHARD, [MigrateRows(number=SIZES.number, limit=5)], 20, 0.5)
     meter.applied(SHARD, [put("k")], 20, 0.25)
-    assert meter.take()[SHARD].writes.seconds == 0.25
+    assert meter.pop_counters()[SHARD].writes.seconds == 0.25
 
 
 def test_rehearsal_rests_between_its_batches(shard: Subject, tmp_path: Path) -> None:
@@ -273,7 +273,7 @@ def _children(root: Path, parents: list[Subject], number: int) -> list[Subject]:
         for parent, copy in zip(parents, copies, strict=True):
             parent.machine.copy_snapshot(copy)
         databases.make_child(copies, one, child.group)
-        made.append(Subject(folder_of(root, GroupId(child.group)), child.group, BOTH))
+        made.append(Subject(get_group_directory(root, GroupId(child.group)), child.group, BOTH))
         made[-1].sequence = 1_000 * number
     databases.close()
     for parent in parents:

@@ -38,7 +38,7 @@ def tree(
         Column(name="quorum if lost", is_state=True),
         Column(name="notes", rank=3),
     )
-    labels = _drawn(reply.domains) if sink.on_terminal else _list_paths(reply.domains)
+    labels = _render_tree_labels(reply.domains) if sink.on_terminal else _list_paths(reply.domains)
     rows = (
         (
             label,
@@ -53,7 +53,7 @@ def tree(
     )
     sink.table(table("domains", columns, rows), as_document(reply))
     if sink.on_terminal:  # a narrow one leaves out the column
-        for line in _notes(reply.domains):
+        for line in _format_node_notes(reply.domains):
             sink.note(line)
     if reply.now.unreadable:
         sink.note(f"blocks of {', '.join(reply.now.unreadable)} may already be unreadable; see `dwctl heal status`")
@@ -97,7 +97,7 @@ def autopilot(client: Client, sink: Output) -> None:
     sink.page([state if reply.enabled else off], [down_nodes], as_document(reply))
 
 
-def _drawn(domains: Sequence[topology_pb2.FailureDomain]) -> list[str]:
+def _render_tree_labels(domains: Sequence[topology_pb2.FailureDomain]) -> list[str]:
     """Returns each domain's label, prefixed with the lines that draw the tree.
 
     It works from the last row up, because a row's lines depend on whether siblings follow.
@@ -121,7 +121,7 @@ def _list_paths(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
         yield "/".join(path)
 
 
-def _notes(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
+def _format_node_notes(domains: Sequence[topology_pb2.FailureDomain]) -> Iterator[str]:
     nodes = [domain for domain in domains if domain.level == "node"]
     for note in dict.fromkeys(note for domain in nodes for note in domain.notes):
         yield f"{note}: {', '.join(domain.name for domain in nodes if note in domain.notes)}"

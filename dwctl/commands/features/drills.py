@@ -120,7 +120,7 @@ def run(
             "--out cannot be used with --no-wait",
             hint="run `dwctl drill report` after the drill finishes",
         )
-    files = _files(out)
+    files = _map_report_formats(out)
     with convert_file_errors(str(identity), code="drill.file"):
         secret = read_keys(identity, required=True) if identity else None
     with admin(context) as client:
@@ -175,7 +175,7 @@ def report(
 ) -> None:
     """Show a drill report, or write it to signed files."""
     with admin(context) as client:
-        _show_report(client, sink, drill, _files(out))
+        _show_report(client, sink, drill, _map_report_formats(out))
 
 
 @app.command(epilog="Example: dwctl drill check j142.pdf --signer 5f0c...")
@@ -334,7 +334,7 @@ def _parse_capped_duration(duration: str) -> int:
     return min(parse_duration(duration), 366 * DAY_SECONDS)
 
 
-def _files(paths: list[Path] | None) -> dict[Path, str]:
+def _map_report_formats(paths: list[Path] | None) -> dict[Path, str]:
     """Maps each output file to the report format that its extension names. Raises InvalidArgument."""
     files = {path: path.suffix[1:].lower() for path in paths or ()}
     if not set(files.values()) <= FORMS.keys():

@@ -112,7 +112,7 @@ def judge(
     context: ContextOption = None,
 ) -> None:
     """Test whether a bucket would accept a file, without storing it. Exits 1 if it would be rejected."""
-    head = _head(file)
+    head = _read_file_start(file)
     with admin(context) as client:
         request = client.validation_pb.TestBucketRulesRequest(
             bucket=bucket,
@@ -137,7 +137,7 @@ def _read_schema(file: Path) -> str:
         )  # the node rejects a blank schema, but would read an empty string as "no change"
 
 
-def _head(file: Path) -> bytes:
+def _read_file_start(file: Path) -> bytes:
     """Reads the first HEAD_BYTES_MAX bytes of a regular file."""
     with convert_file_errors(file), _require_regular_file(file).open("rb") as stream:
         return stream.read(HEAD_BYTES_MAX)

@@ -119,7 +119,7 @@ def minio(
         return
     for line in lines:
         sink.for_prompt().note(line)
-    _require_acceptable(plan, accepts_omissions=options.accept_omissions)
+    _require_acceptable_plan(plan, accepts_omissions=options.accept_omissions)
     confirm("migrate minio: continue?", yes=options.yes)
     for _, step in plan.steps:
         step()
@@ -140,7 +140,7 @@ def _select_buckets(
     return {name: files for name, files in exported.items() if not wanted or name in wanted}
 
 
-def _require_acceptable(plan: Plan, *, accepts_omissions: bool) -> None:
+def _require_acceptable_plan(plan: Plan, *, accepts_omissions: bool) -> None:
     if plan.conflicts:
         raise Conflict(
             "migrate.conflict", join_first_few(plan.conflicts), hint="resolve the conflicts, and run it again"

@@ -147,7 +147,7 @@ def _copy(client: Client, spec: CopySpec, parallel: int, sink: Output) -> None:
         raise
     _print_summary(tally, spec, time.monotonic() - began, sink)
     if tally.failed:
-        raise tally.incomplete_error()
+        raise tally.make_incomplete_error()
 
 
 def _prepare_upload(spec: CopySpec, nodes: Nodes, tally: CopyProgress) -> Direction:

@@ -14,7 +14,7 @@ from dwctl.commands.objects.object_ import BucketArgument, KeyArgument, download
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
-from dwd.base.conflict_keys import original_key
+from dwd.base.conflict_keys import strip_conflict_suffixes
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.escaping import escape_invisible, quote_for_shell
 from dwd.base.replication import Strategy
@@ -207,7 +207,7 @@ def replay(
         islice((info for info in untouched if {info.loser.region, info.current.region} == regions), limit + 1)
     )
     favoured = {"current": decision.current_region, "loser": decision.loser_region}.get(decision.kept)
-    suffix = "" if original_key(decision.new_key) else decision.new_key.removeprefix(key)
+    suffix = "" if strip_conflict_suffixes(decision.new_key) else decision.new_key.removeprefix(key)
     requests = [
         client.conflicts_pb.ResolveConflictRequest(
             bucket=bucket,

@@ -85,7 +85,7 @@ async def warn_of_locked_objects(context: AdminContext, name: str) -> str:
     default key is. The exception is a bucket that only the cluster writes to, such as the audit archive. Such a bucket
     is affected only if `name` is its default key.
     """
-    view, system = context.meta.view, await SYSTEM_BUCKETS.in_use(context)
+    view, system = context.meta.view, await SYSTEM_BUCKETS.load_active(context)
     checked = (
         (
             row.name,

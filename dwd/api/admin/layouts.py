@@ -118,7 +118,7 @@ async def apply(context: AdminContext, digest: bytes, *, force: bool) -> Planned
     staged = topology.staged_layout
     if staged is None and not digest:
         raise NotFound("layout.nothing_staged", "no layout is staged", hint="run `dwctl layout plan` to stage one")
-    if staged is None or (digest and digest_of(staged.layout) != digest):
+    if staged is None or (digest and hash_layout(staged.layout) != digest):
         raise Conflict(
             "layout.changed",
             "the staged layout has changed since it was shown",
@@ -180,7 +180,7 @@ async def count_blocks_by_epoch(context: AdminContext) -> tuple[dict[LayoutEpoch
     return used, complete
 
 
-def digest_of(encoded: bytes) -> bytes:
+def hash_layout(encoded: bytes) -> bytes:
     """Returns the hash that identifies a staged layout."""
     return hashlib.sha256(encoded).digest()
 
@@ -223,8 +223,8 @@ async def _assess_change(context: AdminContext, before: Layout | None, after: La
         movement=movement,
         changes=before is None or (before.devices, before.slots) != (after.devices, after.slots),
         what_if=what_if,
-        digest=digest_of(encode_layout(after)),
-        warnings=warnings + describe_conversions(loads) + _warn_if_moving(context),
+        digest=hash_layout(encode_layout(after)),
+        warnings=warnings + describe_conversions(loads) + _list_movement_warnings(context),
         refusals=refusals,
         data_bytes=data_bytes,
         loads=loads,
@@ -240,7 +240,7 @@ def _compute_risks(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]
     return risk.list_layout_warnings(movement), risk.list_refusal_reasons(movement)
 
 
-def _warn_if_moving(context: AdminContext) -> tuple[str, ...]:
+def _list_movement_warnings(context: AdminContext) -> tuple[str, ...]:
     older = [row.epoch for row in context.meta.view.topology().layouts[:-1] if not row.retired]
     if not older:
         return ()

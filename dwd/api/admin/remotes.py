@@ -185,5 +185,5 @@ def check_authority(authority: bytes) -> None:
 
 
 async def require_unused_by_features(context: AdminContext, name: str) -> None:
-    for check in await REMOTE_CHECKS.in_use(context):
+    for check in await REMOTE_CHECKS.load_active(context):
         await check(context, name)

@@ -119,7 +119,7 @@ class SingleSignOn:
 
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
         """Issues an API token for verified OIDC claims. Returns its record and secret. Raises PermissionDenied."""
-        context, subject, role = self._context, str(claims["sub"]), _role_of(claims, through.settings.rules)
+        context, subject, role = self._context, str(claims["sub"]), _choose_role(claims, through.settings.rules)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")
         person, issued = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
@@ -160,7 +160,7 @@ def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
     return sorted({claim for _, claim, _ in map(_split_rule, rules) if not read_claim(claims, claim)})
 
 
-def _role_of(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
+def _choose_role(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
     """Returns the most privileged role whose rule matches the claims. Raises PermissionDenied if none matches."""
     matched = {role for role, claim, pattern in map(_split_rule, rules) if matches_claims(claims, {claim: [pattern]})}
     if best := next((role for role in RANKED_ROLES if role in matched), None):

@@ -55,7 +55,7 @@ def with_query(path: str, /, **query: object) -> str:
     return f"{path}?{encoded}" if encoded else path
 
 
-def tone(state: str) -> str:
+def get_state_color(state: str) -> str:
     """Returns the color class of a state: "good", "warn", "bad", "info" or "plain"."""
     return _TONE_OF.get(state.lower(), "plain")
 
@@ -163,5 +163,5 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "sentence": format_sentence,
     "tame": escape_invisible,
     "target": lambda share: f"{share * 100:.6g}\N{NO-BREAK SPACE}%",
-    "tone": tone,
+    "tone": get_state_color,
 }

@@ -26,7 +26,7 @@ _log = structlog.get_logger("dwd.console")
 
 
 async def _load_cluster(view: View) -> Values:
-    status = await view.look("Admin/ClusterStatus")
+    status = await view.read("Admin/ClusterStatus")
     return {"status": status, "node": next((node.name for node in status.nodes if node.id == status.answered_by), "")}
 
 

@@ -56,6 +56,6 @@ async def query_history(
     Each query has the fields of MetricQuery.
     """
     step = step_seconds or (max(STEP_SECONDS_MIN, seconds // POINTS) if seconds else 0)
-    reply = await view.look("Metrics/QueryMetrics", queries=list(queries), seconds=seconds, step_seconds=step)
+    reply = await view.read("Metrics/QueryMetrics", queries=list(queries), seconds=seconds, step_seconds=step)
     times = list(range(reply.start_unix_ms, reply.end_unix_ms + 1, reply.step_seconds * 1_000))
     return Recorded(unix_ms=times, results=list(reply.results), unreachable=list(reply.unreachable))

@@ -29,7 +29,7 @@ class Arguments(dict[str, str]):
     def __missing__(self, name: str) -> str:
         return ""
 
-    def words(self, name: str) -> list[str]:
+    def parse_names(self, name: str) -> list[str]:
         """Reads names that are separated by commas or spaces."""
         return self[name].replace(",", " ").split()
 
@@ -57,7 +57,7 @@ class View:
     arguments: Arguments
     """The URL's path variables, and the query parameters that the page declares in `Page.query`."""
 
-    async def look(self, method: str, /, **fields: object) -> Any:
+    async def read(self, method: str, /, **fields: object) -> Any:
         """Calls a read-only method such as "Jobs/ListJobs".
 
         Do not modify the reply, because it may be cached for a second and shared with other viewers.

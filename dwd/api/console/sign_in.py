@@ -42,7 +42,7 @@ class SignIn:
     def providers(self) -> list[str]:
         return list(self._context.sign_on.providers()) if self._context.sign_on else []
 
-    async def identify(self, form: Arguments, address: str) -> tuple[Peer, str]:
+    async def authenticate_form(self, form: Arguments, address: str) -> tuple[Peer, str]:
         """Authenticates a sign-in form, and returns the caller and the display name.
 
         The form holds either the code of a one-time link, or an API token's name (`user`) and secret (`key`).

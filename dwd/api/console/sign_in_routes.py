@@ -58,7 +58,7 @@ class SignInRoutes:
             )
         if path == SIGN_IN:
             form = await read_form(incoming)
-            authenticate = partial(self._sign_in.identify, form, address)
+            authenticate = partial(self._sign_in.authenticate_form, form, address)
             return await self._start_session(
                 incoming,
                 authenticate,

@@ -166,10 +166,10 @@ class Site:
         for route in self._routes:
             if route.method == method and (variables := route.template.match(path)) is not None:
                 parameters = {name: query[name] for name in route.target.query if query.get(name)}
-                return route.target, self._view(incoming.request, session, path, parameters | variables)
+                return route.target, self._build_view(incoming.request, session, path, parameters | variables)
         raise NotFound("console.no_page", "page not found", hint="choose a page from the menu")
 
-    def _view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
+    def _build_view(self, incoming: Request, session: Session, path: str, arguments: Mapping[str, str]) -> View:
         """Builds the `View` through which a page calls the admin API with the session's role."""
         role, api = self.sessions.role(session), self._api.bind_request(incoming)
         return View(api=api, clock=self._clock, peer=session.peer, role=role, path=path, arguments=Arguments(arguments))
@@ -207,7 +207,7 @@ class Site:
         try:
             done = await action(view, form)
         finally:  # an action that failed may have changed something too
-            self._changed()
+            self._refresh_after_change()
         _log.info("console action", who=str(view.peer), page=view.path, action=form["action"])
         secret = {"secret": done.secret} if done.secret else {}
         return json_reply({"message": done.message, "go_to": done.go_to, **secret})
@@ -219,7 +219,7 @@ class Site:
             _ = await anext(stream)
             reply = replace(reply, stream=stream)
         if route.method != "GET":
-            self._changed()
+            self._refresh_after_change()
         return replace(reply, headers={**reply.headers, "Content-Security-Policy": browsers.STORED_POLICY})
 
     async def _stream_while_allowed(self, chunks: _Chunks, session: Session) -> _Chunks:
@@ -234,7 +234,7 @@ class Site:
                 self.sessions.require_download_allowed(session)
                 yield chunk
 
-    def _changed(self) -> None:
+    def _refresh_after_change(self) -> None:
         """Clears cached API replies and re-renders live parts, after a request that may have changed the cluster."""
         self._api.forget()
         self.live.refresh()
@@ -255,7 +255,7 @@ class Site:
             return Reply(status=303, headers={"Location": with_query(SIGN_IN, next=url if url != ROOT else "")})
         trusted = session is not None and not session.ended and incoming.record.caller
         viewer = (
-            (session, self._view(incoming.request, session, head.raw_path, {}))
+            (session, self._build_view(incoming.request, session, head.raw_path, {}))
             if trusted and session is not None
             else None
         )

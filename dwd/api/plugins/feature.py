@@ -121,7 +121,7 @@ class ExtensionPoint(Generic[T]):
         """Returns an entry for `Feature.extensions`."""
         return Extension(self, reference, when)
 
-    async def in_use(self, context: object) -> list[T]:
+    async def load_active(self, context: object) -> list[T]:
         """Imports and returns the registered extensions whose `when` condition holds. Raises Unavailable."""
         return [await lazy.load(extension.reference) for extension in self.registered if extension.when(context)]
 

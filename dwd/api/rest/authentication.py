@@ -85,7 +85,9 @@ class Authenticator:
                 "the token was sent over plain HTTP and may have been intercepted",
                 hint="revoke the token and use HTTPS; if a proxy in front of dwd terminates TLS, set [rest] tls_proxy",
             )
-        return await self.identify(token, secret, _facts(head, sender, self._clock.unix_ms()), fresh=fresh)
+        return await self.identify(
+            token, secret, _build_request_facts(head, sender, self._clock.unix_ms()), fresh=fresh
+        )
 
     async def identify(self, token: str, word: str, facts: RequestFacts, *, fresh: bool = True) -> Principal:
         """Returns the principal of a token id if `word` is its secret. Raises Unauthenticated or Unavailable."""
@@ -149,7 +151,7 @@ def _build_caller(row: ApiTokenRow, user: UserRow | None, facts: RequestFacts, r
     return Caller(user=user.name, access_key=row.token, admin=user.admin, facts=facts, rights=rights)
 
 
-def _facts(head: RequestHead, sender: Sender, now_ms: int) -> RequestFacts:
+def _build_request_facts(head: RequestHead, sender: Sender, now_ms: int) -> RequestFacts:
     """Builds the inputs of S3 policy conditions. It omits x-amz- headers, which have no effect in this API."""
     query = {name: head.query[name] for name in ("delimiter", "prefix") if name in head.query}
     if "limit" in head.query:

@@ -8,7 +8,7 @@ from types import MappingProxyType
 
 from dwd.api.admin.rpc.invoker import AdminInvoker
 from dwd.api.rest.blobs.table import ENDPOINTS
-from dwd.api.rest.core.openapi import PATH, describe
+from dwd.api.rest.core.openapi import PATH, build_openapi_document
 from dwd.api.rest.core.operations import JSON, Answer, Content, Operation
 from dwd.api.rest.core.problems import encode
 from dwd.api.rest.core.routing import Template
@@ -40,7 +40,7 @@ def build_openapi_endpoint(endpoints: Iterable[Endpoint], version: str, tags: Ma
 
     @cache
     def encode_document() -> bytes:
-        return encode(describe(operations, version, tags))
+        return encode(build_openapi_document(operations, version, tags))
 
     async def serve_document(_exchange: Exchange) -> Reply:
         return Reply(headers={"Content-Type": JSON}, body=encode_document())

@@ -75,7 +75,9 @@ def region_probes(
     async def serve_region_probe(_exchange: Exchange) -> Reply:
         percent, current = await weight(), federation()
         elsewhere = (
-            "" if current is None else current.why_closed() or why_cut_off(current) or _explain_redirect(current)
+            ""
+            if current is None
+            else current.explain_write_refusal() or why_cut_off(current) or _explain_redirect(current)
         )
         region = CheckResult(name="region", reason=elsewhere or ("" if percent else _UPGRADED))
         return _build_reply(HealthReport(results=(*health.check_readiness().results, region)))

@@ -364,7 +364,7 @@ class RestServer:
         return Reply(status=problem["status"], headers=problem_headers(problem), body=encode(problem))
 
     def _report_failure(self, error: Exception, record: AccessRecord) -> Reply:
-        gateway_telemetry.failed(record.request_id, error)
+        gateway_telemetry.log_unexpected_error(record.request_id, error)
         return self._refuse(DwError("rest.failed", "internal error"), record)
 
     def _reject_malformed(self) -> web.StreamResponse:

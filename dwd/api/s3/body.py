@@ -116,7 +116,7 @@ class _Block:
             elif self._signed:
                 self._events.append(event)
 
-    def take(self) -> tuple[memoryview, list[Event]]:
+    def pop_contents(self) -> tuple[memoryview, list[Event]]:
         """Returns the data and chunk events received so far, and closes the block.
 
         A partial block is copied, to free the rest of its buffer.
@@ -274,7 +274,7 @@ class UploadBody:
             block.fill_from(self._waiting)
             if block.missing:
                 await self._fill_while_fast(block)
-            data, events = block.take()
+            data, events = block.pop_contents()
         except BaseException:
             block.close()  # the traceback must not keep the buffer
             raise

@@ -16,17 +16,17 @@ from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.errors import DwError
 from dwd.base.units import KIB, MIB
 from dwd.net.http.http import acknowledged_bytes
-from dwd.net.http.protocol import CLOSED, transfer_of
+from dwd.net.http.protocol import CLOSED, get_transfer
 from dwd.net.http.response import ResponseWriter
 from dwd.net.http.send_queue import (
     UNSENT_BYTES_LOW,
+    count_unsent_bytes,
     discard_on_close,
     estimate_writable_bytes,
-    unsent_bytes,
     wait_for_room,
 )
 from dwd.objects.download_pace import FAST_BYTES_PER_SECOND, DownloadPace, current_pace
-from dwd.objects.s3protocol.ascii_headers import ascii_header
+from dwd.objects.s3protocol.ascii_headers import encode_ascii_header
 from dwd.runtime.buffers import detach_views
 from dwd.runtime.files import Buffer
 
@@ -79,7 +79,7 @@ async def send(
         record.broken = error.code if isinstance(error, DwError) else ""
         return _abort_connection(request, record, _describe_failure(error))
     except Exception as error:  # noqa: BLE001  # left to aiohttp it would be answered, in the middle of the body
-        telemetry.failed(record.request_id, error)
+        telemetry.log_unexpected_error(record.request_id, error)
         record.broken = "gateway.failed"
         return _abort_connection(request, record, record.broken)
     finally:
@@ -103,12 +103,12 @@ async def _write_part(
     if pace is None:
         await _write_span(request, writer, span, record, idle_seconds)
         return
-    transfer = transfer_of(request)
+    transfer = get_transfer(request)
     sent, waited = record.bytes_out, transfer.waited_seconds
     await _write_span(request, writer, span, record, idle_seconds)
     if pace.span_bytes and writer.left != 0:
         connection = _require_socket(request)
-        if unsent_bytes(connection) >= UNSENT_BYTES_LOW:
+        if count_unsent_bytes(connection) >= UNSENT_BYTES_LOW:
             await _wait_for_client(request, idle_seconds, flush=True, unsent_max=UNSENT_BYTES_LOW)
         pace.record(record.bytes_out - sent, transfer.waited_seconds - waited, estimate_writable_bytes(connection))
 
@@ -148,7 +148,7 @@ async def _wait_for_client(
     count_acknowledged = partial(acknowledged_bytes, connection)
     check = None if pace is None or pace.is_slow else _SpeedCheck(count_acknowledged, pace)
     try:
-        with transfer_of(request):
+        with get_transfer(request):
             async with IdleTimeout(count_acknowledged, idle_seconds):
                 await request.writer.drain()
                 while flush and _is_buffering(request):
@@ -230,7 +230,7 @@ def _build_headers(reply: Reply, id_header: str, request_id: str) -> dict[str, s
     headers = {**reply.headers, "Server": _SERVER, id_header: request_id}
     if "".join(headers.values()).isascii():
         return headers
-    return {name: ascii_header(name, value) for name, value in headers.items()}
+    return {name: encode_ascii_header(name, value) for name, value in headers.items()}
 
 
 def _describe_failure(error: TimeoutError | ConnectionError | DwError) -> str:

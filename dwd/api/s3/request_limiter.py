@@ -27,7 +27,7 @@ from dwd.base.numbers import parse_number
 from dwd.base.units import KIB
 from dwd.net.http.http import acknowledged_bytes
 from dwd.net.http.limiter import ConnectionLimiter
-from dwd.net.http.protocol import GuardedProtocol, transfer_of
+from dwd.net.http.protocol import GuardedProtocol, get_transfer
 from dwd.net.http.transfer import TRANSFER_BYTES, RateCredit
 from dwd.runtime.budget import ByteBudget, Lease
 
@@ -58,7 +58,7 @@ class Ticket:
     __slots__ = ("place", "record", "request", "transfer", "transfers", "turn")
 
     def __init__(self, request: web.BaseRequest, record: AccessRecord) -> None:
-        self.request, self.record, self.transfer = request, record, transfer_of(request)
+        self.request, self.record, self.transfer = request, record, get_transfer(request)
         self.place: Lease | None = None
         self.turn: Lease | None = None
         self.transfers = 0

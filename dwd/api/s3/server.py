@@ -233,7 +233,7 @@ class S3Server:
         except DwError as error:
             return self._build_refusal(error, request.raw_path, record)
         except Exception as error:  # noqa: BLE001  # whatever it is, this client gets an answer and others go on
-            telemetry.failed(record.request_id, error)
+            telemetry.log_unexpected_error(record.request_id, error)
             return self._build_refusal(DwError("gateway.failed", "internal error"), request.raw_path, record)
 
     def _require_in_service(self, request: web.BaseRequest, headers: dict[str, str]) -> None:

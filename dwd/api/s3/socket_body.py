@@ -15,7 +15,7 @@ from aiohttp.web_protocol import RequestPayloadError
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
-from dwd.net.http.protocol import transfer_of
+from dwd.net.http.protocol import get_transfer
 from dwd.net.http.transfer import Transfer
 
 UNJOINED_BYTES_MIN = 16 * KIB
@@ -92,4 +92,4 @@ class SocketBody:
 
     @cached_property
     def _transfer(self) -> Transfer:
-        return transfer_of(self._request)
+        return get_transfer(self._request)

@@ -149,7 +149,7 @@ def record_abort(request_id: str, reason: str) -> None:
     _LOG.info("response aborted", request_id=request_id, reason=reason)
 
 
-def failed(request_id: str, error: BaseException) -> None:
+def log_unexpected_error(request_id: str, error: BaseException) -> None:
     """Logs an unexpected exception, which indicates a bug or memory corruption rather than a client error."""
     _LOG.error("request failed", request_id=request_id, exc_info=error)
 

@@ -38,7 +38,7 @@ class Problem:
     hint: str
 
 
-def suggest(word: str, choices: Iterable[str], otherwise: str = "") -> str:
+def suggest_spelling(word: str, choices: Iterable[str], otherwise: str = "") -> str:
     """Returns a "did you mean" hint for a misspelled word.
 
     If no choice is close, it returns `otherwise`. If that is empty, it returns a hint that lists all choices.
@@ -56,10 +56,10 @@ def explain_errors(error: ValidationError, schema: Mapping[str, Any], start: Key
         message, hint = _TEXTS.get(detail["type"], (detail["msg"].removeprefix("Value error, "), SCHEMA_HINT))
         if detail["type"] == "extra_forbidden":
             keys = list(_list_keys(schema, location[:-1], schema.get("$defs", {})))
-            message, hint = "unknown key", suggest(location[-1], keys) if keys else SCHEMA_HINT
+            message, hint = "unknown key", suggest_spelling(location[-1], keys) if keys else SCHEMA_HINT
         elif detail["type"] in {"literal_error", "enum"}:
             choices = re.findall("'([^']*)'", detail["ctx"]["expected"])
-            message, hint = "invalid value", suggest(str(detail["input"]), choices)
+            message, hint = "invalid value", suggest_spelling(str(detail["input"]), choices)
         elif detail["input"] is None:
             message, hint = "the value is missing", "add a value, or remove the key"
         yield Problem((*start, *location), message, hint)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.base import user_files
-from dwd.base.cluster_file.problems import PROBLEMS_MAX, REFERENCE_HINT, SECRET, KeyPath, suggest
+from dwd.base.cluster_file.problems import PROBLEMS_MAX, REFERENCE_HINT, SECRET, KeyPath, suggest_spelling
 from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, pack_content
 from dwd.base.cluster_file.yaml_text import build_config_error, parse_documents
 from dwd.base.errors import InvalidArgument
@@ -91,7 +91,7 @@ class ClusterFiles:
                 return secret
             if keeps_stored and name not in os.environ:
                 return None
-            hint = suggest(name, os.environ.keys() - {name}, "export it, or use {from_file: PATH}")
+            hint = suggest_spelling(name, os.environ.keys() - {name}, "export it, or use {from_file: PATH}")
             raise self._build_error(path, f"the variable {name[:100]} is empty or not set", hint)
         file = folder / name
         try:

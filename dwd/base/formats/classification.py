@@ -108,7 +108,7 @@ class Classification:
         """Whether any retention or legal hold is set."""
         return bool(self.retentions or self.holds)
 
-    def classes_of(self, key: str, tags: Mapping[str, str]) -> Classes:
+    def classify_object(self, key: str, tags: Mapping[str, str]) -> Classes:
         """Returns the classes of an object, or an empty set if it is unclassified."""
         return frozenset(label.data_class for label in self.labels if label.matches(key, tags))
 

@@ -136,7 +136,7 @@ class Purges:
 
     def start_or_poll(self, device: Device, order: int, buckets: frozenset[str]) -> int:
         """Starts the purge if it is new, and returns the number of volumes left. See `Purging.purge`."""
-        orders = self._get_orders(device)
+        orders = self._get_purges(device)
         if device.state is DeviceState.READ_ONLY:
             raise StorageFailed("blocks.device_read_only", f"device {hex_id(device.id)} is read-only")
         if order not in orders:
@@ -154,9 +154,9 @@ class Purges:
 
     def find_pending(self, device: Device) -> Purge | None:
         """Returns the oldest purge of the device that is not done."""
-        return next((search for search in self._get_orders(device).values() if search.volumes_left), None)
+        return next((search for search in self._get_purges(device).values() if search.volumes_left), None)
 
-    def _get_orders(self, device: Device) -> dict[int, Purge]:
+    def _get_purges(self, device: Device) -> dict[int, Purge]:
         """Returns the device's purges by ID. They are cleared if the device was reopened."""
         volumes, orders = device.volumes, self._orders.setdefault(device.id, {})
         if any(search.volumes is not volumes for search in orders.values()):

@@ -111,7 +111,7 @@ class ScrubWorker:
         """Scrubs the device's next few megabytes if they are due. Returns whether more is due immediately."""
         scrub, now_ms = await self._load_scrub(device), self._clock.unix_ms()
         if not scrub.state.current.running:
-            has_data = await scrub.device.volumes.run(scrub.device.volumes.index.holds_anything)
+            has_data = await scrub.device.volumes.run(scrub.device.volumes.index.has_fragments)
             if not scrub.state.is_due(now_ms, self.period_days, holds=has_data):
                 return False
             await scrub.begin()

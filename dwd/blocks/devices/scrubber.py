@@ -31,7 +31,7 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged, Place
-from dwd.blocks.devices.volumes.verified_read import check
+from dwd.blocks.devices.volumes.verified_read import verify_content
 from dwd.blocks.devices.volumes.volumes import Volumes
 
 STATE = "scrub.json"
@@ -186,7 +186,7 @@ def _verify(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
             file.drop_cache(place.offset, place.bytes)
             content = file.read_at(place.offset, place.bytes)
             file.drop_cache(place.offset, place.bytes)
-        check(key, place, content)
+        verify_content(key, place, content)
     except (Corrupt, StorageFailed) as error:
         return error if volumes.find_place(key) == place else None
     index = volumes.index

@@ -76,16 +76,16 @@ class LocalFragments:
         self, device: DeviceId, after: FragmentKey, limit: int, before: Stamp
     ) -> list[tuple[CopyKey, Owner | None]]:
         """Lists a page of fragments whose blocks are older than `before`, with their owners (`list_with_owners`)."""
-        return await list_with_owners(self._device(device), after, limit, before)
+        return await list_with_owners(self._get_device(device), after, limit, before)
 
     async def raise_fence(self, device: DeviceId, epoch: LayoutEpoch) -> None:
         """Makes the device reject writes whose placement table is older than `epoch`. Raises StorageFailed."""
-        target = self._device(device)
+        target = self._get_device(device)
         if epoch > target.fence.epoch:
             await target.run(lambda: target.fence.raise_to(epoch))
 
     async def put(self, fragment: PutFragment, *, deadline: float) -> None:
-        device = self._device(fragment.device)
+        device = self._get_device(fragment.device)
         async with (
             self._throttle(device.id, fragment.purpose, len(fragment.content), deadline),
             self._enforce_deadline(deadline),
@@ -98,7 +98,7 @@ class LocalFragments:
         If the combined write is refused, each fragment is retried alone. So a fragment that is refused, for example
         because its placement is outdated, does not fail the others. Raises Unavailable.
         """
-        device, purpose = self._device(fragments[0].device), fragments[0].purpose
+        device, purpose = self._get_device(fragments[0].device), fragments[0].purpose
         size = sum(len(fragment.content) for fragment in fragments)
         async with self._throttle(device.id, purpose, size, deadline):
             error = await self._try_write(device, fragments, deadline)
@@ -142,7 +142,7 @@ class LocalFragments:
 
     def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
         """Serves a client read from the page cache, or returns None. Raises Unavailable or StorageFailed."""
-        volumes, began = self._device(device).volumes, self._clock.monotonic()
+        volumes, began = self._get_device(device).volumes, self._clock.monotonic()
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None
         if span := tracing.begin_span("device.read", device=hex_id(device), cached=1):
@@ -157,7 +157,7 @@ class LocalFragments:
     async def _read_from_disk(
         self, device: DeviceId, key: FragmentKey, offset: int, length: int, deadline: float, purpose: Purpose
     ) -> Fetched:
-        target = self._device(device)
+        target = self._get_device(device)
         size = min(length, BLOCK_BYTES)
         budget = self._reading if purpose is Purpose.CLIENT else self.background
         async with (
@@ -173,19 +173,19 @@ class LocalFragments:
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._check_count(len(keys))
-        target = self._device(device)
+        target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             await target.delete(keys)
 
     async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
         self._check_count(len(copies))
-        target = self._device(device)
+        target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             await target.delete_copies(copies)
 
     async def delete_leftovers(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._check_count(len(keys))
-        target = self._device(device)
+        target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             await target.delete_leftovers(keys)
 
@@ -194,7 +194,7 @@ class LocalFragments:
     ) -> tuple[HeldFragment, ...]:
         """Lists the device's fragments of the given blocks. With `verify`, every page is read and checked."""
         self._check_count(len(blocks))
-        target = self._device(device)
+        target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             fragments = await target.held(blocks, verify=False)
         return (
@@ -207,7 +207,7 @@ class LocalFragments:
         Implements `dwd.blocks.devices.purges.Purging`.
         """
         async with self._enforce_deadline(deadline):
-            return self.purges.start_or_poll(self._device(device), order, buckets)
+            return self.purges.start_or_poll(self._get_device(device), order, buckets)
 
     async def _verify_fragment(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
         size = min(held.length, BLOCK_BYTES)
@@ -227,7 +227,7 @@ class LocalFragments:
     async def close(self) -> None:
         _ = await asyncio.gather(*(device.close() for device in self._devices.values()))
 
-    def _device(self, device: DeviceId) -> Device:
+    def _get_device(self, device: DeviceId) -> Device:
         target = self._devices.get(device)
         if target is None:
             raise _make_not_here_error(device)

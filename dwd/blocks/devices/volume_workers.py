@@ -50,12 +50,12 @@ class IndexWorker:
         self._local, self._steps = local, IsolatedSteps[Volumes](tasks)
 
     async def work(self) -> Progress:
-        changed = [volumes for volumes in list_open_volumes(self._local) if volumes.overlay_rows]
+        changed = [volumes for volumes in list_open_volumes(self._local) if volumes.unflushed_count]
         return await self._steps.run(changed, self._flush)
 
     async def _flush(self, volumes: Volumes) -> bool:
         await volumes.flush()
-        return volumes.overlay_rows >= OVERLAY_FLUSH_ROWS
+        return volumes.unflushed_count >= OVERLAY_FLUSH_ROWS
 
 
 @dataclass(slots=True)

@@ -26,11 +26,11 @@ def list_warnings(meta: MetaClient, bucket: str, policy: Policy, *, convert: boo
     return ()
 
 
-async def turn_off(meta: MetaClient, job: RunningJob) -> None:
+async def disable_auto_convert(meta: MetaClient, job: RunningJob) -> None:
     await _write_setting(meta, job, "off")
 
 
-async def reset(meta: MetaClient, job: RunningJob) -> None:
+async def reset_auto_convert(meta: MetaClient, job: RunningJob) -> None:
     """Returns the bucket's auto-convert setting to the cluster's value, if the bucket has it turned off."""
     if _is_off(meta, job.arguments["bucket"]):
         await _write_setting(meta, job, "")

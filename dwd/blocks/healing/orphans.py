@@ -181,7 +181,7 @@ class OrphanWorker:
         (after,) = decode_keys(memoryview(current.cursor)) if current.cursor else (FragmentKey(BlockId(b""), 0),)
         page = await self._read_page(device, after, options.page)
         owners = {copy: owner for copy, owner in page if owner is not None}
-        if unreferenced := await self._find_unnamed(device.id, owners):
+        if unreferenced := await self._find_unreferenced(device.id, owners):
             times = await self._read_times([owners[copy] for copy in unreferenced])
             positions = [position for position, (copy, _) in enumerate(page) if copy in unreferenced]
             first, last = positions[0], positions[-1]
@@ -213,11 +213,11 @@ class OrphanWorker:
         times = await self._read_times(list(owners.values()))
         if min(times) - suspects.shard_ms < self._options.grace_seconds * 1000 * PROVEN_SHARE:
             return
-        unreferenced = await self._find_unnamed(device.id, owners)
+        unreferenced = await self._find_unreferenced(device.id, owners)
         strays = {
             copy: row for copy, row in unreferenced.items() if row is not None and suspected[copy.key] == copy.copy
         }
-        whole = await self._find_complete(list(strays.values()))
+        whole = await self._find_complete_blocks(list(strays.values()))
         garbage = [copy for copy, row in unreferenced.items() if row is None or (copy in strays and row.block in whole)]
         if garbage:
             await device.delete_copies(garbage, deadline=self._new_deadline())
@@ -239,7 +239,7 @@ class OrphanWorker:
         before = stamp_from_unix_ms(max(0, self._clock.unix_ms() - int(self._options.grace_seconds * 1000)))
         return await device.aged(after, limit, before)
 
-    async def _find_unnamed(
+    async def _find_unreferenced(
         self, device: DeviceId, owners: Mapping[CopyKey, Owner]
     ) -> dict[CopyKey, StoredBlock | None]:
         """Returns the device's unreferenced copies, each with its block's row if there is one."""
@@ -254,7 +254,7 @@ class OrphanWorker:
         except Unavailable:  # a layout that is not known here (yet): nothing is certain
             return True
 
-    async def _find_complete(self, rows: Sequence[StoredBlock]) -> set[BlockId]:
+    async def _find_complete_blocks(self, rows: Sequence[StoredBlock]) -> set[BlockId]:
         """Returns the blocks that have all their fragments, according to both their rows and their devices."""
         expected: dict[DeviceId, set[FragmentKey]] = {}
         for row in rows:

@@ -111,7 +111,7 @@ class Presence:
     ) -> list[OwnedBlock]:
         if not devices:
             return []
-        places = [self._places(owned, devices) for owned in page]
+        places = [self._locate_on_devices(owned, devices) for owned in page]
         expected: dict[DeviceId, list[BlockId]] = {}
         for owned, holders in zip(page, places, strict=True):
             for device in set(holders.values()):
@@ -133,7 +133,7 @@ class Presence:
                 degraded.append((owned, mark_fragments_missing(owned.stored, missing)))
         return await self._commit_missing(group, degraded)
 
-    def _places(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
+    def _locate_on_devices(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
         """Returns the locations of the block's fragments that should be on `devices`."""
         try:
             where = locate_fragments(self._topology, owned.stored)

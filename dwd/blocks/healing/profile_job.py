@@ -178,7 +178,7 @@ class ProfileKind:
         row = await self._read_active_bucket(job.arguments["bucket"])
         policy, convert = parse_policy_arguments(row.policy, job.arguments)
         if is_auto(policy) and not convert:  # before the policy, which would start repair's conversions
-            await convert_option.turn_off(self._meta, job)
+            await convert_option.disable_auto_convert(self._meta, job)
         await job.control(
             SetBucketPolicy(
                 name=row.name,
@@ -190,7 +190,7 @@ class ProfileKind:
             )
         )
         if is_auto(policy) and convert:
-            await convert_option.reset(self._meta, job)
+            await convert_option.reset_auto_convert(self._meta, job)
 
     async def _notify_shards(self, job: RunningJob) -> None:
         _ = await self._require_policy(job)

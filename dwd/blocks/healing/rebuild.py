@@ -197,7 +197,7 @@ class Rebuilder:
         if report.unread:
             row = replace(row, missing=tuple(sorted({*row.missing, *report.unread})))
         views = await self._readers[run.purpose].read(
-            row, owner=_owner(block), offset=0, length=row.length, deadline=run.deadline
+            row, owner=_get_owner(block), offset=0, length=row.length, deadline=run.deadline
         )
         profile, places = parse_scheme(row.profile), locate_fragments(self._topology, row)
         size = profile.fragment_length(row.length)
@@ -222,7 +222,7 @@ class Rebuilder:
             length=len(content),
             partition=run.layout.partition_of(row.block),
             layout_epoch=run.layout.epoch,
-            owner=_owner(block),
+            owner=_get_owner(block),
             pages=pages,
         )
         fragment = PutFragment(
@@ -271,7 +271,7 @@ def _estimate_memory(block: BlockOrder) -> int:
     return (read + len(block.make)) * profile.fragment_length(block.owned.stored.length)
 
 
-def _owner(block: BlockOrder) -> Owner:
+def _get_owner(block: BlockOrder) -> Owner:
     return Owner(bucket=block.owned.bucket, key=block.owned.key)
 
 

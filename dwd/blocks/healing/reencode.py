@@ -124,7 +124,7 @@ class Reencoder:
         _REENCODED.add(1, scheme=new.profile)
         return ReencodeResult.STORED
 
-    async def upgrade(
+    async def reencode_if_needed(
         self, catalogue: BlockCatalogue, group: GroupId, owned: OwnedBlock, *, deadline: float
     ) -> ReencodeResult | None:
         """Re-encodes a block with the profile in its `wanted` field, if enough devices are now available.

@@ -173,7 +173,7 @@ class Repairer:
         results, works = [RepairResult() for _ in blocks], []
         for owned, result in zip(blocks, results, strict=True):
             try:
-                upgraded = await self._reencoder.upgrade(self._catalogue, group, owned, deadline=deadline)
+                upgraded = await self._reencoder.reencode_if_needed(self._catalogue, group, owned, deadline=deadline)
                 if upgraded is not None:
                     result.decoded = upgraded is ReencodeResult.STORED
                     result.outcome = Outcome.WHOLE if result.decoded else Outcome.GONE
@@ -281,7 +281,7 @@ class Repairer:
                 work.account.outcome = Outcome.GONE
             else:
                 work.account.fail(error)
-        await self._forget(
+        await self._delete_copies(
             {device: [c for c in copies if c.key.block in swapped] for device, copies in old_copies.items()}
         )
         await run_all([delete_all(self._fragments, self._clock, *entry) for entry in deleted.items()])
@@ -310,7 +310,7 @@ class Repairer:
         self._choose_substitutes(work, final, make)
         for index in fragments:
             current = work.places.get(index)
-            if final[index] is None and self._may_return(current) and index not in work.unread:
+            if final[index] is None and self._may_come_back(current) and index not in work.unread:
                 final[index] = current  # there is no better device, and this one may come back
         return _Plan(final=tuple(final), make=tuple(make))
 
@@ -330,7 +330,7 @@ class Repairer:
         ):
             final[index] = holder
 
-    def _may_return(self, device: DeviceId | None) -> bool:
+    def _may_come_back(self, device: DeviceId | None) -> bool:
         view = self._topology.devices().get(device) if device is not None else None
         return view is not None and view.health is not DeviceHealth.LOST
 
@@ -372,7 +372,7 @@ class Repairer:
             if (on_device := held.get(device))
         }
 
-    async def _forget(self, left: Mapping[DeviceId, list[CopyKey]]) -> None:
+    async def _delete_copies(self, left: Mapping[DeviceId, list[CopyKey]]) -> None:
         """Deletes copies on a best-effort basis. The orphan sweep removes any that remain."""
 
         async def delete(device: DeviceId, copies: list[CopyKey]) -> None:

@@ -121,7 +121,7 @@ class RepairWorker:
         """Keeps starting repair batches for every target device, until no work is left or TURN_SECONDS have passed."""
         until = self._clock.monotonic() + TURN_SECONDS
         while (seconds_left := until - self._clock.monotonic()) > 0:
-            self._hand_out()
+            self._start_batches()
             if not self._batches:
                 return Progress.IDLE
             events = [*self._batches, self._queue.watch_next_enqueue()]
@@ -134,7 +134,7 @@ class RepairWorker:
     async def close(self) -> None:
         await self._tasks.close()
 
-    def _hand_out(self) -> None:
+    def _start_batches(self) -> None:
         """Starts as many repair batches as the limits allow.
 
         Urgent batches are counted separately, so they never wait for throttled work.
@@ -147,9 +147,9 @@ class RepairWorker:
             items = self._queue.take(busy) if len(counts) < TARGETS_MAX else []
             if not items:
                 return
-            self._batches[self._tasks.spawn(self._heal(items), name="batch")] = (items[0].target, urgent)
+            self._batches[self._tasks.spawn(self._run_batch(items), name="batch")] = (items[0].target, urgent)
 
-    async def _heal(self, items: Sequence[Item]) -> None:
+    async def _run_batch(self, items: Sequence[Item]) -> None:
         """Repairs one batch of queued blocks, and records each block's result."""
         began, retries = self._clock.monotonic(), self._queue.retries
         try:

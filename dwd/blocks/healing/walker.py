@@ -259,11 +259,11 @@ class Walker:
         if last is not None and is_valid and walk.position == last.position and walk.devices is last.devices:
             return None
         walk.full = bool(walk.asking) or await self._needs_full_pass(shard, world)
-        if last is not None and is_valid and walk.full == last.full and self._is_resting(shard, last):
+        if last is not None and is_valid and walk.full == last.full and self._is_too_soon_to_recount(shard, last):
             return None
         return walk
 
-    def _is_resting(self, shard: _Shard, last: Walk) -> bool:
+    def _is_too_soon_to_recount(self, shard: _Shard, last: Walk) -> bool:
         if not last.full and not last.after:
             return False  # a single page of marked rows
         is_work_done = last.met_unmarked_work and shard.refill is None and self._queue.is_idle()

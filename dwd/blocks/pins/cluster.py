@@ -39,7 +39,7 @@ class _Contact:
     """True once the node has been logged as skipped for being down."""
 
     @property
-    def is_given_up(self) -> bool:
+    def is_silent_too_long(self) -> bool:
         return self.last_failed > self.first_failed + SILENCE_SECONDS
 
     @property
@@ -78,7 +78,7 @@ class ClusterPins:
 
     async def _try_node(self, node: NodeId, contact: _Contact, query: PinQuery) -> PinAnswer | None:
         if self._clock.monotonic() < contact.retry_at:
-            return PinAnswer() if query.checks_space or contact.is_given_up else None
+            return PinAnswer() if query.checks_space or contact.is_silent_too_long else None
         try:
             answer = await self._ask_node(node, query)
         except VersionRefused:  # release 1.2 has no pins
@@ -95,6 +95,6 @@ class ClusterPins:
         if now > contact.last_failed + FORGET_SECONDS:
             contact.first_failed = now
         contact.last_failed = now
-        if contact.is_given_up:
+        if contact.is_silent_too_long:
             _log.warning("collecting garbage despite a silent node's downloads", node=hex_id(node), error=error.message)
-        return contact.is_given_up
+        return contact.is_silent_too_long

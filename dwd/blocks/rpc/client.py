@@ -35,7 +35,7 @@ from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, count_bytes
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.links import Links
 from dwd.runtime.budget import ByteBudget, Lease
@@ -188,7 +188,7 @@ class FragmentClient(ABC):
 
         def send() -> asyncio.Future[memoryview]:
             return self._stream(node, device, streams.small if bulk < SMALL_BLOCK_BYTES else streams.large).ask(
-                request, size=size_of(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
+                request, size=count_bytes(request), deadline=deadline, tag=None, answer_bytes=answer_bytes, purpose=rank
             )
 
         def start(lease: Lease | None) -> asyncio.Future[T]:

@@ -26,7 +26,7 @@ from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.rpc import wire
 from dwd.net.rpc.exchange.carrier import Carrier
-from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, count_bytes
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
 from dwd.runtime.budget import ByteBudget
@@ -145,7 +145,7 @@ class _Requests:
         return wire.get_max_response_bytes(request)
 
     def size(self, answer: Pieces) -> int:
-        return size_of(answer)
+        return count_bytes(answer)
 
     def refusal(self, request: memoryview, error: Exception) -> Pieces:
         """Encodes the error response to a failed request. Unexpected errors are also logged."""

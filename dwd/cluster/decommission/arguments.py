@@ -11,7 +11,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, job_name, parse_hex_id
 from dwd.cluster.decommission.core.departure import Departure
 from dwd.meta.core.control.job_rows import arguments_of
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.meta.view import ControlView
@@ -58,7 +58,7 @@ def node_alone(view: ControlView, arguments: Mapping[str, str], *, kind: str, na
     wanted = arguments.get(name, "")
     if not wanted:
         raise InvalidArgument("node.not_named", f"missing node argument {name!r}")
-    node = node_named(view.topology(), wanted)
+    node = resolve_node(view.topology(), wanted)
     for job in view.live_jobs():
         if not job.kind.startswith("node.") or (job.kind, job.arguments) == (kind, arguments_of(arguments)):
             continue

@@ -67,7 +67,7 @@ class DeviceDrainKind:
         targets = [view for view in self._survey.topology.devices().values() if _can_receive_from(view, row.device)]
         if not targets:
             raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
-        warnings, conversions = await self._goals(row.device, force=force), tuple[str, ...]()
+        warnings, conversions = await self._check_survival_goals(row.device, force=force), tuple[str, ...]()
         needed_bytes, present = held.bytes, self._survey.layout()
         if present is not None and held.blocks:
             after = await self._plan_layout_without(present, row.device)
@@ -119,7 +119,7 @@ class DeviceDrainKind:
             raise SafetyRefused("device.no_room", message, hint="add capacity, or pass --force to move as much as fits")
         return (message,)
 
-    async def _goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
+    async def _check_survival_goals(self, device: DeviceId, *, force: bool) -> tuple[str, ...]:
         """Checks that all survival goals are still met without the device.
 
         If they are not, raises SafetyRefused, or returns warnings if `force` is set.

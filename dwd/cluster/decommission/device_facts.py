@@ -9,7 +9,7 @@ from typing import Protocol
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
-from dwd.meta.core.control.lookup import device_named, node_name
+from dwd.meta.core.control.lookup import node_name, resolve_device
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow
 from dwd.meta.jobs.kinds import JobPlan
@@ -54,7 +54,7 @@ def resolve_device_argument(topology: Topology, arguments: Mapping[str, str]) ->
     text = arguments.get(DEVICE, "")
     if set(arguments) - {DEVICE} or not text:
         raise InvalidArgument("device.arguments", f"the job takes exactly one argument: {DEVICE}")
-    return device_named(topology, text)
+    return resolve_device(topology, text)
 
 
 def format_device_name(topology: Topology, row: DeviceRow) -> str:

@@ -36,7 +36,7 @@ async def wait_for_downloads(
         return
     for group in survey.meta.shards():
         query = _ALL_GARBAGE
-        while readable := _select_up(survey, devices):
+        while readable := _select_up_devices(survey, devices):
             page = await survey.meta.read_group(group, query, deadline=survey.clock.monotonic() + ASK_SECONDS)
             local = (row.stored for row in page.rows if not is_remote_tier(row.stored.profile))
             blocks = tuple(row.block for row in local if _needs_devices(survey, row, readable, forced=forced))
@@ -56,7 +56,7 @@ def _needs_devices(survey: Survey, row: StoredBlock, leaving: set[DeviceId], *, 
         return False
     if not forced:
         return True
-    staying = _select_up(survey, holders) - leaving
+    staying = _select_up_devices(survey, holders) - leaving
     return sum(device in staying for device in holders) < parse_scheme(row.profile).data
 
 
@@ -68,6 +68,6 @@ async def _find_blocker(ask_pins: AskPins, blocks: tuple[BlockId, ...]) -> str:
     return "downloads that still read old blocks, for up to 12 hours" if pinned else ""
 
 
-def _select_up(survey: Survey, devices: Collection[DeviceId]) -> set[DeviceId]:
+def _select_up_devices(survey: Survey, devices: Collection[DeviceId]) -> set[DeviceId]:
     views = survey.topology.devices()
     return {device for device in devices if device in views and views[device].health is DeviceHealth.UP}

@@ -69,10 +69,10 @@ class DrainKind:
             raise Conflict("node.taken_back", f"{name} was undrained or removed while the job was running")
         match job.step:
             case 1:
-                await mover.move_votes(job, node, name=name)
+                await mover.wait_for_replica_moves(job, node, name=name)
             case 2:
                 await mover.remove_from_layout(job, node, successor=None)
-                _ = await mover.move_data(job, node, name=name, total=job.plan.total)
+                _ = await mover.wait_for_data_moves(job, node, name=name, total=job.plan.total)
             case 3:
                 await mover.set_node_state(job, node, DRAINED)
             case _:

@@ -90,7 +90,9 @@ class Mover:
         row = self._survey.meta.view.topology().node(node)
         return row is None or row.standing is NodeStanding.ACTIVE
 
-    async def move_votes(self, job: RunningJob, node: NodeId, *, name: str, everything: bool = False) -> None:
+    async def wait_for_replica_moves(
+        self, job: RunningJob, node: NodeId, *, name: str, everything: bool = False
+    ) -> None:
         """Waits until no Raft group has a member on the node.
 
         Every node has a replica of the control group, so a learner of that group may stay. With `everything`, this
@@ -140,7 +142,9 @@ class Mover:
             # The other layout may include the node, so this step is retried and checks again.
             raise Unavailable("node.layout_changed", "another layout was applied concurrently") from error
 
-    async def move_data(self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False) -> int:
+    async def wait_for_data_moves(
+        self, job: RunningJob, node: NodeId, *, name: str, total: int, forced: bool = False
+    ) -> int:
         """Waits until the metadata places no data on the node's devices, and returns the number of blocks left.
 
         With `forced`, the wait also ends when progress stops, so blocks may be left.

@@ -91,16 +91,18 @@ class RemoveKind:
             case 0:
                 await self._begin_removal(job, details)
             case 1:
-                await mover.move_votes(job, node, name=name)
+                await mover.wait_for_replica_moves(job, node, name=name)
             case 2:
                 await mover.remove_from_layout(job, node, successor=None)
-                left = await mover.move_data(job, node, name=name, total=job.plan.total, forced=details.forced)
+                left = await mover.wait_for_data_moves(
+                    job, node, name=name, total=job.plan.total, forced=details.forced
+                )
                 await job.report(cursor=str(left).encode(), flush=True)
             case 3:
                 await decommission_devices(job, mover, details)
                 await job.control(RemoveNode(node=node))
             case 4:
-                await mover.move_votes(job, node, name=name, everything=True)
+                await mover.wait_for_replica_moves(job, node, name=name, everything=True)
             case _:
                 raise InvariantViolation(f"node.remove has no step {job.step}")
 

@@ -99,13 +99,13 @@ class ReplaceKind:
             case 1:
                 await mover.remove_from_layout(job, node, successor=details.successor_id)
             case 2:
-                await mover.move_votes(job, node, name=name)
+                await mover.wait_for_replica_moves(job, node, name=name)
             case 3:
-                _ = await mover.move_data(job, node, name=name, total=job.plan.total, forced=details.forced)
+                _ = await mover.wait_for_data_moves(job, node, name=name, total=job.plan.total, forced=details.forced)
             case 4:
                 await self._remove_old_node(job, details)
             case 5:
-                await mover.move_votes(job, node, name=name, everything=True)
+                await mover.wait_for_replica_moves(job, node, name=name, everything=True)
             case _:
                 raise InvariantViolation(f"node.replace has no step {job.step}")
 

@@ -22,7 +22,7 @@ from dwd.cluster.decommission.device_facts import (
 )
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobState
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow
@@ -143,7 +143,7 @@ def _select_devices(topology: Topology, arguments: Mapping[str, str]) -> list[De
         return [row]
     rows = [row for row in topology.devices if row.state not in FINAL_STATES]
     if NODE in arguments:
-        node = node_named(topology, arguments[NODE])
+        node = resolve_node(topology, arguments[NODE])
         rows = [row for row in rows if row.node == node.node]
     return rows
 

@@ -29,7 +29,7 @@ from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.preflight import Preflight, run_preflight_checks
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, list_absences
-from dwd.meta.core.control.lookup import node_named, nodes_in_zone
+from dwd.meta.core.control.lookup import nodes_in_zone, resolve_node
 from dwd.meta.core.control.rows import Liveness, NodeRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.runtime.concurrency import fan_out
@@ -76,7 +76,7 @@ class DomainFailover:
                 f'{self.name} requires a {self._level}; drain must be at most 10m, and return must be "yes"',
                 hint=f"see `dwctl failover {self._level} --help`",
             )
-        rows = (node_named(topology, wanted),) if self._level == "node" else nodes_in_zone(topology, wanted)
+        rows = (resolve_node(topology, wanted),) if self._level == "node" else nodes_in_zone(topology, wanted)
         subject = rows[0].name if self._level == "node" else f"zone {wanted}"
         away = list_absences(topology, FAILOVER)
         if "return" in arguments:

@@ -20,7 +20,7 @@ from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.successors import best_successors, list_leader_candidates, priority_of
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
-from dwd.meta.core.control.lookup import node_name, node_named
+from dwd.meta.core.control.lookup import node_name, resolve_node
 from dwd.meta.core.leaderships import Move
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -75,7 +75,7 @@ class LeaderFailover:
         )
         if best is None:
             raise SafetyRefused("failover.last_voter", f"no other voter could lead {group.name}", hint=_SEE)
-        target = node_named(topology, to).node if to else best
+        target = resolve_node(topology, to).node if to else best
         old, new = node_name(topology, group.leader), node_name(topology, target)
         if target == group.leader:
             raise Conflict("failover.leads_already", f"{new} is already the leader of {group.name}", hint=_SEE)
@@ -95,7 +95,7 @@ class LeaderFailover:
         )
 
     def _plan_all(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
-        row, takers = node_named(self._survey.meta.view.topology(), wanted), self._parts.handing.get_eligible_nodes()
+        row, takers = resolve_node(self._survey.meta.view.topology(), wanted), self._parts.handing.get_eligible_nodes()
         led = [group for group in groups if group.leader == row.node]
         if heirless := [group.name for group in led if not list_leader_candidates(group, takers)]:
             raise SafetyRefused(

@@ -22,7 +22,7 @@ from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.failover.core.successors import eligible_nodes, plan_failback_moves, plan_failover_moves
 from dwd.cluster.failover.history import History
-from dwd.meta.core.absences import barred_from_leading
+from dwd.meta.core.absences import find_nodes_barred_from_leading
 from dwd.meta.core.audit.commands import GetTrailHead
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import ListJobs
@@ -53,7 +53,9 @@ class LeaderHandover:
 
     def get_preferred_nodes(self) -> frozenset[NodeId]:
         """Returns the eligible nodes that the leader balancer also allows to lead, so it will not undo a transfer."""
-        return self.get_eligible_nodes() - barred_from_leading(self._meta.view.topology(), self._clock.unix_ms())
+        return self.get_eligible_nodes() - find_nodes_barred_from_leading(
+            self._meta.view.topology(), self._clock.unix_ms()
+        )
 
     async def transfer_away(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Transfers all leaderships away from the nodes in `going`, and retries until those nodes lead no group.

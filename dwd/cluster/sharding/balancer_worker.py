@@ -66,7 +66,7 @@ class BalancerWorker:
         """The load history of each shard. Empty until this node has led the control group for a window."""
         return self._balancer.watches if self._balancer else {}
 
-    def busy_shard_loads(self) -> dict[GroupId, float]:
+    def get_busy_shard_loads(self) -> dict[GroupId, float]:
         """Returns the operations per second of the shards that are busy enough to affect leader balancing."""
         least = NOTABLE_SHARE * read_sharding_rules(self._meta.view.topology()).operations_limit
         loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())

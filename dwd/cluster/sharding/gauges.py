@@ -48,7 +48,7 @@ class Gauges:
                 windows.close(now, length)
         return Progress.IDLE
 
-    async def tell(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
+    async def build_reports(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
         """Returns load reports for the local replicas of `groups`, or for all local shards if `groups` is empty.
 
         Raises Unavailable if this node has no copy of the cluster topology.
@@ -61,7 +61,7 @@ class Gauges:
             leads = await self._read_leadership(group)
             now, writes = self._clock.monotonic(), leads is not None
             load = windows.load(now, length, with_writes=writes)
-            key_load = windows.load_by_key(now, with_writes=writes) if keys else None
+            key_load = windows.compute_load_by_key(now, with_writes=writes) if keys else None
             reports.append(Report(group=group, node=self._node, load=load, leads=leads, keys=key_load))
         return reports
 
@@ -70,7 +70,7 @@ class Gauges:
 
         The first counts of a newly seen replica are dropped, so that log replay does not count as load.
         """
-        before, counted, now = self._windows, self._meter.take(), self._clock.monotonic()
+        before, counted, now = self._windows, self._meter.pop_counters(), self._clock.monotonic()
         for group in before.keys() & counted.keys():
             before[group].add(counted[group])
         here = set(self._meta.shards()).intersection(self._host.groups())

@@ -44,7 +44,7 @@ class MergeKind:
         steps, topology = self._steps, await self._steps.read_topology()
         left, start, cut = parse_shard_argument(arguments, topology.shard_map)
         right = next((shard.group for shard in topology.shard_map.ranges if shard.start == cut), None)
-        if right is None or (span := topology.shard_map.span_of(right)) is None:
+        if right is None or (span := topology.shard_map.find_key_range(right)) is None:
             hint = "specify the left one of two adjacent shards; see `dwctl shard list`"
             raise InvalidArgument(
                 "shard.no_neighbour", f"shard {left} is the last shard and has no right neighbor", hint=hint

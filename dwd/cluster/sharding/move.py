@@ -30,7 +30,7 @@ from dwd.meta.core import pins
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.job_rows import arguments_of
-from dwd.meta.core.control.lookup import node_name, node_named
+from dwd.meta.core.control.lookup import node_name, resolve_node
 from dwd.meta.core.control.queries import GetTopology, Topology
 from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.core.membership import find_pinned_members
@@ -98,9 +98,9 @@ class MoveKind:
         shard = next((facts for facts in shards if facts.group == group and facts.leader), None)
         if shard is None:
             raise _no_leader_error(group)
-        source = node_named(topology, arguments["from"]).node
+        source = resolve_node(topology, arguments["from"]).node
         named = arguments.get("to")
-        target = node_named(topology, named).node if named else choose_move_target(topology, shards, shard, source)
+        target = resolve_node(topology, named).node if named else choose_move_target(topology, shards, shard, source)
         return _build_plan(
             topology, shard, source, _check_target(topology, shard, source, target, force=force), force=force
         )

@@ -167,13 +167,13 @@ class Resharder:
                 first.closed_for != change.id
             ):  # this copy of the control state is old, and `change` was aborted long ago
                 return False
-            if not await self._found(change, missing, first):
+            if not await self._create_children(change, missing, first):
                 return False
         if not change.published:
             await self._publish(change, children)
         if self._node not in change.born:
             note = NoteResharding(resharding=change.id, node=self._node, born=True)
-            await self._meta.control(note, deadline=self._soon())
+            await self._meta.control(note, deadline=self._make_deadline())
         return False
 
     async def _read_state(self, change: Resharding, parent: GroupId) -> ShardStanding:
@@ -185,16 +185,18 @@ class Resharder:
         standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
         if standing.closed_for or not _may_close(change):
             return standing
-        return await self._local.answer(parent, GetShardStanding(), deadline=self._soon())
+        return await self._local.answer(parent, GetShardStanding(), deadline=self._make_deadline())
 
     async def _copy_parents(self, change: Resharding, children: list[GroupId]) -> bool:
         """Copies more of the parents, and reports when this voter is ready. Returns whether pages are left."""
         self._mirrored.update(change.parents)
         for parent in change.parents:
-            if not await self._with_mirrors(parent, lambda mirrors: mirrors.copy_next_pages(children)):
+            if not await self._run_on_copies(parent, lambda mirrors: mirrors.copy_next_pages(children)):
                 return True
         if self._node not in change.ready and all(map(self._is_voter_of, change.parents)):
-            await self._meta.control(NoteResharding(resharding=change.id, node=self._node), deadline=self._soon())
+            await self._meta.control(
+                NoteResharding(resharding=change.id, node=self._node), deadline=self._make_deadline()
+            )
         return False
 
     def _is_voter_of(self, parent: GroupId) -> bool:
@@ -207,11 +209,11 @@ class Resharder:
         status = self._host.status(parent)
         return any(voter.replica == status.replica for voter in status.configuration.voters())
 
-    async def _found(self, one: Resharding, unborn: list[GroupId], first: ShardStanding) -> bool:
+    async def _create_children(self, one: Resharding, unborn: list[GroupId], first: ShardStanding) -> bool:
         """Creates the local replicas of the children. Returns whether they now run here."""
         for parent_group in one.parents[1:]:
             with suppress(WrongShard):  # it is closed already
-                await self._meta.shard(parent_group, CloseShard(resharding=one.id), deadline=self._soon())
+                await self._meta.shard(parent_group, CloseShard(resharding=one.id), deadline=self._make_deadline())
             if not (await self._read_state(one, parent_group)).closed_for:
                 return False
         replica = self._host.status(one.parents[0]).replica
@@ -219,7 +221,7 @@ class Resharder:
             return False
         self._meta.freshness.require()  # an old copy of control could found a replica again that was removed since
         for child in unborn:
-            copies = [await self._with_mirrors(parent, partial(Mirrors.finish, child=child)) for parent in one.parents]
+            copies = [await self._run_on_copies(parent, partial(Mirrors.finish, child=child)) for parent in one.parents]
             await self._host.found(child, replica, partial(self._databases.make_child, copies, one, child))
             self._founded.add(child)
             _log.info("shard created", group=child, parents=one.parents)
@@ -229,8 +231,8 @@ class Resharder:
         """Adds the children to the shard map once they serve. Every voter tries, so no single one can delay it."""
         if all(map(self._host.leader_node, children)):
             for child in children:
-                await self._meta.read_group(child, GetShardStanding(), deadline=self._soon())
-            await self._meta.control(PublishResharding(resharding=one.id), deadline=self._soon())
+                await self._meta.read_group(child, GetShardStanding(), deadline=self._make_deadline())
+            await self._meta.control(PublishResharding(resharding=one.id), deadline=self._make_deadline())
 
     async def _end_if_over(self, change: Resharding) -> None:
         """Ends a resharding that is complete, or whose job ended before any parent closed."""
@@ -239,11 +241,11 @@ class Resharder:
             over = set(change.born) >= set(change.voters) or waited >= self._stragglers_seconds
         else:
             running = any(row.job == change.job for row in self._meta.view.live_jobs())
-            over = not running and await abort_resharding(self._meta, change, deadline=self._soon())
+            over = not running and await abort_resharding(self._meta, change, deadline=self._make_deadline())
         if over:
             if self._before_end is not None:
                 await self._before_end()
-            await self._meta.control(EndResharding(resharding=change.id), deadline=self._soon())
+            await self._meta.control(EndResharding(resharding=change.id), deadline=self._make_deadline())
 
     async def _drop_leftovers(self, shard_map: ShardMap) -> None:
         """Discards unneeded copies, and drops the replicas of shards that were replaced."""
@@ -262,13 +264,13 @@ class Resharder:
                 await self._host.drop_replica(group)
                 self._stored.remove(group)
             elif group in self._mirrored and self._host.serves(group):
-                await self._with_mirrors(group, Mirrors.discard)
+                await self._run_on_copies(group, Mirrors.discard)
             self._mirrored.discard(group)
 
-    async def _with_mirrors(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
+    async def _run_on_copies(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
         return await self._host.examine(group, lambda _machine: _guard_copy(work, self._databases.mirrors(group)))
 
-    def _soon(self) -> float:
+    def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
 
 

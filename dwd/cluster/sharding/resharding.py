@@ -84,7 +84,7 @@ class Steps:
             if topology.shard_map.resharding_of(parent) is not None:
                 raise _busy_error(parent, "is being split or merged")
             present = decode_configuration((await self._require_ready(parent)).configuration)
-            if away := _list_down(topology, [voter.node for voter in data_voters(present).members]):
+            if away := _list_down_voters(topology, [voter.node for voter in data_voters(present).members]):
                 raise _voter_down_error(parent, away)
             if present.is_joint or membership.list_pending_changes(
                 membership.compute_target_members(topology, parent, present), present
@@ -163,7 +163,7 @@ class Steps:
         If a voter is down, or is not ready by the deadline `patience`, this aborts the change and raises SafetyRefused.
         If the parent has closed already, the change cannot be aborted and goes on.
         """
-        away = _list_down(topology, one.voters)
+        away = _list_down_voters(topology, one.voters)
         waiting = _describe_wait(topology, one.voters, one.ready, "copy the shard")
         if away or (waiting and self._clock.monotonic() > patience):
             if not await abort_resharding(self.meta, one, deadline=self.soon()):
@@ -240,7 +240,7 @@ def _find_resharding(job: RunningJob, topology: Topology) -> Resharding | None:
     return next((change for change in topology.shard_map.reshardings if change.job == job.id), None)
 
 
-def _list_down(topology: Topology, voters: Sequence[NodeId]) -> list[str]:
+def _list_down_voters(topology: Topology, voters: Sequence[NodeId]) -> list[str]:
     rows = {node: topology.node(node) for node in voters}
     return [node_name(topology, node) for node, row in rows.items() if row is None or row.liveness is not Liveness.UP]
 

@@ -84,7 +84,7 @@ class SplitKind:
             return job.conclude(
                 f"Shard {decode_resharding_details(job).parents[0]} was split, and the new shards have changed since."
             )
-        span = self._steps.meta.view.topology().shard_map.span_of(children[-1])
+        span = self._steps.meta.view.topology().shard_map.find_key_range(children[-1])
         at = "" if span is None else f" at {key_text(span[0])}"
         return job.conclude(
             f"Shard {decode_resharding_details(job).parents[0]} was split{at} into {' and '.join(map(str, children))}."

@@ -50,7 +50,7 @@ class Assessor:
         """Takes a snapshot of the cluster's groups, devices, layouts and block counts."""
         survey = self.survey
         groups, spaces, (stock, epochs) = await asyncio.gather(
-            survey.read_stable_groups(), survey.fleet.spaces(), self._stored()
+            survey.read_stable_groups(), survey.fleet.spaces(), self._read_block_counts()
         )
         topology = self._meta.view.topology()
         named = (row.epoch for row in topology.layouts if row.epoch in epochs or (stock.silent and not row.retired))
@@ -83,7 +83,7 @@ class Assessor:
             goals.append(BucketGoal(bucket=name, policy=policy, shards=shards[name], stock=stock))
         return await self.survey.aside(partial(_check_goals, snapshot, goals))
 
-    async def _stored(self) -> tuple[BlockCounts, frozenset[LayoutEpoch]]:
+    async def _read_block_counts(self) -> tuple[BlockCounts, frozenset[LayoutEpoch]]:
         async def read_counts(group: GroupId, deadline: float) -> tuple[Sequence[Holding], list[LayoutEpoch]]:
             counts = await self._meta.read_group(group, GetCounts(), deadline=deadline)
             held = await self._read_holdings((EVERY_BUCKET, group), deadline)

@@ -30,7 +30,7 @@ class Alerting:
 async def _gather_facts(context: FeatureContext) -> Alerting:
     snapshot = await alert_service(context).snapshot(nearby=True)
     dead = count_dead_letters(snapshot.stored.deliveries.values())
-    return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.unrouted_rules(), dead_letters=dead)
+    return Alerting(channels=len(snapshot.config.channels), unheard=snapshot.list_unrouted_rules(), dead_letters=dead)
 
 
 @check(

@@ -111,7 +111,7 @@ class Evaluator:
         """Runs the rules' queries. Returns the readings, and an error message for each time span whose query failed."""
         needs: dict[Span, list[Need]] = defaultdict(list)
         wanted = (need for rule in rules for need in self._last[rule.name].needs)
-        for need in dict.fromkeys((UPTIME.query_over(), LEADERLESS.query_over(), MEMBER_DOWN.query_over(), *wanted)):
+        for need in dict.fromkeys((UPTIME.build_query(), LEADERLESS.build_query(), MEMBER_DOWN.build_query(), *wanted)):
             needs[need.span].append(need)
         series: dict[Need, tuple[Series, ...]] = {}
         silent, failures = set[str](), {}
@@ -138,10 +138,10 @@ def _choose_period(rule: Rule) -> int:
 
 
 def _add_node_states(readings: Readings, *, new_leader: bool) -> Readings:
-    members, reporting = MEMBER_DOWN.latest_values(readings), LEADERLESS.latest_values(readings)
+    members, reporting = MEMBER_DOWN.get_latest_values(readings), LEADERLESS.get_latest_values(readings)
     unready = (
         key
-        for key, seconds in UPTIME.latest_values(readings).items()
+        for key, seconds in UPTIME.get_latest_values(readings).items()
         if seconds < SETTLE_SECONDS or key not in reporting
     )
     return replace(

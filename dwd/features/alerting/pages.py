@@ -27,29 +27,29 @@ def _split_matchers(text: str) -> list[str]:
 
 async def _load_open_alerts(view: View) -> Values:
     matchers = _split_matchers(view.arguments["match"])
-    return {"found": await view.look("Alerts/ListAlerts", matchers=matchers, limit=OPEN_MAX)}
+    return {"found": await view.read("Alerts/ListAlerts", matchers=matchers, limit=OPEN_MAX)}
 
 
 async def _load_silences(view: View) -> Values:
-    return {"silences": (await view.look("Alerts/ListSilences")).silences, "now_unix_ms": view.clock.unix_ms()}
+    return {"silences": (await view.read("Alerts/ListSilences")).silences, "now_unix_ms": view.clock.unix_ms()}
 
 
 async def _load_resolved(view: View) -> Values:
     since, matchers = view.clock.unix_ms() - HISTORY_DAYS * DAY_MS, _split_matchers(view.arguments["match"])
-    history = await view.look("Alerts/ListAlertHistory", since_unix_ms=since, matchers=matchers, limit=RESOLVED_MAX)
+    history = await view.read("Alerts/ListAlertHistory", since_unix_ms=since, matchers=matchers, limit=RESOLVED_MAX)
     return {"found": history, "days": HISTORY_DAYS}
 
 
 async def _load_rules(view: View) -> Values:
-    return {"rules": (await view.look("Alerts/ListAlertRules")).rules}
+    return {"rules": (await view.read("Alerts/ListAlertRules")).rules}
 
 
 async def _load_alert(view: View) -> Values:
-    return {"found": await view.look("Alerts/GetAlert", id=view.arguments["alert"])}
+    return {"found": await view.read("Alerts/GetAlert", id=view.arguments["alert"])}
 
 
 async def _load_alert_page(view: View) -> Values:
-    alert = (await view.look("Alerts/GetAlert", id=view.arguments["alert"])).alert
+    alert = (await view.read("Alerts/GetAlert", id=view.arguments["alert"])).alert
     labels = {"rule": alert.rule, **dict(sorted(alert.labels.items()))}
     return {"matchers": shlex.join(f"{name}={value}" for name, value in labels.items() if name != "severity")}
 

@@ -69,7 +69,7 @@ def _explain_delivery(snapshot: AlertSnapshot, alert: Alert) -> Iterator[Reason]
             yield Reason(about=f"delivery to {delivery.channel}", waits_for=what, next="dwctl alert outbox list")
     if alert.state is not State.FIRING:
         return
-    if muted := snapshot.muting.why_muted(alert):
+    if muted := snapshot.muting.find_mute_reason(alert):
         command = "dwctl alert list" if muted.startswith("alert ") else "dwctl alert silence list"
         yield Reason(about="the notification", waits_for=f"{muted} to end", next=command)
     elif incident is None:

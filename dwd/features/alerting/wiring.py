@@ -50,7 +50,7 @@ def alert_service(context: FeatureContext) -> AlertService:
     channels = ChannelSender(ChannelStore(meta=meta, clock=clock, ring=context.keyring()), clock)
     store = EngineStore(meta, clock, host.unix_ms)
 
-    def config() -> AlertContext:
+    def get_config() -> AlertContext:
         topology = meta.view.topology()
         return AlertContext(
             cluster=topology.cluster.name if topology.cluster else cluster_id,
@@ -68,19 +68,19 @@ def alert_service(context: FeatureContext) -> AlertService:
     quorum = ControlQuorum(context.node, host, meta, clocks, clock, election_seconds=election_seconds)
     dispatch = partial(workers.wake, NotificationDispatcher.name)
     evaluator = Evaluator(cluster_history(context), clock)
-    evaluation = Evaluation(store, evaluator, config=config, leads=leads, on_round=dispatch, clock=clock, rng=rng)
+    evaluation = Evaluation(store, evaluator, config=get_config, leads=leads, on_round=dispatch, clock=clock, rng=rng)
     dispatcher = NotificationDispatcher(
-        store, channels, context.tasks, tenure=evaluation.tenure, on_done=dispatch, rng=rng
+        store, channels, context.tasks, tenure=evaluation.get_fencing_token, on_done=dispatch, rng=rng
     )
     quorum_loss = QuorumLossNotifier(
         store,
         channels,
         context.tasks,
         quorum=quorum,
-        why_unwritable=evaluation.why_unwritable,
+        why_unwritable=evaluation.get_write_error,
         outage_file=OutageFile(context.files, context.paths.outage),
         quiet_at=lambda: workers.quiet.confirmed_at,
-        config=config,
+        config=get_config,
         clock=clock,
         rng=rng,
     )
@@ -88,13 +88,18 @@ def alert_service(context: FeatureContext) -> AlertService:
         workers.add(worker, pace=PACE_FULL)
 
     def begin_if_due() -> None:
-        if leads() and evaluation.tenure() is None:
+        if leads() and evaluation.get_fencing_token() is None:
             workers.wake(evaluation.name)
 
     context.stack.callback(host.watch(CONTROL_GROUP, lambda *_: workers.wake(evaluation.name)))
     context.stack.callback(meta.view.watch(begin_if_due, frozenset({Part.TOPOLOGY})))  # a new version touches it
-    exported = gauges.export_gauges(lambda: store.last_state if evaluation.tenure() else None, channels)
+    exported = gauges.export_gauges(lambda: store.last_state if evaluation.get_fencing_token() else None, channels)
     context.stack.enter_context(exported)
     return AlertService(
-        store=store, config=config, unix_ms=host.unix_ms, quorum=quorum, evaluation=evaluation, quorum_loss=quorum_loss
+        store=store,
+        config=get_config,
+        unix_ms=host.unix_ms,
+        quorum=quorum,
+        evaluation=evaluation,
+        quorum_loss=quorum_loss,
     )

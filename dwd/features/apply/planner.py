@@ -18,7 +18,7 @@ from pydantic import SecretStr, ValidationError
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField
 from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import METHODS, require_may_call
-from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT, KeyPath, Problem, explain_errors, suggest
+from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT, KeyPath, Problem, explain_errors, suggest_spelling
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.features.apply.entries import Fields, find_format
@@ -64,7 +64,7 @@ class Planner:
         document: dict[str, Any] = {section: {} for section in sections}
         for section in list(document or self._handlers):
             if section not in self._handlers:
-                hint = suggest(section, self._handlers)
+                hint = suggest_spelling(section, self._handlers)
                 raise InvalidArgument("config.invalid", f"unknown section {section[:64]!r}", hint=hint)
             handler = self._handlers[section]
             require_may_call(self._role, PREFIX + handler.read_method)
@@ -74,7 +74,9 @@ class Planner:
 
     async def plan(self, document: Mapping[str, Mapping[str, Any]]) -> Plan:
         for section in sorted(document.keys() - self._handlers.keys())[:PROBLEMS_MAX]:
-            self._plan.problems.append(Problem((section,), "unknown section", suggest(section, self._handlers)))
+            self._plan.problems.append(
+                Problem((section,), "unknown section", suggest_spelling(section, self._handlers))
+            )
         sections = [section for section in self._handlers if section in document]
         for section in sections:
             await self._plan_puts(section, document[section])
@@ -178,7 +180,9 @@ class Planner:
                     if exists or len(self._plan.problems) >= PROBLEMS_MAX:
                         continue
                     message = f"{target.kind}/{target.name[:64]} is neither in the cluster nor in the file"
-                    hint = suggest(target.name, [*given, *stored][:2_000], f"add it to the section {target.kind}")
+                    hint = suggest_spelling(
+                        target.name, [*given, *stored][:2_000], f"add it to the section {target.kind}"
+                    )
                     self._plan.problems.append(Problem((section, name, target.field_name), message, hint))
 
     async def _check_unused(self) -> None:

@@ -4,7 +4,7 @@ from dwd.base.ids import AUDIT_GROUP
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, increase, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, increase
 from dwd.runtime.observability.query import NODE
 
 _RUNBOOK = "docs/how-to/audit-log.md#repair-the-audit-log"
@@ -13,7 +13,7 @@ RULES = (
     Rule(
         name="AuditTrailBehind",
         condition=Threshold(
-            level("dwd.audit.behind", NODE, unit=Unit.SECONDS),
+            build_gauge_signal("dwd.audit.behind", NODE, unit=Unit.SECONDS),
             Is.ABOVE,
             15,
             "The oldest pending audit event is {value} old",
@@ -37,7 +37,7 @@ RULES = (
     Rule(
         name="AuditTrailFull",
         condition=Threshold(
-            level("dwd.audit.full", NODE),
+            build_gauge_signal("dwd.audit.full", NODE),
             Is.ABOVE,
             0,
             "Level {value} (1: anonymous requests are rejected, 2: all requests are rejected)",
@@ -96,7 +96,7 @@ RULES = (
     Rule(
         name="AuditAnchorBehind",
         condition=Threshold(
-            level("dwd.audit.anchor.behind", "anchor", unit=Unit.SECONDS),
+            build_gauge_signal("dwd.audit.anchor.behind", "anchor", unit=Unit.SECONDS),
             Is.ABOVE,
             3 * HOUR,
             "The oldest unanchored root is {value} old",

@@ -28,7 +28,7 @@ def _parse_filter(view: View) -> dict[str, object]:
 
 
 async def _load_status(view: View) -> Values:
-    return {"found": await view.look("Audit/GetAuditStatus")}
+    return {"found": await view.read("Audit/GetAuditStatus")}
 
 
 async def _load_records(view: View) -> Values:

@@ -3,7 +3,7 @@
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, increase, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, flag, increase
 from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.runtime.observability.query import NODE
 
@@ -17,7 +17,7 @@ RULES = (
     Rule(
         name="JobStuck",
         condition=Threshold(
-            level("dwd.jobs.stalled", "job_id", "kind", unit=Unit.SECONDS, of_leader=True),
+            build_gauge_signal("dwd.jobs.stalled", "job_id", "kind", unit=Unit.SECONDS, of_leader=True),
             Is.ABOVE,
             HOUR,
             "No progress for {value}",
@@ -49,7 +49,9 @@ RULES = (
     ),
     Rule(
         name="BackupLate",
-        condition=Threshold(level("dwd.backup.policy_alarms", "policy", of_leader=True), says="Policy alarms: {value}"),
+        condition=Threshold(
+            build_gauge_signal("dwd.backup.policy_alarms", "policy", of_leader=True), says="Policy alarms: {value}"
+        ),
         severity=Severity.WARNING,
         for_seconds=30 * MINUTE,
         clear_seconds=MINUTE,
@@ -116,7 +118,10 @@ RULES = (
     Rule(
         name="MetadataCopyLate",
         condition=Threshold(
-            level("dwd.meta.copy.lag", NODE, unit=Unit.SECONDS), Is.ABOVE, LOSS_SECONDS_MAX, "Behind by {value}"
+            build_gauge_signal("dwd.meta.copy.lag", NODE, unit=Unit.SECONDS),
+            Is.ABOVE,
+            LOSS_SECONDS_MAX,
+            "Behind by {value}",
         ),
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,

@@ -21,7 +21,7 @@ MARGIN_SECONDS_MIN = 600
 
 async def _load_policies(view: View) -> Values:
     policies, repositories = await asyncio.gather(
-        view.look("Backups/ListBackupPolicies"), view.look("Repositories/ListRepositories")
+        view.read("Backups/ListBackupPolicies"), view.read("Repositories/ListRepositories")
     )
     return {
         "rows": sorted(policies.policies, key=lambda row: (not row.alarms, row.name))[:ROWS],
@@ -30,8 +30,8 @@ async def _load_policies(view: View) -> Values:
 
 
 async def _load_drills(view: View) -> Values:
-    listing = await view.look("Drills/ListDrills")
-    tried = (view.look("Drills/ListDrills", scenario=scenario.name) for scenario in listing.scenarios if scenario.runs)
+    listing = await view.read("Drills/ListDrills")
+    tried = (view.read("Drills/ListDrills", scenario=scenario.name) for scenario in listing.scenarios if scenario.runs)
     runs = {scenario.name: scenario.runs for reply in await asyncio.gather(*tried) for scenario in reply.scenarios}
     newest = sorted(((name, run) for name in runs for run in runs[name]), key=lambda pair: -pair[1].began_unix_ms)
     return {
@@ -57,12 +57,12 @@ def drill_graph(runs: Mapping[str, Sequence[Any]], figure: str) -> Graph:
 
 
 async def _load_backups(view: View) -> Values:
-    listing = await view.look("Repositories/ListBackups", name=view.arguments["repo"])
+    listing = await view.read("Repositories/ListBackups", name=view.arguments["repo"])
     return {"found": listing, "shown": paginate(view, listing.backups[::-1])}
 
 
 async def _load_report(view: View) -> Values:
-    report = await view.look("Drills/GetDrillReport", drill=view.arguments["drill"])
+    report = await view.read("Drills/GetDrillReport", drill=view.arguments["drill"])
     return {"report": json.loads(report.content)}
 
 

@@ -95,7 +95,7 @@ class Scheduler:
         dr, schedule = self._dr, record.value
         now = dr.clock.unix_ms()
         due, trouble = schedule.timetable.next_after(now), "its start window had passed"
-        if schedule.timetable.is_open(now):
+        if schedule.timetable.is_in_start_window(now):
             try:
                 async with asyncio.timeout(START_SECONDS):
                     job, _ = await dr.jobs.start(

@@ -88,7 +88,7 @@ class TakeOverKind:
         if job.step_name == CONNECT:
             await self._connect(job)
         elif job.step_name == CLAIM:
-            await self._claim(job)
+            await self._take_over_repository(job)
         elif job.step_name == RESUME:
             await self._resume(job)
         else:
@@ -124,7 +124,7 @@ class TakeOverKind:
         for record in await records.list_paused_records(self._dr, Resumed.ON_CONNECT):
             await records.resume_paused_record(self._dr, job, record)
 
-    async def _claim(self, job: RunningJob) -> None:
+    async def _take_over_repository(self, job: RunningJob) -> None:
         """Takes over the repository, and registers it under the name that the saved policies use."""
         dr, name = self._dr, job.arguments["repo"]
         if (attached := await repos(dr).find(name)) is None:

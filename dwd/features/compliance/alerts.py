@@ -2,13 +2,16 @@
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import level
+from dwd.features.alerting.rules.signals import build_gauge_signal
 
 RULES = (
     Rule(
         name="ComplianceViolated",
         condition=Threshold(
-            level("dwd.compliance.violated", "framework", of_leader=True), Is.ABOVE, 0, "Violated checks: {value}"
+            build_gauge_signal("dwd.compliance.violated", "framework", of_leader=True),
+            Is.ABOVE,
+            0,
+            "Violated checks: {value}",
         ),
         severity=Severity.WARNING,
         for_seconds=0,
@@ -24,7 +27,10 @@ RULES = (
     Rule(
         name="BreakGlassUsed",
         condition=Threshold(
-            level("dwd.compliance.break_glass.unreviewed", of_leader=True), Is.ABOVE, 0, "Unreviewed uses: {value}"
+            build_gauge_signal("dwd.compliance.break_glass.unreviewed", of_leader=True),
+            Is.ABOVE,
+            0,
+            "Unreviewed uses: {value}",
         ),
         severity=Severity.WARNING,
         for_seconds=0,

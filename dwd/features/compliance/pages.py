@@ -18,7 +18,7 @@ _LABELS = {framework.value: framework.label for framework in Framework}
 
 
 async def _load_frameworks(view: View) -> Values:
-    frameworks = (await view.look("Attestation/ListControls")).frameworks
+    frameworks = (await view.read("Attestation/ListControls")).frameworks
     counts = [
         Counter(result.status.state if result.control.checks else "yours" for result in assessment.controls)
         for assessment in frameworks
@@ -33,11 +33,11 @@ async def _load_frameworks(view: View) -> Values:
 
 
 async def _load_incidents(view: View) -> Values:
-    return {"found": (await view.look("Incidents/ListIncidents", all=True)).incidents[:ROWS]}
+    return {"found": (await view.read("Incidents/ListIncidents", all=True)).incidents[:ROWS]}
 
 
 async def _load_reviews(view: View) -> Values:
-    return {"found": (await view.look("AccessReviews/ListAccessReviews")).reviews[::-1][:ROWS]}
+    return {"found": (await view.read("AccessReviews/ListAccessReviews")).reviews[::-1][:ROWS]}
 
 
 async def _load_framework_page(_: View) -> Values:
@@ -45,7 +45,7 @@ async def _load_framework_page(_: View) -> Values:
 
 
 async def _load_controls(view: View) -> Values:
-    reply = await view.look("Attestation/ListControls", framework=view.arguments["framework"])
+    reply = await view.read("Attestation/ListControls", framework=view.arguments["framework"])
     return {"frameworks": reply.frameworks}
 
 
@@ -59,7 +59,7 @@ async def _download_report(transfer: Transfer) -> Reply:
 
 async def _load_access(view: View) -> Values:
     skip = view.arguments.number("skip")
-    reply = await view.look("AccessReviews/ListAccess", review=view.arguments["review"], skip=skip)
+    reply = await view.read("AccessReviews/ListAccess", review=view.arguments["review"], skip=skip)
     next_skip = skip + ROWS if reply.more or len(reply.entries) > ROWS else 0
     return {"review": reply.review, "entries": reply.entries[:ROWS], "following": next_skip}
 
@@ -85,7 +85,7 @@ async def _open_incident(view: View, form: Arguments) -> Done:
 
 
 async def _load_incident(view: View) -> Values:
-    return {"found": await view.look("Incidents/GetIncident", id=view.arguments["incident"])}
+    return {"found": await view.read("Incidents/GetIncident", id=view.arguments["incident"])}
 
 
 async def _add_note(view: View, form: Arguments) -> Done:

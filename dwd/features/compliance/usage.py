@@ -25,7 +25,7 @@ def should_watch_settings(context: FeatureContext) -> bool:
 
     This is also true if the node uses weak cryptography, which it reports even before a framework is enabled.
     """
-    return is_in_use(context) or always_accepts_v2(context) or key_ages(context).of_certificate().too_old
+    return is_in_use(context) or always_accepts_v2(context) or key_ages(context).of_certificate().is_too_old
 
 
 def always_accepts_v2(context: FeatureContext) -> bool:

@@ -3,7 +3,7 @@
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, flag
 
 RULES = (
     Rule(
@@ -25,7 +25,7 @@ RULES = (
     Rule(
         name="DrillOverdue",
         condition=Threshold(
-            level("dwd.drills.overdue", "scenario", unit=Unit.SECONDS, of_leader=True),
+            build_gauge_signal("dwd.drills.overdue", "scenario", unit=Unit.SECONDS, of_leader=True),
             Is.ABOVE,
             12 * HOUR,
             "Overdue by {value}",

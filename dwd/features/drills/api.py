@@ -43,7 +43,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
                 await self._describe_scenario(name, whole=bool(scenario))
                 for name in ([scenario] if scenario else SCENARIO_INFO)
             ],
-            canaries=self._describe_canaries(await Canaries(dr).latest_page()),
+            canaries=self._describe_canaries(await Canaries(dr).read_latest_page()),
             running=[job_name(row.job) for row in await list_unfinished_drills(dr)],
             injected=[record.value.what async for record in injections(dr).each()],
             signer=await Archive(dr).public_key(),

@@ -79,7 +79,7 @@ class Canaries:
     def key(self, slot: int) -> str:
         return f"{self._dr.cluster}/{slot:02}"
 
-    async def latest_page(self) -> Notes:
+    async def read_latest_page(self) -> Notes:
         """Returns the newest page of acknowledgment times."""
         record = await self._head.find(self._dr.cluster)
         return record.value if record else Notes()
@@ -106,7 +106,7 @@ class Canaries:
     async def work(self) -> Progress:
         meta = self._dr.meta
         if meta.leads(CONTROL_GROUP) and meta.view.has_records(_KIND):
-            notes = await self.latest_page()
+            notes = await self.read_latest_page()
             if 0 < notes.every_seconds * 1000 <= self._dr.clock.unix_ms() - notes.last_unix_ms:
                 await self.write(notes)
         return Progress.IDLE
@@ -137,16 +137,16 @@ class Canaries:
 
     async def find_newest_before(self, unix_ms: int) -> tuple[int, int] | None:
         """Returns the number and time of the last canary acknowledged before `unix_ms`, if it is still on record."""
-        page: Notes | None = await self.latest_page()
+        page: Notes | None = await self.read_latest_page()
         while page is not None:
             if index := bisect_left(page.acknowledged, unix_ms):
                 return page.first + index - 1, page.acknowledged[index - 1]
             page = await self._find_page(page.first - 1)
         return None
 
-    async def acknowledged_at(self, number: int) -> int | None:
+    async def read_ack_time(self, number: int) -> int | None:
         """Returns when a canary was acknowledged, in Unix ms, or None if that is not on record."""
-        head = await self.latest_page()
+        head = await self.read_latest_page()
         page = head if number >= head.first else await self._find_page(number)
         return page.acknowledged[number - page.first] if page and number < page.count else None
 

@@ -237,7 +237,7 @@ class DrillKind:
                 problems = [*await self._troubles(), *await burning(self._dr.meta, self._dr.clock)]
                 if latency is not None and (slow := await latency.describe_slowdown()):
                     problems.append(slow)
-                if (await self._canaries.latest_page()).is_overdue(self._dr.clock.unix_ms()):
+                if (await self._canaries.read_latest_page()).is_overdue(self._dr.clock.unix_ms()):
                     problems.append("canary writes are failing")
             except DwError as error:
                 problems = [error.message]

@@ -95,7 +95,7 @@ class CanaryHandler(Handler[CanaryEntry]):
     model, read_method = CanaryEntry, "Drills/ListDrills"
 
     async def read(self) -> dict[str, CanaryEntry]:
-        notes = await Canaries(dr_context(cast("FeatureContext", self.context))).latest_page()
+        notes = await Canaries(dr_context(cast("FeatureContext", self.context))).read_latest_page()
         return {_DEFAULT: CanaryEntry(every_seconds=notes.every_seconds)} if notes.every_seconds else {}
 
     async def plan_put(self, name: str, wanted: CanaryEntry, current: CanaryEntry | None) -> list[Call]:

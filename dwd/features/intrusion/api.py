@@ -60,7 +60,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
             status.why_not = "at least one node runs a release without attack detection"
         else:
             try:
-                status.failing.extend(_encode_failures(await self._worker.failing(ask=True)))
+                status.failing.extend(_encode_failures(await self._worker.list_failing_addresses(ask=True)))
             except DwError as error:
                 status.why_not = error.message
         return status
@@ -106,7 +106,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return pb.ReportRequestsReply()
 
     async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
-        return pb.TellFailingReply(failing=_encode_failures(await self._worker.failing(ask=False)))
+        return pb.TellFailingReply(failing=_encode_failures(await self._worker.list_failing_addresses(ask=False)))
 
     def _list_active_lockouts(self) -> list[Lockout]:
         return Lockouts(self._worker.store.lockouts()).list_active(self._context.clock.unix_ms())

@@ -122,21 +122,21 @@ class IntrusionWorker:
 
     def receive(self, report: Report) -> None:
         """Queues a node's report for the next round. Raises Unavailable or Busy without queuing it."""
-        self._require_lead()
+        self._require_leadership()
         if sum(len(queued.uses) + len(queued.failures) for queued in self._inbox) >= INBOX_ROWS_MAX:
             raise Busy("security.inbox_full", "attack detection has not processed the earlier reports yet")
         self._inbox.append(report)
         changes.notify()
 
-    async def failing(self, *, ask: bool) -> list[tuple[str, int]]:
+    async def list_failing_addresses(self, *, ask: bool) -> list[tuple[str, int]]:
         """Returns the addresses with the most failed sign-ins. A follower queries the leader only if `ask` is set."""
         if ask and not self._meta.leads(CONTROL_GROUP) and (leader := self.leader()):
             return await self._leaders.failing(leader)
-        self._require_lead()
+        self._require_leadership()
         return self._analyzer.top_failing_addresses(self._clock.unix_ms(), FAILING_SHOWN) if self._analyzer else []
 
     @contextmanager
-    def lockout_trial(self, canary: str) -> Iterator[None]:
+    def simulate_lockouts(self, canary: str) -> Iterator[None]:
         """Simulates lockouts of the self-test's credential `canary` during the `with` block.
 
         Its failed sign-ins are analyzed at once, and the resulting lockout exists only in this node's memory.
@@ -197,7 +197,7 @@ class IntrusionWorker:
                 if analyzer.should_record(finding, self._clock.monotonic()):
                     self.findings.record(finding, round_.now_ms)
 
-    def _require_lead(self) -> None:
+    def _require_leadership(self) -> None:
         if not self._meta.leads(CONTROL_GROUP):
             raise Unavailable("security.no_judge", "this node is not the control group leader, which keeps the counts")
 

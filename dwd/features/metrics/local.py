@@ -222,13 +222,13 @@ class LocalHistory:
         if self._writing_since is None:
             self._writing_since = self._clock.monotonic()
             written = self._thread(work)
-            written.add_done_callback(self._written)
+            written.add_done_callback(self._on_write_done)
             await asyncio.wait([written], timeout=DISK_SECONDS)
 
     def _is_hung(self) -> bool:
         return self._writing_since is not None and self._clock.monotonic() - self._writing_since > HUNG_SECONDS
 
-    def _written(self, written: asyncio.Future[None]) -> None:
+    def _on_write_done(self, written: asyncio.Future[None]) -> None:
         error = written.exception()
         if error is not None and not self._failure:
             _log.warning("the metrics history is kept in memory only", error=str(error))

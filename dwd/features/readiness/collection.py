@@ -51,7 +51,7 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
     return Inventory(
         keys=await read_key_states(context.meta, deadline=context.deadline()),
         sections=sections,
-        unrouted_rules=(await alert_service(context).snapshot(nearby=True)).unrouted_rules(),
+        unrouted_rules=(await alert_service(context).snapshot(nearby=True)).list_unrouted_rules(),
         not_compared=tuple(kind.title for kind in regional if not kind.handler and _is_configuration(kind)),
         total_bytes=status.usable_capacity.total_bytes if status.HasField("usable_capacity") else None,
         free_bytes=status.usable_capacity.free_bytes,

@@ -14,7 +14,7 @@ from dwd.features.runbooks.core.interpreter import Task
 from dwd.features.runbooks.core.model import Action
 from dwd.features.runbooks.core.secrecy import conceal_secrets, mask_secrets, reveal_secrets
 from dwd.meta.core.fencing import Fence
-from dwd.meta.fence_scope import fenced_by
+from dwd.meta.fence_scope import use_fencing_token
 from dwd.objects.notifications.webhook import Webhook
 
 CALL_SECONDS = 60.0
@@ -31,7 +31,7 @@ async def call(
     step, new_secrets = task.step, dict[str, str]()
     try:
         async with asyncio.timeout((step.action is Action.DO and step.timeout_ms / 1000) or CALL_SECONDS):
-            with fenced_by(fence) if fence else nullcontext():
+            with use_fencing_token(fence) if fence else nullcontext():
                 answer = await admin.call(actor, step.verb, reveal_secrets(task.input, secrets))
     except TimeoutError:
         raise DeadlineExceeded("runbook.timeout", f"{step.verb} timed out") from None

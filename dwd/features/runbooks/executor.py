@@ -129,7 +129,7 @@ class StepExecutor:
             if entry.state in {State.WAITING, State.DOUBTFUL}:
                 entry = await self._wait_for_reply(task, entry)
             elif entry.state is State.RETRYING:
-                await self._sleep_until(self._now() + (task.step.pause_ms if _has_failed(entry) else 0))
+                await self._sleep_until(self._now() + (task.step.pause_ms if _is_retry_after_failure(entry) else 0))
                 entry = await self._record(self._reset_for_retry(entry, entry.error))
             else:
                 entry = await self._record(_retry_if_allowed(task, await self._attempt(task, entry)))
@@ -379,7 +379,7 @@ def _mark_cancelled(entry: Entry) -> Entry:
     return entry if entry.state is State.DONE else replace(entry, state=State.CANCELLED)
 
 
-def _has_failed(entry: Entry) -> bool:
+def _is_retry_after_failure(entry: Entry) -> bool:
     """Returns whether a step is being retried because it failed, rather than because its outcome was unknown."""
     if entry.action is Action.RUN:  # the report of a script is a reply without a text
         return not entry.claimed or any(not reply.text for reply in entry.replies)

@@ -16,19 +16,19 @@ STEPS_MAX = 200
 
 
 async def _load_runbooks(view: View) -> Values:
-    return {"rows": (await view.look("Runbooks/ListRunbooks")).runbooks}
+    return {"rows": (await view.read("Runbooks/ListRunbooks")).runbooks}
 
 
 async def _load_runs(view: View) -> Values:
-    reply = await view.look("Runbooks/ListRunbookRuns", runbook=view.arguments["name"])
+    reply = await view.read("Runbooks/ListRunbookRuns", runbook=view.arguments["name"])
     rows = sorted(reply.runs, key=lambda run: run.over)[:ROWS]
-    live = await view.look("Jobs/ListJobs", kind="runbook.run", limit=ROWS)
+    live = await view.read("Jobs/ListJobs", kind="runbook.run", limit=ROWS)
     return {"rows": rows, "blockers": {job.job: job.blocker for job in live.jobs}}
 
 
 async def _load_runbook(view: View) -> Values:
     name = view.arguments["name"]
-    for book in (await view.look("Runbooks/ListRunbooks")).runbooks:
+    for book in (await view.read("Runbooks/ListRunbooks")).runbooks:
         if book.name == name:
             return {"book": book, "given": _parse_parameters(view), "field": FIELD}
     raise NotFound("runbook.not_found", f"runbook {name[:64]!r} not found", hint="see `dwctl runbook list`")
@@ -39,7 +39,7 @@ def _parse_parameters(view: View) -> dict[str, str]:
     return dict(parse_qsl(view.arguments["given"]))
 
 
-def _build_order(view: View) -> dict[str, object]:
+def _build_run_request(view: View) -> dict[str, object]:
     return {"runbook": {"name": view.arguments["name"]}, "parameters": _parse_parameters(view)}
 
 
@@ -51,16 +51,16 @@ async def _redirect_to_dry_run(view: View, form: Arguments) -> Done:
 
 
 async def _load_dry_run(view: View) -> Values:
-    return {"run": await view.call("Runbooks/RehearseRunbook", **_build_order(view))}
+    return {"run": await view.call("Runbooks/RehearseRunbook", **_build_run_request(view))}
 
 
 async def _start(view: View, _form: Arguments) -> Done:
-    run = await view.call("Runbooks/StartRunbook", **_build_order(view))
+    run = await view.call("Runbooks/StartRunbook", **_build_run_request(view))
     return Done(message=f"Run {run.job} has started.", go_to=url("runbooks", "runs", run.job))
 
 
 async def _load_run(view: View) -> Values:
-    run = await view.look("Runbooks/GetRunbookRun", job=view.arguments["job"], brief=True)
+    run = await view.read("Runbooks/GetRunbookRun", job=view.arguments["job"], brief=True)
     earlier, latest = run.steps[:-STEPS_MAX], run.steps[-STEPS_MAX:]
     return {"run": run, "shown": [*[step for step in earlier if step.wants][:ROWS], *latest]}
 

@@ -8,17 +8,17 @@ from __future__ import annotations
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal
 from dwd.runtime.observability.query import Combine
 
-_LEFT = level("dwd.slo.budget.left", "objective", unit=Unit.SHARE, combine=Combine.MIN, of_leader=True)
+_LEFT = build_gauge_signal("dwd.slo.budget.left", "objective", unit=Unit.SHARE, combine=Combine.MIN, of_leader=True)
 _EXPLAIN = "dwctl slo explain {objective}"
 _DIAGNOSIS = "Check which nodes, buckets and errors consumed the budget, and which events occurred at that time."
 _RUNBOOK = "docs/how-to/slos.md#explain-an-error-budget"
 
 
 def _build_burn_threshold(pair: str, rate: float, windows: str) -> Threshold:
-    signal = level("dwd.slo.burn.sustained", "objective", of_leader=True, pair=pair)
+    signal = build_gauge_signal("dwd.slo.burn.sustained", "objective", of_leader=True, pair=pair)
     return Threshold(signal, Is.ABOVE, rate, f"The burn rate is at least {{value}} over {windows}")
 
 

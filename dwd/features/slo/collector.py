@@ -112,7 +112,7 @@ class Collector:
             await self._spool.save(self._batch.cells())
         return Progress.IDLE
 
-    def begin(self) -> None:
+    def load_objectives(self) -> None:
         """Passes the active objectives to the request meter. Call it before the first request is served."""
         if self._view.topology_or_none() is not None:
             self.meter.set_objectives(self._catalogue.read_local())

@@ -158,6 +158,6 @@ class ReportWorker:
 def build_report_workers(context: FeatureContext) -> tuple[ReportWorker]:
     async def send(report: Report) -> None:
         message = await (await lazy.load("dwd.features.slo.rendering:build_report_message"))(report)
-        _ = await alert_service(context).send(message.dedup_key, message)
+        _ = await alert_service(context).queue_report(message.dedup_key, message)
 
     return (ReportWorker(meta=context.meta, clock=context.clock, send=send),)

@@ -22,15 +22,15 @@ async def _load_page(view: View) -> Values:
 
 
 async def _load_objectives(view: View) -> Values:
-    return {"status": await view.look("Slos/GetSloStatus", month=view.arguments["month"])}
+    return {"status": await view.read("Slos/GetSloStatus", month=view.arguments["month"])}
 
 
 async def _load_reports(view: View) -> Values:
-    return {"months": (await view.look("Slos/ListSloReports")).months[::-1], "formats": FORMATS}
+    return {"months": (await view.read("Slos/ListSloReports")).months[::-1], "formats": FORMATS}
 
 
 async def _load_explanation(view: View) -> Values:
-    explanation = await view.look(
+    explanation = await view.read(
         "Slos/ExplainObjective", name=view.arguments["objective"], month=view.arguments["month"]
     )
     return {"found": explanation, "days": _plot_days(explanation)}

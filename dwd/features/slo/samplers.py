@@ -71,7 +71,7 @@ class Samplers:
             voter.node for group in groups if host.leads(group) for voter in host.status(group).configuration.voters()
         )
         blocks = self._blocks()
-        late = self._late_seconds(now, blocks.degraded)
+        late = self._track_backdate_seconds(now, blocks.degraded)
         degraded = blocks.degraded > 0 and (not bucket or bucket in blocks.degraded_buckets)
         conditions = {
             "meta.no_quorum": now - self._led_at >= LEADERLESS_SECONDS,
@@ -89,7 +89,7 @@ class Samplers:
             else tuple(sorted(blocks.degraded_buckets)[:CAUSES_SENT]),
         )
 
-    def _late_seconds(self, now: float, degraded: int) -> int:
+    def _track_backdate_seconds(self, now: float, degraded: int) -> int:
         """Returns by how many seconds to backdate newly found degraded blocks.
 
         A new shard leader learns of degraded blocks only when it has counted the shard's blocks. If such a first count

@@ -130,7 +130,7 @@ class Spool:
                 self._failing = True
             else:
                 self._failing = False
-        return _sealed(batch, content)
+        return _make_sealed_batch(batch, content)
 
     def _read_all(self) -> list[_Sealed]:
         batches = []
@@ -138,7 +138,7 @@ class Spool:
             for name in self._directory.recover(_FILE):
                 content = self._directory.read(name[0])
                 try:
-                    batches.append(_sealed(from_json(Spooled, content).batch, content))
+                    batches.append(_make_sealed_batch(from_json(Spooled, content).batch, content))
                 except Corrupt:
                     _DROPPED.add(reason="damaged")
                     self._directory.remove(name[0])
@@ -151,5 +151,5 @@ def _format_name(batch: AddTallies) -> str:
     return f"{batch.stream}.{batch.sequence:010}"
 
 
-def _sealed(batch: AddTallies, content: bytes) -> _Sealed:
+def _make_sealed_batch(batch: AddTallies, content: bytes) -> _Sealed:
     return _Sealed(_format_name(batch), content, min((cell.start for cell in batch.cells), default=0))

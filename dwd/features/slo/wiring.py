@@ -36,14 +36,14 @@ async def start(context: FeatureContext) -> None:
         on_sealed=partial(workers.wake, Sender.name),
         quiet_at=lambda: workers.quiet.confirmed_at,
     )
-    collector.begin()
+    collector.load_objectives()
     workers.quiet.add_condition(lambda: not collector.meter.has_counts())
     sender = Sender(meta=meta, clock=clock, spool=spool, led=lambda: bool(host.leader_node(CONTROL_GROUP)))
     watch = BudgetWatch(
         meta=meta,
         clock=clock,
         maintenance=partial(read_maintenance_exclusions, meta.view),
-        hold=partial(_hold_moves, context),
+        hold=partial(_update_rebalance_pause, context),
     )
     context.get(JobRunner).admission = Admission(meta, clock).blocker_of_job
     context.stack.push_async_callback(collector.close)
@@ -53,7 +53,7 @@ async def start(context: FeatureContext) -> None:
         context.stack.push_async_callback(workers.remove, worker.name)
 
 
-def _hold_moves(context: FeatureContext, low: bool) -> None:
+def _update_rebalance_pause(context: FeatureContext, low: bool) -> None:
     """Pauses rebalancing while an error budget is low.
 
     Rebalancing continues if a device must be emptied, because that device may be about to fail.

@@ -65,7 +65,7 @@ def sql_servicer(context: FeatureContext) -> SqlServicer:
 
 
 async def views_servicer(context: FeatureContext) -> SqlViewsServicer:
-    _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
+    _ = await SQL_TABLES.load_active(context)  # loads them off the event loop
     return SqlViewsServicer(context, query_service(context))
 
 
@@ -84,7 +84,7 @@ def query_service(context: FeatureContext) -> QueryService:
     recent = RangeCache(clock, lambda: CACHE.effective_value(meta.view.topology(), node=context.node))
 
     async def build_sources(requester: Requester) -> Sources:
-        _ = await SQL_TABLES.in_use(context)  # loads them off the event loop
+        _ = await SQL_TABLES.load_active(context)  # loads them off the event loop
         visible = await views.list_visible(
             requester, partial(is_bucket_in_scope, scope_of_caller(meta.view, requester.request))
         )

@@ -80,17 +80,17 @@ async def stop_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIterat
         yield
     except DwError as error:
         if not error.retryable and error.code != FENCED:
-            await _stop_if_held(context, job, error.message)
+            await _stop_if_owned(context, job, error.message)
         raise
 
 
 async def handle_cancellation(context: UpgradeContext, job: RunningJob) -> None:
     """Leaves each node on its current release, and returns all nodes to service."""
     await node_upgrader.withdraw_restart_notices(context, job, own=True)
-    await _stop_if_held(context, job, f"job {job_name(job.id)} was cancelled")
+    await _stop_if_owned(context, job, f"job {job_name(job.id)} was cancelled")
 
 
-async def _stop_if_held(context: UpgradeContext, job: RunningJob, reason: str) -> None:
+async def _stop_if_owned(context: UpgradeContext, job: RunningJob, reason: str) -> None:
     def change(old: Upgrade) -> Upgrade:
         is_held = old.job == job.id and old.phase in WORKING
         return replace(old, phase=Phase.STOPPED, reason=reason[:REASON_CHARACTERS_MAX]) if is_held else old

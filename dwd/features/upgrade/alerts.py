@@ -3,7 +3,7 @@
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import MINUTE, WEEK, flag, level
+from dwd.features.alerting.rules.signals import MINUTE, WEEK, build_gauge_signal, flag
 
 RULES = (
     Rule(
@@ -24,7 +24,7 @@ RULES = (
     Rule(
         name="UpgradeNotFinalized",
         condition=Threshold(
-            level("dwd.upgrade.unfinalized", unit=Unit.SECONDS, of_leader=True),
+            build_gauge_signal("dwd.upgrade.unfinalized", unit=Unit.SECONDS, of_leader=True),
             Is.ABOVE,
             WEEK,
             "Not finalized for {value}",

@@ -158,7 +158,9 @@ class NodeUpgrader:
         self._waiting, self._wave = {}, {progress.node for progress in passages}
         while passages:
             snapshot = await self._context.cluster.snapshot()
-            passages = [progress for progress in passages if progress.under_way and progress.node in snapshot.nodes]
+            passages = [
+                progress for progress in passages if progress.is_in_progress and progress.node in snapshot.nodes
+            ]
             if any(progress.stage is Stage.LEAVING for progress in passages):
                 passages = await self._hand_off_nodes(passages, snapshot)
                 continue
@@ -226,7 +228,7 @@ class NodeUpgrader:
             return "", False
         if chosen != self.release and not waiting.ordered:
             if self._upgrade.order.method is Method.HOOK and not waiting.counted:
-                return await self._count_try(passage, waiting)
+                return await self._record_hook_attempt(passage, waiting)
             wave = [member for name, member in snapshot.nodes.items() if name in self._wave]
             gone = [member.name for member in wave if member.release in {"", self.release}]
             if not node.is_down and (holdup := await self._holdup(snapshot, wave, gone)):
@@ -249,7 +251,7 @@ class NodeUpgrader:
         if row is None or row.epoch != self._job.fence.epoch:
             raise LeaseLost(FENCED, f"job {job_name(self._job.id)} no longer runs on this node")
 
-    async def _count_try(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
+    async def _record_hook_attempt(self, passage: NodeUpgrade, waiting: _Waiting) -> tuple[str, bool]:
         """Records one hook attempt, and returns the same pair as `_request_switch`.
 
         The hook is not started until the next poll. Another node may fail during this write, so the safety check needs
@@ -301,9 +303,9 @@ class NodeUpgrader:
 
     async def _enter_stage(self, passage: NodeUpgrade, stage: Stage, reason: str = "") -> NodeUpgrade:
         entered = await self._save_progress(passage.with_stage(stage, self._clock.unix_ms(), reason))
-        if passage.under_way:
+        if passage.is_in_progress:
             _STAGE_SECONDS.record(entered.took_ms[passage.stage] / 1000, stage=passage.stage.name.lower())
-        if not entered.under_way:
+        if not entered.is_in_progress:
             _NODES.add(outcome=stage.value)
         return entered
 

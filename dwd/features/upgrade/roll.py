@@ -53,7 +53,7 @@ from dwd.features.upgrade.core.waves import choose_canary, forecast_waves
 from dwd.features.upgrade.node_upgrader import poll_seconds
 from dwd.features.upgrade.rollout import Rollout, RolloutFailure
 from dwd.features.upgrade.store import require_closed
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.slo_counters.commands import MINUTE
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -95,7 +95,7 @@ class RollKind:
             return await self._plan_resume(arguments)
         spec = parse_spec(arguments, method=self._context.method)
         sequence = self._context.get_required_order(spec.method, back=False)
-        wanted = spec.canary and node_named(self._context.meta.view.topology(), spec.canary).name
+        wanted = spec.canary and resolve_node(self._context.meta.view.topology(), spec.canary).name
         require_closed(await self._store.newest())
         findings, snapshot = await self._findings(spec), await self._context.cluster.snapshot()
         self._require_change(spec, snapshot)

@@ -61,7 +61,7 @@ class Rollout:
         while True:
             passages, snapshot = await self._upgrader.read_node_upgrades(), await self._cluster.snapshot()
             passages = {name: passage for name, passage in passages.items() if name in snapshot.nodes}
-            if under_way := [passage for passage in passages.values() if passage.under_way]:
+            if under_way := [passage for passage in passages.values() if passage.is_in_progress]:
                 await self._upgrader.complete_node_upgrades(under_way)
                 free_at = self._context.clock.monotonic()
                 continue
@@ -184,7 +184,9 @@ class Rollout:
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
         if self._back or not why:
             if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
-                why = await self._find_objection(wave, forced=self._forced or not why or await self._has_failed(names))
+                why = await self._find_objection(
+                    wave, forced=self._forced or not why or await self._has_incomplete_upgrade(names)
+                )
             else:  # the operator has accepted what one restart costs, but not what two at once do
                 silent = [name for name in snapshot.list_unresponsive() if name not in names]
                 why = f"no response from {join_first_few(silent)}" if silent and not self._forced else ""
@@ -192,7 +194,7 @@ class Rollout:
                     why = why or explain_quorum_loss(snapshot, names)
         return why and f"cannot restart {join_first_few(sorted(names))}: {why}"
 
-    async def _has_failed(self, names: Collection[str]) -> bool:
+    async def _has_incomplete_upgrade(self, names: Collection[str]) -> bool:
         """Returns whether any named node began its upgrade without completing it.
 
         Such a node may be the reason why data cannot be repaired. Its rollback therefore must not wait for that repair.

@@ -173,7 +173,7 @@ def _build_refusal_event(upgrade: Upgrade) -> RecordEvent:
 
 
 def _build_node_event(number: int, passage: NodeUpgrade) -> RecordEvent | None:
-    if passage.under_way:
+    if passage.is_in_progress:
         return None
     failed, about = passage.stage is Stage.FAILED, subjects.upgrade(number)
     outcome = f"failed to switch to {passage.release}: {passage.reason}" if failed else f"runs {passage.release}"

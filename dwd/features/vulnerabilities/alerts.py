@@ -4,12 +4,12 @@ alert.
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, flag
 
 RULES = (
     Rule(
         name="DependencyVulnerable",
-        condition=Threshold(level("dwd.advisories.failing"), Is.ABOVE, 0, "Findings on one node: {value}"),
+        condition=Threshold(build_gauge_signal("dwd.advisories.failing"), Is.ABOVE, 0, "Findings on one node: {value}"),
         severity=Severity.WARNING,
         for_seconds=MINUTE,
         clear_seconds=5 * MINUTE,

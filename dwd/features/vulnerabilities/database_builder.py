@@ -19,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.base.user_files import decode
 from dwd.features.vulnerabilities.core import database
-from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.osv import OsvRecord
 from dwd.features.vulnerabilities.core.values import Advisory, sanitize_text
 from dwd.features.vulnerabilities.inventory import PRODUCTS
@@ -73,11 +73,11 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     advisories: list[Advisory] = []
     newest = 0
     try:
-        for number, (name, content) in enumerate(_files(dump)):
+        for number, (name, content) in enumerate(_iter_record_files(dump)):
             if len(content) > RECORD_BYTES_MAX or number >= RECORDS_MAX:
                 raise _make_dump_error(dump, f"the size limit was exceeded at {sanitize_text(name)}")
             text = decode(content)
-            record = read(
+            record = parse_document(
                 OsvRecord, text.encode() if name.endswith(".json") else _parse_yaml(text), sanitize_text(name)
             )
             advisories += record.advisories()
@@ -92,7 +92,7 @@ def _read_dump(dump: Path, now_unix_ms: int) -> tuple[list[Advisory], int]:
     return advisories, newest
 
 
-def _files(dump: Path) -> Iterator[tuple[str, bytes]]:
+def _iter_record_files(dump: Path) -> Iterator[tuple[str, bytes]]:
     """Yields the name and content of each record file in the dump, which is a directory or a ZIP archive."""
     if portable.is_dir(dump):
         for path in sorted(dump.rglob("*")):

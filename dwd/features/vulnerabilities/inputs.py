@@ -13,7 +13,7 @@ from dwd.base.units import MIB
 from dwd.base.user_files import read_text
 from dwd.features.vulnerabilities.core import database
 from dwd.features.vulnerabilities.core.ignores import Ignore, read_ignores
-from dwd.features.vulnerabilities.core.matcher import day_of
+from dwd.features.vulnerabilities.core.matcher import to_utc_date
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component
 from dwd.features.vulnerabilities.online.lookup import Online, ask
 
@@ -36,7 +36,7 @@ async def load_advisories(source: Offline | Online, components: Sequence[Compone
     """
     if isinstance(source, Online):
         return await ask(source, components)
-    return await asyncio.to_thread(_consult, source, components, now_unix_ms)
+    return await asyncio.to_thread(_query_offline_database, source, components, now_unix_ms)
 
 
 def read_input_file(path: Path) -> str:
@@ -50,10 +50,10 @@ def read_input_file(path: Path) -> str:
 
 def load_ignore_file(path: Path | None, now_unix_ms: int) -> tuple[Ignore, ...]:
     """Reads the ignore file, if there is one. Raises InvalidArgument."""
-    return read_ignores(read_input_file(path), str(path), day_of(now_unix_ms)) if path else ()
+    return read_ignores(read_input_file(path), str(path), to_utc_date(now_unix_ms)) if path else ()
 
 
-def _consult(source: Offline, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
+def _query_offline_database(source: Offline, components: Sequence[Component], now_unix_ms: int) -> AdvisorySet:
     """Looks up the components in the offline database. An unusable database marks the result as incomplete."""
     if not source.public_key:
         return AdvisorySet(

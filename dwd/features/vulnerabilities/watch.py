@@ -21,7 +21,7 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.units import DAY_SECONDS, join_first_few
 from dwd.base.version import VERSION
 from dwd.features.vulnerabilities.core.ignores import Ignore
-from dwd.features.vulnerabilities.core.matcher import day_of, evaluate_components
+from dwd.features.vulnerabilities.core.matcher import evaluate_components, to_utc_date
 from dwd.features.vulnerabilities.core.reports import format_severity_counts
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, NodeScan, Scan, ScanOutcome
 from dwd.features.vulnerabilities.inputs import Offline, load_advisories, load_ignore_file
@@ -142,7 +142,7 @@ class ScanWatch:
 
         The error is returned as an `AdvisorySet` that marks the scan as incomplete.
         """
-        plan, today = self._plan, day_of(now)
+        plan, today = self._plan, to_utc_date(now)
         try:
             ignores, trouble = load_ignore_file(plan.ignore, now), AdvisorySet()
         except InvalidArgument as error:

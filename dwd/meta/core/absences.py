@@ -75,12 +75,12 @@ class Absence:
 
     def removal_command(self) -> SetSetting:
         """Returns the command that removes this notice. It fails if another notice has replaced this one."""
-        return SetSetting(name=key_of(self.kind, self.node), value="", expected=self.stored)
+        return SetSetting(name=absence_setting_name(self.kind, self.node), value="", expected=self.stored)
 
 
 def absence_command(kind: AbsenceKind, node: NodeId, notice: Notice) -> SetSetting:
     """Returns the command that stores the notice, replacing the node's previous one of that kind."""
-    return SetSetting(name=key_of(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
+    return SetSetting(name=absence_setting_name(kind, node), value=json.dumps(asdict(notice), ensure_ascii=False))
 
 
 def list_absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence]:
@@ -94,7 +94,7 @@ def list_absences(topology: Topology, kind: AbsenceKind) -> dict[NodeId, Absence
     return {absence.node: absence for absence in parsed if absence is not None}
 
 
-def barred_from_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
+def find_nodes_barred_from_leading(topology: Topology, now_ms: int) -> frozenset[NodeId]:
     """Returns the nodes that must not be given leadership now."""
     kinds = (AbsenceKind.FAILOVER, AbsenceKind.RELIEF)
     return frozenset(
@@ -110,7 +110,7 @@ def check_reason(reason: str) -> str:
     return sanitize_remark(reason, "node.bad_reason", most=REASON_CHARACTERS_MAX)
 
 
-def key_of(kind: AbsenceKind, node: NodeId) -> str:
+def absence_setting_name(kind: AbsenceKind, node: NodeId) -> str:
     return f"{PREFIX}{kind}.{hex_id(node)}"
 
 

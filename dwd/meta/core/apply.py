@@ -226,7 +226,7 @@ class Engine:
 
     def apply(self, envelope: Envelope, at: At) -> Outcome:
         """Applies a command at most once, and returns its receipt or error. Only FATAL errors are raised."""
-        refusal = bounds.make_closed_error() if self._commands.is_closed() else self._too_early(envelope)
+        refusal = bounds.make_closed_error() if self._commands.is_closed() else self._check_version(envelope)
         if refusal is not None:
             return refusal
         if isinstance(envelope.command, RegisterSession):
@@ -250,7 +250,7 @@ class Engine:
         self._commands.flush()
         self._sessions.flush(self._tx)
 
-    def _too_early(self, envelope: Envelope) -> Conflict | None:
+    def _check_version(self, envelope: Envelope) -> Conflict | None:
         """Returns an error if the command needs a later group version.
 
         This error is not stored in the session, so its wording may change between releases.

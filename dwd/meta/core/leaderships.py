@@ -81,7 +81,7 @@ def plan_moves(
         if not chain or len(moves) + len(chain) > moves_max:
             break
         for move in chain:
-            balance.take(move)
+            balance.record_move(move)
         moves += chain
     return tuple(moves)
 
@@ -105,7 +105,7 @@ class _Balance:
             node: {g.group: g.fit for g in leading.groups if g.group not in resting} for node, leading in led.items()
         }
 
-    def take(self, move: Move) -> None:
+    def record_move(self, move: Move) -> None:
         """Updates the group counts and loads for a planned transfer. The group is not moved again in this plan."""
         del self._movable[move.source][move.group]
         self._count[move.source] -= 1

@@ -93,7 +93,7 @@ class DiskShortages:
         """Returns the size of the largest body to store in the metadata. Larger ones go to the devices."""
         return min(configured, INLINE_BYTES_WHILE_LOW) if self.by_node() else configured
 
-    def admit(self, group: GroupId, command: object) -> None:
+    def check_command(self, group: GroupId, command: object) -> None:
         """Raises NoSpace if the command would store an object in a full shard."""
         if type(command) in _STORING or (type(command) is MergeRemote and _has_body(command)):
             self._require_space(group)

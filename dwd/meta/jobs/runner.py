@@ -215,7 +215,7 @@ class JobRunner:
     async def _run(self, job: LeasedJob, *, taken_over: bool) -> None:
         """Runs the job until it ends or its lease is lost."""
         with watch_progress(self._clock.monotonic) as transfers:
-            body = self._tasks.spawn(self._body(job, taken_over=taken_over), name=f"{job_name(job.id)} steps")
+            body = self._tasks.spawn(self._run_steps(job, taken_over=taken_over), name=f"{job_name(job.id)} steps")
         try:
             await self._maintain_lease(job, body, transfers)
         finally:
@@ -249,7 +249,7 @@ class JobRunner:
                 job.record_failure(DwError("job.stalled", f"step {job.step_name!r} is stalled"))
                 if self._is_out_of_retries(job):
                     body.cancel()
-                    await self._finish_job(job, JobState.FAILED, job.retries.final_error())
+                    await self._finish_job(job, JobState.FAILED, job.retries.make_final_error())
                 return
 
     def _is_out_of_retries(self, job: LeasedJob) -> bool:
@@ -266,7 +266,7 @@ class JobRunner:
         else:
             _log.info("job released", job=job_name(job.id), kind=job.kind, step=job.step_name)
 
-    async def _body(self, job: LeasedJob, *, taken_over: bool) -> None:
+    async def _run_steps(self, job: LeasedJob, *, taken_over: bool) -> None:
         """Runs the remaining steps and the verification, then commits the final state."""
         kind = self._kinds[job.kind]
         final_state = JobState.DONE
@@ -384,14 +384,14 @@ class JobRunner:
                 _log.info("retrying job step", job=job_name(job.id), kind=job.kind, error=str(error))
                 job.record_failure(error)
                 if may_give_up and not is_outage(error) and self._is_out_of_retries(job):
-                    raise job.retries.final_error() from error
+                    raise job.retries.make_final_error() from error
                 await job.report(blocker=job.retries.blocker)
                 if error.code in LOCAL_FAULTS and failures > 1:  # another node may be able to run it
                     self._declined.add(job.id)
                     raise LeaseLost(error.code, error.message) from error
-            await job.wait(self._pause_seconds(failures))
+            await job.wait(self._compute_backoff(failures))
 
-    def _pause_seconds(self, failures: int) -> float:
+    def _compute_backoff(self, failures: int) -> float:
         full = backoff.exponential(failures - 1, self._options.retry_min, self._options.retry_max)
         return backoff.add_jitter(full, self._rng)
 

@@ -55,12 +55,12 @@ class GrpcPeers:
 
     async def propose(self, node: NodeId, group: GroupId, payload: bytes, *, deadline: float) -> Outcome:
         request = meta_pb2.Request(group=group, proposal=payload)
-        return decode_outcome((await self._ask(node, request, len(payload), deadline)).outcome)
+        return decode_outcome((await self._send_request(node, request, len(payload), deadline)).outcome)
 
     async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
         question = codec.encode_question(query)
         request = meta_pb2.Request(group=group, question=question)
-        result: A = codec.decode_answer((await self._ask(node, request, len(question), deadline)).answer)
+        result: A = codec.decode_answer((await self._send_request(node, request, len(question), deadline)).answer)
         return result
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
@@ -71,7 +71,9 @@ class GrpcPeers:
     async def close(self) -> None:
         await self._links.close()
 
-    async def _ask(self, node: NodeId, request: meta_pb2.Request, size: int, deadline: float) -> meta_pb2.Reply:
+    async def _send_request(
+        self, node: NodeId, request: meta_pb2.Request, size: int, deadline: float
+    ) -> meta_pb2.Reply:
         """Sends the request to the node and returns the reply. Raises the error that the reply contains, if any."""
         try:
             link = self._links.to(node)
@@ -118,7 +120,7 @@ class _Link(RpcClient[meta_pb2.Request, meta_pb2.Reply, None, Any]):
 
     def fail_group_requests(self, groups: set[GroupId], why: str) -> None:
         """Fails the pending requests for these groups."""
-        self.give_up(lambda pending: pending.request.group in groups, Unavailable("meta.given_up", why))
+        self.fail_matching(lambda pending: pending.request.group in groups, Unavailable("meta.given_up", why))
 
     def _iter_pending(self) -> Iterator[_PendingRequest]:
         """Returns the requests that callers still await, oldest first."""

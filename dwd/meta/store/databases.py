@@ -115,7 +115,7 @@ class Databases:
         """
         choose_process = self.choose_process if group_kind(group) == "shard" else None
         machine = (DelegatingMachine if choose_process else SqliteMachine)(
-            folder_of(self._root, group),
+            get_group_directory(self._root, group),
             cluster=self._cluster,
             group=group,
             files=self._files,
@@ -147,7 +147,7 @@ class Databases:
         """Deletes all files of the group. `Host` calls this as `discard_machine`."""
         with self._lock:
             self._machines.pop(group, None)
-        Generations(folder_of(self._root, group), self._files).discard()
+        Generations(get_group_directory(self._root, group), self._files).discard()
 
     def stored(self) -> set[GroupId]:
         """Lists the groups that have files on this node, even if the Raft host does not know them. Blocks on I/O."""
@@ -160,7 +160,7 @@ class Databases:
         group.
         """
         position = make_child(copies, resharding, child, vfs=self._vfs, versions=self._versions)
-        generations = Generations(folder_of(self._root, child), self._files)
+        generations = Generations(get_group_directory(self._root, child), self._files)
         path = generations.create_next()
         self._files.rename(copies[0], path)
         generations.make_live(path)
@@ -270,7 +270,7 @@ def list_stored_groups(files: Files, root: Path) -> set[GroupId]:
     return {GroupId(int(match[1], 16)) for match in matches if files.list(root / match[0])}
 
 
-def folder_of(root: Path, group: GroupId) -> Path:
+def get_group_directory(root: Path, group: GroupId) -> Path:
     """Returns the directory that holds the group's database files."""
     return root / f"group-{hex_id(group)}"
 

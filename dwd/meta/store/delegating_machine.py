@@ -68,7 +68,7 @@ class DelegatingMachine(SqliteMachine):
     """
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
-        self._require_sound()
+        self._require_undamaged()
         if self._process is None and not self._has_lost_reply and not self.mirrors:
             self._delegate()
         if self._process is not None:
@@ -80,7 +80,7 @@ class DelegatingMachine(SqliteMachine):
         self._has_lost_reply = lost > 0
         results = super().apply(entries[lost:]) if entries[lost:] else ()
         self._has_lost_reply = False
-        self._note_replay(entries)
+        self._update_stopped_time(entries)
         return [*[b""] * lost, *results]
 
     def checkpoint(self) -> LogIndex | None:
@@ -146,7 +146,7 @@ class DelegatingMachine(SqliteMachine):
         self._version, self._walking_until_ms = APPLIED.unpack(reply[0])
         if reply[1]:
             self._hasher.newest = from_json(StateHash, reply[1])
-        self._note_replay(entries)
+        self._update_stopped_time(entries)
         return reply[2:]
 
     def _delegate(self) -> None:
@@ -167,7 +167,7 @@ class DelegatingMachine(SqliteMachine):
         if not self._is_stale:
             return
         self._end_delegation()
-        self._require_sound()
+        self._require_undamaged()
         applied = self._position.index
         with database.translate_db_errors("opening the database"):
             connection = database.connect(self._live.path, vfs=self._vfs)

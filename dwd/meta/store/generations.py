@@ -96,7 +96,7 @@ class Generations:
         path = self._require_live().parent / QUARANTINE
         self._files.write_durably(path, reason.encode())
 
-    def quarantine_reason(self) -> str | None:
+    def read_quarantine_reason(self) -> str | None:
         path = self._require_live().parent / QUARANTINE
         return self._files.read(path).decode(errors="replace") if self._files.exists(path) else None
 

@@ -17,7 +17,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.versions import OLDEST
-from dwd.meta.store.databases import READERS_MAX, OnChanged, folder_of
+from dwd.meta.store.databases import READERS_MAX, OnChanged, get_group_directory
 from dwd.meta.store.generations import Generations
 from dwd.meta.store.machine import Live
 from dwd.meta.store.meter import Meter
@@ -83,7 +83,9 @@ class GuestDatabases:
     def readers(self, group: GroupId) -> Readers:
         if (cached := self._readers.get(group)) is not None:
             return cached
-        path = Generations(folder_of(self._root, group), self._files).live() if group in self._numbers else None
+        path = (
+            Generations(get_group_directory(self._root, group), self._files).live() if group in self._numbers else None
+        )
         if path is None:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
         if len(self._readers) >= READERS_MAX:

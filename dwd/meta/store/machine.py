@@ -153,7 +153,7 @@ class SqliteMachine:
         return stamp_ms(self._position.stamp) < self._walking_until_ms
 
     def apply(self, entries: Sequence[Entry]) -> Sequence[object]:
-        self._require_sound()
+        self._require_undamaged()
         began = thread_time()
         self._batch.clear()
         try:
@@ -174,7 +174,7 @@ class SqliteMachine:
                 self._opened.checkpointer.record_failure(error)
             raise
         self._position = position
-        self._note_replay(entries)
+        self._update_stopped_time(entries)
         self._version = self._open.engine.version
         if self._meter is not None:
             self._meter.applied(self._group, self._batch, sum(len(e.payload) for e in entries), thread_time() - began)
@@ -183,13 +183,13 @@ class SqliteMachine:
         return outcomes
 
     def checkpoint(self) -> LogIndex | None:
-        self._require_sound()
+        self._require_undamaged()
         return self._position.index if self._open.checkpointer.run() else None
 
     @contextmanager
     def borrow_connection(self, doing: str) -> Iterator[tuple[apsw.Connection, Checkpointer]]:
         """Lends the writer's connection for work that changes no row. A closed database is closed again afterwards."""
-        self._require_sound()
+        self._require_undamaged()
         was_closed, opened = self._opened is None, self._open
         try:
             with translate_db_errors(doing):
@@ -203,7 +203,7 @@ class SqliteMachine:
     def copy_snapshot(self, target: Path) -> SnapshotMeta:
         while True:
             live = self._live
-            self._require_sound()
+            self._require_undamaged()
             try:
                 with translate_db_errors("copying the database"):
                     return copy_database(live.path, target, vfs=self._vfs)
@@ -242,12 +242,12 @@ class SqliteMachine:
         newest = self._hasher.newest
         if index is None or (newest is not None and newest.index == index):
             return newest
-        self._require_sound()
+        self._require_undamaged()
         with translate_db_errors("looking up a checkpoint"):
             return self._opened_hasher.find_checkpoint(index)
 
     def scan(self, rows_max: int) -> Scan:
-        self._require_sound()
+        self._require_undamaged()
         with translate_db_errors("scanning the rows"):
             return self._opened_hasher.scan(rows_max, self._position)
 
@@ -288,7 +288,7 @@ class SqliteMachine:
             with translate_db_errors("opening the database"):
                 connection = database.connect(self._live.path, vfs=self._vfs)
                 self._hasher.attach(connection)
-                self._opened = self._begin(connection)
+                self._opened = self._build_open_state(connection)
         return self._opened
 
     @property
@@ -305,13 +305,13 @@ class SqliteMachine:
         self._generations.delete_leftover_copies()
         reload_wal(self._files, path)
 
-    def _note_replay(self, entries: Sequence[Entry]) -> None:
+    def _update_stopped_time(self, entries: Sequence[Entry]) -> None:
         if stamp_ms(entries[0].stamp) < self._started_unix_ms:
             self.stopped_unix_ms = max(ms for entry in entries if (ms := stamp_ms(entry.stamp)) < self._started_unix_ms)
 
     def _load(self, connection: apsw.Connection, path: Path) -> None:
         self._live = Live(path=path, number=next(_numbers))
-        self._quarantined = self._generations.quarantine_reason()
+        self._quarantined = self._generations.read_quarantine_reason()
         self._load_state(connection)
 
     def _load_state(self, connection: apsw.Connection) -> None:
@@ -319,9 +319,9 @@ class SqliteMachine:
         self._version = database.read_version(connection)
         self._hasher = StateHasher(connection, group=self._group)
         self._hasher.load(self._position, version=self._version)
-        self._opened = self._begin(connection)
+        self._opened = self._build_open_state(connection)
 
-    def _begin(self, connection: apsw.Connection) -> _Open:
+    def _build_open_state(self, connection: apsw.Connection) -> _Open:
         tx = SqliteTx(connection, self._hasher)
         control = ControlCommands(tx) if self._group == CONTROL_GROUP else None
         commands = control or (AuditCommands(tx) if self._group == AUDIT_GROUP else ShardCommands(tx))
@@ -375,11 +375,11 @@ class SqliteMachine:
             if self._connection.in_transaction:
                 self._connection.execute("ROLLBACK")
             self._hasher.load(self._position, version=self._version)
-            self._opened = self._begin(self._connection)
+            self._opened = self._build_open_state(self._connection)
         except apsw.Error as error:
             self._damaged = Corrupt("meta.database_damaged", f"found database corruption ({error}) while rolling back")
 
-    def _require_sound(self) -> None:
+    def _require_undamaged(self) -> None:
         if self._damaged is not None:
             raise self._damaged
 

@@ -65,7 +65,7 @@ class Meter:
             for group, traffic in counted.items():
                 self._traffic[group].merge_from(traffic)
 
-    def take(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
+    def pop_counters(self, characters_max: float = math.inf) -> dict[GroupId, Traffic]:
         """Removes and returns the load counters of each shard.
 
         Stops once the returned key samples total `characters_max` characters. The other shards remain for the next

@@ -156,9 +156,9 @@ def _dispatch_query(group: GroupId, reader: Reader, query: Query[Any]) -> Any:
             raise bounds.make_closed_error()
         return applied_table.run_query(reader, query)
     if group == CONTROL_GROUP:
-        return control_read.answer(reader, query)
+        return control_read.run_query(reader, query)
     if group == AUDIT_GROUP:
-        return trail_read.answer(reader, query)
+        return trail_read.run_query(reader, query)
     if not isinstance(query, GetShardStanding) and bounds.is_closed(reader):
         raise bounds.make_closed_error()
-    return shard_answer.answer(reader, query)
+    return shard_answer.run_query(reader, query)

@@ -213,7 +213,7 @@ class StateHasher:
             unscanned = sorted(set(self._read_schema()) - self._scanned)
             if not unscanned:
                 return self._finish_scan(position)
-            self._scan = self._begin(unscanned[0])
+            self._scan = self._start_table_scan(unscanned[0])
         scan: _Progress = self._scan
         if scan.last is None:
             rows = self._connection.execute(scan.first, (rows_max,)).fetchall()
@@ -229,7 +229,7 @@ class StateHasher:
             self._scan = None
         return Scan(finished=False, rows=len(rows))
 
-    def _begin(self, table: str) -> _Progress:
+    def _start_table_scan(self, table: str) -> _Progress:
         """Prepares the statements that scan a table in primary key order."""
         columns = list(self._connection.execute("SELECT name, pk, cid FROM pragma_table_info(?)", (table,)))
         keyed = sorted((place, name, cid) for name, place, cid in columns if place)

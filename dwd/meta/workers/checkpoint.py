@@ -149,7 +149,7 @@ class CheckpointWorker:
         if rot is None or status.quarantined is not None or not status.leader_node:
             return
         if status.leader_node == self._node:
-            self._checker.suspect(status.group, status.replica, rot)
+            self._checker.record_suspicion(status.group, status.replica, rot)
             return
         await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
@@ -194,13 +194,13 @@ class CheckpointWorker:
     async def _collect_reports(self, status: GroupStatus, index: LogIndex) -> list[MemberReport]:
         members = [m for m in status.configuration.members if m.role is not MemberRole.WITNESS]
         voters = {m.replica for m in status.configuration.voters()}
-        reports = await fan_out(members, lambda member: self._ask(status.group, member, index))
+        reports = await fan_out(members, lambda member: self._fetch_report(status.group, member, index))
         return [
             MemberReport(node=m.node, replica=m.replica, votes=m.replica in voters, said=reports.get(m))
             for m in members
         ]
 
-    async def _ask(self, group: GroupId, member: Member, index: LogIndex) -> StateReport:
+    async def _fetch_report(self, group: GroupId, member: Member, index: LogIndex) -> StateReport:
         """Fetches a member's state report for the checkpoint at `index`."""
         if member.node == self._node:
             return await self._checker.report_state(group, member.replica, index)

@@ -20,7 +20,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, hex_id, stamp_ms
 from dwd.meta.client import MetaClient
-from dwd.meta.core.absences import FAILOVER_JOBS, barred_from_leading
+from dwd.meta.core.absences import FAILOVER_JOBS, find_nodes_barred_from_leading
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.core.leaderships import Leading, Move, plan_moves
 from dwd.meta.leaderships import Leaderships
@@ -97,7 +97,7 @@ class LeadershipWorker:
         if any(job.kind.startswith(FAILOVER_JOBS) for job in self._client.view.live_jobs()):
             return Progress.IDLE  # that job moves leaderships itself, and measures each move
         self._cooldowns = {group: until for group, until in self._cooldowns.items() if until > now}
-        led = await self._ask()
+        led = await self._query_leaderships()
         counts = [len(led[row.node].groups) if row.node in led else math.inf for row in self._list_stable_nodes()]
         self._is_even = bool(counts) and max(counts) - min(counts) <= 1
         moves = plan_moves(
@@ -112,7 +112,7 @@ class LeadershipWorker:
 
     def _find_eligible_nodes(self) -> frozenset[NodeId]:
         active = frozenset(row.node for row in self._list_stable_nodes() if row.standing is NodeStanding.ACTIVE)
-        return active - barred_from_leading(self._client.view.topology(), self._clock.unix_ms())
+        return active - find_nodes_barred_from_leading(self._client.view.topology(), self._clock.unix_ms())
 
     def _list_stable_nodes(self) -> list[NodeRow]:
         """Returns the nodes that have been up for SETTLE_SECONDS. Other nodes neither gain nor lose leaderships."""
@@ -120,7 +120,7 @@ class LeadershipWorker:
         rows = self._client.view.topology().nodes
         return [row for row in rows if row.liveness is Liveness.UP and stamp_ms(row.liveness_since) <= since]
 
-    async def _ask(self) -> Mapping[NodeId, Leading]:
+    async def _query_leaderships(self) -> Mapping[NodeId, Leading]:
         """Asks the stable nodes which groups they lead. Nodes that do not respond are left out of balancing."""
 
         async def query_node(node: NodeId) -> Leading:

@@ -113,10 +113,10 @@ class Permit:
         self.proxied: Sender | None = None
         """The real client, if a proxy named it in a PROXY protocol header."""
 
-    def received(self, size: int) -> None:
+    def add_head_bytes(self, size: int) -> None:
         """Adds `size` to the connection's count of buffered header bytes, which no request has consumed yet."""
         if not self.left:
-            self._limiter.received(self, size)
+            self._limiter.add_head_bytes(self, size)
 
     def taken(self) -> None:
         """Notes that a request has consumed all received bytes."""
@@ -220,7 +220,7 @@ class ConnectionLimiter:
         """Returns whether a connection is between two requests."""
         return any(peer.resting for peer in self._addresses.values())
 
-    def received(self, place: Permit, size: int) -> None:
+    def add_head_bytes(self, place: Permit, size: int) -> None:
         """Counts `size` more buffered header bytes for a connection, and evicts connections if a limit is exceeded."""
         if not place.busy and id(place) not in self._heads:
             place.since = self._clock.monotonic()

@@ -130,14 +130,14 @@ class Listener:
 
     def start_on(self, sockets: Sequence[socket.socket]) -> None:
         """Starts on sockets that are already listening. Use it instead of `start`."""
-        self.take(sockets)
+        self.add_sockets(sockets)
         labels = {"listener": self._limiter.name}
         self._unwatch = [
             _open.watch(lambda: [(self._limiter.count, labels)]),
             _head_bytes.watch(lambda: [(self._limiter.head_bytes, labels)]),
         ]
 
-    def take(self, sockets: Sequence[socket.socket]) -> None:
+    def add_sockets(self, sockets: Sequence[socket.socket]) -> None:
         """Starts accepting connections on these additional listening sockets. `close` closes them."""
         for listening in sockets:
             if listening not in self._sockets:

@@ -117,7 +117,7 @@ class GuardedProtocol(RequestHandler):
             return
         super().data_received(data)
         if self._place.busy or not self._messages:
-            self._place.received(len(data))
+            self._place.add_head_bytes(len(data))
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._place.release()
@@ -137,7 +137,7 @@ class GuardedProtocol(RequestHandler):
             self._place.mark_idle()
 
 
-def transfer_of(request: web.BaseRequest) -> Transfer:
+def get_transfer(request: web.BaseRequest) -> Transfer:
     protocol = request.protocol
     return protocol.transfer if isinstance(protocol, GuardedProtocol) else Transfer()
 

@@ -37,7 +37,7 @@ far less than this interval, or each iteration would make the next one longer.
 _SIOCOUTQNSD = 0x894B
 
 
-def unsent_bytes(connection: socket.socket) -> int:
+def count_unsent_bytes(connection: socket.socket) -> int:
     """Returns the bytes that the kernel has not sent yet, or 0 if it cannot tell."""
     try:
         return int.from_bytes(fcntl.ioctl(connection.fileno(), _SIOCOUTQNSD, bytes(4)), sys.byteorder)
@@ -66,12 +66,12 @@ async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, 
     """
     loop, protocol, descriptor = asyncio.get_running_loop(), request.protocol, connection.fileno()
     wake = protocol.resume_writing
-    _set_low_mark(connection, unsent_max)
+    _set_low_watermark(connection, unsent_max)
     try:
         watcher = _watchers.get(loop) or _watchers.setdefault(loop, _Watcher(loop))
         watcher.add(descriptor, wake)
     except (OSError, ValueError):  # no descriptor is left for epoll, so the transport does the waiting
-        _set_low_mark(connection, 0)
+        _set_low_watermark(connection, 0)
         await asyncio.sleep(WAKE_SECONDS)
         return
     protocol.pause_writing()  # makes `drain` wait, and end if the connection is lost
@@ -82,10 +82,10 @@ async def wait_for_room(request: web.BaseRequest, connection: socket.socket, *, 
         if protocol.writing_paused:
             wake()
         if request.transport is not None:
-            _set_low_mark(connection, 0)
+            _set_low_watermark(connection, 0)
 
 
-def _set_low_mark(connection: socket.socket, unsent_max: int) -> None:
+def _set_low_watermark(connection: socket.socket, unsent_max: int) -> None:
     with suppress(OSError, ValueError):  # the kernel wakes a writer at half of this option; 0 restores its default
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 2 * unsent_max)
 

@@ -10,7 +10,7 @@ from typing import TypeVar
 import grpc
 
 from dwd.base.errors import DeadlineExceeded, OutcomeUnknown, Unavailable
-from dwd.net.rpc.errors import translate
+from dwd.net.rpc.errors import to_dw_error
 
 OVERDUE_SECONDS = 0.25
 """How long after its deadline a call is canceled locally.
@@ -55,7 +55,7 @@ def translate_grpc_errors(*, sent: bool) -> Iterator[None]:
     try:
         yield
     except grpc.RpcError as error:
-        raise translate(error, sent=sent) from error
+        raise to_dw_error(error, sent=sent) from error
     except asyncio.CancelledError:
         if (task := asyncio.current_task()) is None or task.cancelling():
             raise

@@ -91,7 +91,7 @@ class Channels:
         """Returns the channel to a node. Raises NotFound if the node's address is unknown."""
         return self._get_or_open(node_server_name(node_id), self._directory.address(node_id), lane)
 
-    def to_address(self, address: str) -> grpc.aio.Channel:
+    def get_channel_at(self, address: str) -> grpc.aio.Channel:
         """Returns a channel to whichever node of the cluster listens at `address`. It is used for bootstrapping."""
         return self._get_or_open(NODE_DOMAIN, address, ChannelKind.URGENT, key=f"any@{address}")
 
@@ -109,7 +109,7 @@ class Channels:
         """Returns the address used to call the node. Raises NotFound."""
         return self._directory.address(node_id)
 
-    def leads_to(self, node_id: NodeId) -> str | None:
+    def find_address(self, node_id: NodeId) -> str | None:
         """Returns the address used to call the node, or None if the node is unknown."""
         try:
             return self._directory.address(node_id)

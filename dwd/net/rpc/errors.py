@@ -79,7 +79,7 @@ async def abort(context: grpc.aio.ServicerContext[Any, Any], error: DwError) -> 
     raise error
 
 
-def translate(error: grpc.RpcError, *, sent: bool) -> DwError:
+def to_dw_error(error: grpc.RpcError, *, sent: bool) -> DwError:
     """Converts a failed call to a DwError. Set `sent` if the request may have changed the peer's state."""
     status, details, carried = _unpack_rpc_error(error)
     if carried is not None:

@@ -77,7 +77,7 @@ class RpcServer:
         self._pending: grpc.ServerCertificateConfiguration | None = None
         self._sweep: asyncio.TimerHandle | None = None
         self._unwatch: Callable[[], None] | None = None
-        self._expires_unix_ms = _expiry(credential)
+        self._expires_unix_ms = _read_expiry(credential)
         self._guard = Guard(
             identify=identify or PeerCache(credential.cluster_id).identify,
             admission=admission,
@@ -133,7 +133,7 @@ class RpcServer:
     def renew(self, credential: Credential) -> None:
         """Uses a new certificate for future connections. Existing ones continue."""
         self._credential = credential
-        self._expires_unix_ms = _expiry(credential)
+        self._expires_unix_ms = _read_expiry(credential)
         self._pending = _build_tls_config(credential)
 
     def close_peer(self, node_id: NodeId) -> int:
@@ -210,7 +210,7 @@ class RpcServer:
         return self._live.end_streams(error, lambda peer: peer.expires_unix_ms <= now)
 
 
-def _expiry(credential: Credential) -> int:
+def _read_expiry(credential: Credential) -> int:
     return parse_identity(credential.certificate, credential.cluster_id).expires_unix_ms
 
 

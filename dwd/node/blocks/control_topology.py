@@ -64,11 +64,13 @@ class ControlTopology:
         spared = {
             node: absence.until_ms or 0 for node, absence in list_absences(topology, AbsenceKind.MAINTENANCE).items()
         }
-        self._devices = {row.device: _view(topology, row, spared.get(row.node, 0)) for row in topology.devices}
+        self._devices = {
+            row.device: _build_device_view(topology, row, spared.get(row.node, 0)) for row in topology.devices
+        }
         self._seen = topology
 
 
-def _view(topology: Topology, row: DeviceRow, spared_until_ms: int) -> DeviceView:
+def _build_device_view(topology: Topology, row: DeviceRow, spared_until_ms: int) -> DeviceView:
     node = topology.node(row.node)
     down_since = 0
     if row.state in {DeviceState.LOST, DeviceState.RETIRED} or node is None:

@@ -84,7 +84,7 @@ def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: Star
         marker=read_marker(files, path, cluster) if MARKER in names else None,
         exists=exists,
         has_files=bool(names),
-        mount=next((above for above in (path, *path.parents) if _is_mounted(above)), _ROOT),
+        mount=next((above for above in (path, *path.parents) if _is_mount_point(above)), _ROOT),
         is_newest=starts.has_current_token(path),
         file_system_id=_find_file_system_id(path),
         inner_path=_find_inner_path(path),
@@ -99,7 +99,7 @@ def _find_file_system_id(path: Path) -> int:
     return 0
 
 
-def _is_mounted(path: Path) -> bool:
+def _is_mount_point(path: Path) -> bool:
     return os.path.ismount(path)
 
 

@@ -63,7 +63,7 @@ class DeviceMembership:
         self._seen: dict[DeviceDir, tuple[OwnDevice, float]] = {}
         """The device that is open in each directory, and since when."""
 
-    def why_starting(self) -> str:
+    def explain_not_ready(self) -> str:
         """Returns why the node is not ready while a replacement disk is joining, or an empty string.
 
         Delaying readiness keeps scripts from checking on repair before the new disk has joined.

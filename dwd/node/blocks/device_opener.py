@@ -244,7 +244,7 @@ class DeviceOpener:
         for other in self.slots:
             if other is not slot and other.id == device:
                 slot.content = Content.UNKNOWN
-                self._require_moved(device, inspection, other)
+                self._require_not_clone(device, inspection, other)
                 other.id = None
         for path, entry in list(self.known.entries.items()):
             if path != slot.path and entry.device == device:
@@ -267,7 +267,7 @@ class DeviceOpener:
         )
         self.forget_displaced(device)
 
-    def _require_moved(self, device: DeviceId, inspection: Inspection, former: DeviceDir) -> None:
+    def _require_not_clone(self, device: DeviceId, inspection: Inspection, former: DeviceDir) -> None:
         """Raises Conflict if the inspected directory is a clone of the device that belongs in `former`."""
         if former.content is Content.DEVICE:
             problem = f"is a copy of device {hex_id(device)} at {former.path}; {REMOVE_COPY}"

@@ -82,13 +82,13 @@ class LayoutWorker:
         if not wanted or (previous is not None and previous.devices == wanted):
             self._seen = None
             return await self._drop_staged_layout() if stale else Progress.IDLE
-        if previous is not None and not self._has_settled(wanted):
+        if previous is not None and not self._are_devices_stable(wanted):
             return Progress.IDLE
         if not AUTOMATIC_LAYOUT.effective_value(topology) and previous is not None:
             return Progress.IDLE if staged is not None and not stale else await self._stage(wanted, previous)
         return await self._apply(wanted, previous)
 
-    def _has_settled(self, wanted: _Members) -> bool:
+    def _are_devices_stable(self, wanted: _Members) -> bool:
         now = self._clock.monotonic()
         if self._seen is None:
             self._seen = (wanted, now, now)

@@ -123,10 +123,10 @@ def _print_installed(result: InstallResult, *, as_json: bool) -> None:
 def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: JsonFlag = False) -> None:
     """List the installed releases, and show the active release and its status."""
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
-    from dwd.node.config.load import load_leniently
+    from dwd.node.config.load import load_supervisor_settings
     from dwd.node.upgrade.slot_listing import read_slot_listing
 
-    listing = read_slot_listing(load_leniently(config, os.environ), ReleaseDirectory(slots))
+    listing = read_slot_listing(load_supervisor_settings(config, os.environ), ReleaseDirectory(slots))
     print_line(json.dumps(listing.document()) if as_json else listing.text())
 
 
@@ -146,12 +146,12 @@ def activate(
     """
     from dwd.base.releases import Release
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
-    from dwd.node.config.load import load_leniently
+    from dwd.node.config.load import load_supervisor_settings
     from dwd.node.data_dir.ownership import become_owner
     from dwd.node.upgrade import activation
     from dwd.runtime.clock import SystemClock
 
-    wanted, settings = Release.parse(release), load_leniently(config, os.environ)
+    wanted, settings = Release.parse(release), load_supervisor_settings(config, os.environ)
     become_owner(settings.node.identity_dir)
     report = (lambda _: None) if as_json else print_line
     serves = asyncio.run(
@@ -197,10 +197,10 @@ def prune(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json: Json
 def _open_active_link(config: Path | None, slots: Path) -> ActiveLink:
     from dwd.features.upgrade.slots.link import ActiveLink
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
-    from dwd.node.config.load import load_leniently
+    from dwd.node.config.load import load_supervisor_settings
     from dwd.node.data_dir.paths import paths_of
 
-    return ActiveLink(paths_of(load_leniently(config, os.environ)).slot, ReleaseDirectory(slots))
+    return ActiveLink(paths_of(load_supervisor_settings(config, os.environ)).slot, ReleaseDirectory(slots))
 
 
 @app.command(epilog="Example: dwd slot run --config /etc/dwd/dwd.toml")
@@ -224,12 +224,12 @@ def run(
         from dwd.base.releases import Release
         from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
         from dwd.features.upgrade.slots.supervisor import Timeouts
-        from dwd.node.config.load import load_leniently
+        from dwd.node.config.load import load_supervisor_settings
         from dwd.node.upgrade.supervision import configure_log, supervise
         from dwd.runtime.clock import SystemClock
         from dwd.runtime.notify import create_notifier
 
-    settings = load_leniently(config, os.environ)
+    settings = load_supervisor_settings(config, os.environ)
     configure_log(settings)
     supervising = supervise(
         settings,

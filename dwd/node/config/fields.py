@@ -26,7 +26,7 @@ class SettingField:
             raise field_error(self.name, fault.rule, fault.allowed, refusal)
 
 
-def declare_settings() -> None:
+def register_setting_fields() -> None:
     """Registers all settings with `dwctl validate`."""
     for section, model in sections_of(Settings).items():
         for key, field in model.model_fields.items():

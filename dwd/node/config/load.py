@@ -79,7 +79,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     return settings, former, faults
 
 
-def load_leniently(path: Path | None, env: Mapping[str, str]) -> Settings:
+def load_supervisor_settings(path: Path | None, env: Mapping[str, str]) -> Settings:
     """Loads only the settings that the supervisor needs: the node's name, directories, gRPC address and log format.
 
     The supervisor is the process that starts the daemon and switches releases. The file may be written for a release

@@ -161,40 +161,40 @@ def _check_s3(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     s3 = settings.s3
     for section in ("s3", "rest", "postgres"):
         if getattr(settings, section).proxy_protocol and not s3.trusted_proxies:
-            yield _fault((f"{section}.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
+            yield _build_fault((f"{section}.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
     if s3.website_domain and f".{s3.domain}".endswith(f".{s3.website_domain}"):
-        yield _fault(("s3.website_domain", "s3.domain"), "must not be the S3 domain, or a parent of it")
+        yield _build_fault(("s3.website_domain", "s3.domain"), "must not be the S3 domain, or a parent of it")
 
 
 def _check_advisories(advisories: Advisories) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     if advisories.database and advisories.pip_audit:
-        yield _fault(("advisories.pip_audit", "advisories.database"), "cannot be set together with database")
+        yield _build_fault(("advisories.pip_audit", "advisories.database"), "cannot be set together with database")
     if advisories.database and not advisories.public_key:
-        yield _fault(("advisories.public_key", "advisories.database"), "is required to verify the database")
+        yield _build_fault(("advisories.public_key", "advisories.database"), "is required to verify the database")
 
 
 def _check_addresses(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     listen = settings.listen
     if listen.grpc.is_wildcard and listen.advertise is None:
-        yield _fault(
+        yield _build_fault(
             ("listen.advertise", "listen.grpc"),
             f"is required because listen.grpc is the wildcard address {listen.grpc}",
             hint='set the address at which other nodes reach this node, like "10.0.0.5:7400"',
         )
     if listen.advertise is not None and listen.advertise.is_wildcard:
-        yield _fault(
+        yield _build_fault(
             ("listen.advertise",), f"{listen.advertise} is a wildcard address, which other nodes cannot connect to"
         )
     if listen.advertise is not None and listen.advertise.port == 0 and listen.grpc.port != 0:
-        yield _fault(("listen.advertise",), "must include a port")
+        yield _build_fault(("listen.advertise",), "must include a port")
     for index, seed in enumerate(settings.cluster.seeds):
         if seed.is_wildcard or seed.port == 0:
-            yield _fault((f"cluster.seeds[{index}]",), f"{seed} is not an address that nodes can connect to")
+            yield _build_fault((f"cluster.seeds[{index}]",), f"{seed} is not an address that nodes can connect to")
     taken: dict[int, list[tuple[str, Address]]] = {}
     for name, address in settings.listen_addresses.items():
         for other, theirs in taken.get(address.port, []):
             if address.collides_with(theirs):
-                yield _fault((name, other), f"{address} is already used by {other}")
+                yield _build_fault((name, other), f"{address} is already used by {other}")
         taken.setdefault(address.port, []).append((name, address))
 
 
@@ -203,9 +203,9 @@ def _check_directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, .
     for name in ("data_dir", "identity_dir"):
         path: Path = getattr(node, name)
         if not path.is_absolute():
-            yield _fault((f"node.{name}",), f"{path} must be an absolute path")
+            yield _build_fault((f"node.{name}",), f"{path} must be an absolute path")
     if _is_inside(node.identity_dir, node.data_dir):
-        yield _fault(
+        yield _build_fault(
             ("node.identity_dir", "node.data_dir"),
             f"{node.identity_dir} is inside data_dir, so wiping the data would delete the node's identity",
         )
@@ -213,19 +213,19 @@ def _check_directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, .
     for index, device in enumerate(settings.device):
         place = f"device[{index}].path"
         if not device.path.is_absolute():
-            yield _fault((place,), f"{device.path} must be an absolute path")
+            yield _build_fault((place,), f"{device.path} must be an absolute path")
         if _is_inside(device.path, node.identity_dir) or device.path == node.data_dir:
-            yield _fault((place, "node.data_dir"), f"{device.path} must be a dedicated directory")
+            yield _build_fault((place, "node.data_dir"), f"{device.path} must be a dedicated directory")
         for other, number in seen.items():
             if _is_inside(device.path, other) or _is_inside(other, device.path):
-                yield _fault(
+                yield _build_fault(
                     (place, f"device[{number}].path"),
                     f"{device.path} overlaps with device[{number}] at {other}",
                     hint="use a separate directory for each device, ideally on its own disk",
                 )
         seen.setdefault(device.path, index)
     if settings.device and not any(device.weight > 0 for device in settings.device):
-        yield _fault(("device[0].weight",), "at least one device must have a weight above 0")
+        yield _build_fault(("device[0].weight",), "at least one device must have a weight above 0")
 
 
 def _check_certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
@@ -233,7 +233,7 @@ def _check_certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, 
     if postgres.enabled and not (
         postgres.listen.is_loopback or postgres.tls_proxy or settings.tls.postgres_certificate
     ):
-        yield _fault(
+        yield _build_fault(
             ("tls.postgres_certificate", "postgres.listen", "postgres.enabled"),
             f"is required because other machines can reach {postgres.listen}",
             hint="if a proxy in front of dwd terminates TLS, set [postgres] tls_proxy",
@@ -243,33 +243,33 @@ def _check_certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, 
         given = [getattr(settings.tls, name) is not None for name in names]
         if given[0] != given[1]:
             missing, present = (names[1], names[0]) if given[0] else names
-            yield _fault((f"tls.{missing}", f"tls.{present}"), f"is required when {present} is set")
+            yield _build_fault((f"tls.{missing}", f"tls.{present}"), f"is required when {present} is set")
 
 
 def _check_sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     raft, limits = settings.raft, settings.limits
     if raft.election_ticks < 3 * raft.heartbeat_ticks:
-        yield _fault(
+        yield _build_fault(
             ("raft.election_ticks", "raft.heartbeat_ticks"),
             f"{raft.election_ticks} must be at least three times heartbeat_ticks ({raft.heartbeat_ticks})",
             hint="a single lost heartbeat must not trigger an election",
         )
     if raft.trailing_entries >= raft.snapshot_entries:
-        yield _fault(
+        yield _build_fault(
             ("raft.trailing_entries", "raft.snapshot_entries"),
             f"{raft.trailing_entries} must be less than snapshot_entries ({raft.snapshot_entries})",
         )
     if settings.blocks.volume_bytes % MIB:
-        yield _fault(
+        yield _build_fault(
             ("blocks.volume_bytes",), f"{format_bytes(settings.blocks.volume_bytes)} must be a whole number of MiB"
         )
     if limits.calls_per_peer_max > limits.calls_max:
-        yield _fault(
+        yield _build_fault(
             ("limits.calls_per_peer_max", "limits.calls_max"),
             f"{limits.calls_per_peer_max} must not exceed calls_max ({limits.calls_max})",
         )
     if limits.connections_per_address_max > limits.s3_connections_max > 0:
-        yield _fault(
+        yield _build_fault(
             ("limits.connections_per_address_max", "limits.s3_connections_max"),
             f"{limits.connections_per_address_max} must not exceed s3_connections_max ({limits.s3_connections_max})",
         )
@@ -279,5 +279,5 @@ def _is_inside(path: Path, other: Path) -> bool:
     return path == other or other in path.parents
 
 
-def _fault(paths: tuple[str, ...], message: str, *, hint: str = "") -> tuple[Fault, tuple[str, ...]]:
+def _build_fault(paths: tuple[str, ...], message: str, *, hint: str = "") -> tuple[Fault, tuple[str, ...]]:
     return Fault(path=paths[0], message=message, hint=hint), paths

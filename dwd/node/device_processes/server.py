@@ -64,7 +64,7 @@ class DeviceServer:
         host.scrub_days = lambda: pace.scrub_days
         host.findings.remove(findings := host.findings.peek(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
-        metrics = self._metrics.take()
+        metrics = self._metrics.collect_increments()
         own = ("device_process", hex_id(self._id))
         metrics.gauges[:] = [  # the others describe a daemon
             (gauge, readings if "device" in gauge.labels else [(value, (*key, own)) for value, key in readings])

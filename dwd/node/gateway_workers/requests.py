@@ -85,11 +85,11 @@ class FinishedRequests:
             self._samples += bool(request.sample)
             self._append(request).sample = "" if self._samples % SAMPLE_EVERY else request.sample.hex()
         else:
-            self._add_to_sum(request, is_followed=_may_show_ransomware(request, self._overwrites))
+            self._add_to_aggregate(request, is_followed=_may_show_ransomware(request, self._overwrites))
 
     def pop_batch(self) -> bytes:
         """Removes and encodes the next batch. It uses `json`, which preserves strings with invalid UTF-8."""
-        self._close_sums()
+        self._close_aggregates()
         rows, entries_left = [], max(0, self._entries - BATCH_MAX)
         while self._entries > entries_left:
             record = self._waiting.popleft()
@@ -97,10 +97,10 @@ class FinishedRequests:
             rows.append(_columns(record))
         return json.dumps(rows).encode()
 
-    def _add_to_sum(self, request: Request, *, is_followed: bool) -> None:
+    def _add_to_aggregate(self, request: Request, *, is_followed: bool) -> None:
         if is_followed:
             if self._effects.get(request.key, request.effect) is not request.effect:
-                self._close_sums()
+                self._close_aggregates()
             self._effects[request.key] = request.effect
         kind = _summed_by(request), request.whole is None
         record = self._open_sums.get(kind)
@@ -120,7 +120,7 @@ class FinishedRequests:
         self._entries += 1
         return record
 
-    def _close_sums(self) -> None:
+    def _close_aggregates(self) -> None:
         self._open_sums, self._effects = {}, {}
 
 

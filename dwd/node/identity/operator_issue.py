@@ -59,7 +59,7 @@ async def issue_operator_certificate(
             error.message,
             hint=f"start this node's daemon first; it must be reachable at {settings.advertise}",
         ) from error
-    here = {hex_id(identity.node_id): _own_addresses(settings)}
+    here = {hex_id(identity.node_id): _list_own_addresses(settings)}
     document: dict[str, Any] = {
         "cluster": admitted.cluster_name,
         "operator": {"authority": "authority.pem", "certificate": "operator.pem", "key": "operator.key"},
@@ -74,7 +74,7 @@ async def issue_operator_certificate(
     return IssuedDirectory(directory=out, admitted=admitted)
 
 
-def _own_addresses(settings: Settings) -> dict[str, str]:
+def _list_own_addresses(settings: Settings) -> dict[str, str]:
     """Returns this node's addresses from its settings. If they just changed, the cluster still lists the old ones."""
     addresses = {"grpc": settings.advertise, "s3": settings.listen.s3, "admin": settings.listen.admin}
     return {name: str(address) for name, address in addresses.items() if address.port}

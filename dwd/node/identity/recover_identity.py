@@ -106,7 +106,7 @@ def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> Stop
     live = generations.live()
     if live is None:
         raise NotFound("recover.no_control", f"{paths.groups} contains no replica of the control group", hint=NO_COPY)
-    reason = generations.quarantine_reason()
+    reason = generations.read_quarantine_reason()
     if reason is not None:
         raise Corrupt(
             "recover.quarantined", f"the local replica of the control group cannot be trusted: {reason}", hint=NO_COPY

@@ -91,7 +91,7 @@ def removed_peer_error(node: NodeId) -> PermissionDenied:
     )
 
 
-def write_removed(files: Files, paths: Paths, identity: Identity, told_by: NodeId, clock: Clock) -> SafetyRefused:
+def record_removal(files: Files, paths: Paths, identity: Identity, told_by: NodeId, clock: Clock) -> SafetyRefused:
     """Durably records that this node was removed, and returns the error to exit with."""
     content = {
         "format": FORMAT,

@@ -136,7 +136,7 @@ def read_manifest(files: Files, device: Path) -> Manifest | None:
     return from_json(Manifest, content[1:])
 
 
-def key_fingerprint(key: NodeKeyPair) -> str:
+def compute_key_fingerprint(key: NodeKeyPair) -> str:
     """Returns a fingerprint that distinguishes a wrong key from a corrupt copy."""
     return hashlib.sha256(b"dwd metadata copy\0" + key.public).hexdigest()[:16]
 

@@ -12,7 +12,7 @@ from dwd.base.errors import Corrupt
 from dwd.base.ids import LogIndex, Stamp, Term
 from dwd.base.json_form import from_json
 from dwd.meta.core.control.shard_map import Resharding
-from dwd.meta.store.databases import Databases, folder_of
+from dwd.meta.store.databases import Databases, get_group_directory
 from dwd.meta.store.generations import Generations
 from dwd.net.keys.node_encryption import NodeKeyPair
 from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Snapshot
@@ -67,7 +67,7 @@ class Rebuilder:
 
     def _create_database(self, databases: Databases, copy: GroupCopy) -> None:
         if copy.snapshot is not None:
-            self._unpack(copy.snapshot, Generations(folder_of(self._paths.groups, copy.group), self._files))
+            self._unpack(copy.snapshot, Generations(get_group_directory(self._paths.groups, copy.group), self._files))
         elif copy.origin is not None:
             self._files.make_directory(self._paths.snapshots)
             parents = {parent: self._paths.snapshots / f"parent-{parent}" for parent in copy.origin.parents}
@@ -89,7 +89,7 @@ class Rebuilder:
             raise _missing_entries_error(copy)
         term = Term(max(position.term, self._manifest.control_position[0]) + TERMS_SKIPPED)
         hard_state = HardState(term=term, vote=NO_REPLICA, commit=position.index)
-        entries = _remove_other_members(copy, position, term)
+        entries = _build_member_removal(copy, position, term)
         return LogWrite(group=copy.group, replica=copy.replica, hard_state=hard_state, reset=position, entries=entries)
 
     async def _write_log(self, writes: Sequence[LogWrite], rng: Rng) -> None:
@@ -101,7 +101,7 @@ class Rebuilder:
             await log.close()
 
 
-def _remove_other_members(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
+def _build_member_removal(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
     """Returns a log entry that removes the group's other members, or no entry if the group has none.
 
     They are learners and witnesses, and may have log entries that the copy lacks. They rejoin as new replicas.

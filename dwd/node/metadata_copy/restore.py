@@ -37,7 +37,7 @@ from dwd.node.data_dir.ownership import become_owner, get_invoking_user
 from dwd.node.data_dir.paths import check_owner, paths_of
 from dwd.node.data_dir.starts import StartTokens
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
-from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, key_fingerprint, sort_newest_first
+from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, compute_key_fingerprint, sort_newest_first
 from dwd.node.metadata_copy.node_files import decrypt_node_files
 from dwd.node.metadata_copy.rebuild import Rebuilder
 from dwd.node.metadata_copy.search import RESTORING, ask_devices, find_manifests, lacks_newer_nodes
@@ -133,7 +133,9 @@ def _select_copies(
     manifests: Mapping[Path, Manifest], faults: Sequence[str], key: NodeKeyPair, *, needs_data: bool
 ) -> dict[Path, Manifest]:
     """Returns this node's usable copies, the newest first."""
-    own = {device: manifest for device, manifest in manifests.items() if manifest.key_id == key_fingerprint(key)}
+    own = {
+        device: manifest for device, manifest in manifests.items() if manifest.key_id == compute_key_fingerprint(key)
+    }
     if manifests and not own:
         message = f"the key does not belong to the copy on {min(manifests)}"
         raise InvalidArgument("metadata_copy.key", message, hint=f"move any other identity aside, and {_KEY_HINT}")

@@ -108,12 +108,12 @@ def require_not_behind(
         ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
         is_ahead = any(stamp_ms(Stamp(copy.stamp)) > tolerated_ms for copy in ahead)
         if is_ahead or is_from_downtime(manifest, files, paths):
-            raise outdated_error(paths, device)
+            raise build_outdated_error(paths, device)
     if not own and lacks_disks_at_ms > tolerated_ms and len(load_peers(files, paths).keys() - {node}) <= 1:
         record_downtime(files, paths, tolerated_ms, lacks_disks_at_ms)
 
 
-def outdated_error(paths: Paths, device: Path) -> SafetyRefused:
+def build_outdated_error(paths: Paths, device: Path) -> SafetyRefused:
     return SafetyRefused(
         "node.metadata_lost",
         f"the metadata in {paths.data} is older than its copy on {device}",

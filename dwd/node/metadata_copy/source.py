@@ -24,7 +24,7 @@ from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
-from dwd.meta.store.databases import folder_of
+from dwd.meta.store.databases import get_group_directory
 from dwd.meta.store.generations import Generations
 from dwd.node.metadata_copy.node_files import NodeFiles
 from dwd.raft.core.types import MemberRole, SnapshotMeta
@@ -171,7 +171,7 @@ class CopySource:
             database.validate_database(connection, cluster=self._cluster, group=group, versions=KNOWN)
 
     def _find_database(self, group: GroupId) -> Path:
-        path = Generations(folder_of(self._root, group), self._files).live()
+        path = Generations(get_group_directory(self._root, group), self._files).live()
         if path is None:
             raise Unavailable("meta.not_here", f"group {group} is not on this node", group=group)
         return path

@@ -26,7 +26,7 @@ from dwd.node.metadata_copy.directory import Action, CopyDirectory, Reply, Reque
 from dwd.node.metadata_copy.disk_calls import DiskCalls
 from dwd.node.metadata_copy.downtimes import is_from_downtime
 from dwd.node.metadata_copy.manifest import Manifest
-from dwd.node.metadata_copy.search import outdated_error
+from dwd.node.metadata_copy.search import build_outdated_error
 from dwd.node.metadata_copy.source import CopySource, Cut
 from dwd.node.metadata_copy.writer import CopyWriter
 from dwd.runtime.config.sections import MetadataCopyMode
@@ -189,7 +189,7 @@ class CopyTarget:
         context = self._context
         check = partial(is_from_downtime, stored, context.files, context.paths)
         if stored.node == context.identity.node_id and await self._calls.run(check):
-            error = outdated_error(context.paths, self.path)
+            error = build_outdated_error(context.paths, self.path)
             context.on_fatal(error)
             raise error
 

@@ -29,8 +29,8 @@ from dwd.node.metadata_copy.manifest import (
     Origin,
     Segment,
     Snapshot,
+    compute_key_fingerprint,
     is_restorable,
-    key_fingerprint,
 )
 from dwd.node.metadata_copy.node_files import encrypt_node_files
 from dwd.node.metadata_copy.records import encrypt_record
@@ -75,7 +75,7 @@ class CopyWriter:
         self._context, self._source, self._send = context, source, send
         self._committed = {segment.number for segment in stored.segments} if stored else set[int]()
         self._numbers = count(max(self._committed, default=0) + 1)
-        self.stored = stored if stored and stored.key_id == key_fingerprint(context.identity.sealing) else None
+        self.stored = stored if stored and stored.key_id == compute_key_fingerprint(context.identity.sealing) else None
         self._groups = {copy.group: copy for copy in self.stored.groups} if self.stored else {}
         self._log = {segment.number: segment for segment in self.stored.log} if self.stored else {}
         source.copied.update(self._groups)
@@ -166,7 +166,7 @@ class CopyWriter:
         group, copy = status.group, self._groups.get(status.group)
         try:
             if copy is None or not await self._is_prefix(copy, status):
-                copy = await self._begin_group(status, cut)
+                copy = await self._create_group_copy(status, cut)
             while copy.index < status.applied:
                 entries = await self._source.log.read(group, LogIndex(copy.index + 1), status.applied, ENTRIES_BYTES)
                 frame, _ = encode_write(LogWrite(group=group, replica=status.replica, entries=entries))
@@ -192,7 +192,7 @@ class CopyWriter:
                 return (await self._read_entry(copy.group, copy.index)).stamp == copy.stamp
         return True
 
-    async def _begin_group(self, status: GroupStatus, cut: Cut) -> GroupCopy:
+    async def _create_group_copy(self, status: GroupStatus, cut: Cut) -> GroupCopy:
         """Creates the record for a group that the copy does not have yet.
 
         A new shard whose whole log is still available is recorded as derived from its parent shards. The copy then need
@@ -257,7 +257,7 @@ class CopyWriter:
         manifest = Manifest(
             cluster=identity.cluster_id,
             node=identity.node_id,
-            key_id=key_fingerprint(identity.sealing),
+            key_id=compute_key_fingerprint(identity.sealing),
             unix_ms=cut.unix_ms,
             control_position=cut.control_position,
             nodes=cut.nodes,

@@ -25,7 +25,7 @@ from dwd.base.errors import Busy, DwError, InvariantViolation, OutcomeUnknown, U
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, count_bytes
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
@@ -127,7 +127,7 @@ class IpcClient:
         with tracing.span("gateway.call_daemon") if verb in _SPAN_NAMES else nullcontext() as span:
             request = (_HEAD.pack(verb, subject, seconds, span is not None), payload)
             until = now + seconds + GRACE_SECONDS
-            answer = await self._rpc.ask(request, size=size_of(request), deadline=until, tag=verb)
+            answer = await self._rpc.ask(request, size=count_bytes(request), deadline=until, tag=verb)
         if span is not None and answer[0] == _TRACED:
             end = _SPANS.size + _SPANS.unpack_from(answer)[1]
             span.attach_remote_spans(bytes(answer[_SPANS.size : end]))
@@ -179,7 +179,7 @@ class _Rules:
         return 0
 
     def size(self, answer: Pieces) -> int:
-        return size_of(answer)
+        return count_bytes(answer)
 
     def refusal(self, request: memoryview, error: Exception) -> Pieces:
         """Encodes an error response. A bug is logged and reported as an internal error."""

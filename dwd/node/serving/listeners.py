@@ -23,7 +23,7 @@ from dwd.meta.core.control.rows import NodeAddresses
 from dwd.net.http.reloading_tls import ReloadingTls, load_listener_tls
 from dwd.node.background import Background
 from dwd.node.built_in import BUILT_IN
-from dwd.node.config.fields import declare_settings
+from dwd.node.config.fields import register_setting_fields
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.host import ProcessHost
 from dwd.node.feature_context import build_feature_context
@@ -73,7 +73,7 @@ class Listeners:
             context = build_feature_context(background, worker_pool, lag, shutdown, feature_stack)
             for name, check in (start_checks or {}).items():
                 context.health.add_startup_check(name, check)
-            declare_settings()
+            register_setting_fields()
             admin_tls, s3_tls = _load_certificates(background)
             options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
             s3 = _make_s3_server(background, context, options)
@@ -99,7 +99,7 @@ class Listeners:
             admin_port = await rest.start()
             stack.callback(metadata.begin_shutdown)
             stack.push_async_callback(lambda: rest.stop(shutdown.seconds_left()))
-            for listener in await LISTENERS.in_use(context):
+            for listener in await LISTENERS.load_active(context):
                 await stack.enter_async_context(listener(context))
             stack.push_async_callback(lambda: s3.stop(shutdown.seconds_left()))
             s3_port = await _start_s3(background, s3, options, worker_pool, context.health, stack)

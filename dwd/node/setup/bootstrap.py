@@ -40,7 +40,7 @@ async def create_initial_groups(host: Host, identity: Identity, bootstrap: Boots
     await _for_each(missing, lambda group: host.bootstrap(group, _make_single_voter_config(identity, rng)))
 
 
-async def raise_versions(meta: MetaClient, bootstrap: Bootstrap, clock: Clock) -> None:
+async def upgrade_group_versions(meta: MetaClient, bootstrap: Bootstrap, clock: Clock) -> None:
     """Raises the new groups to the newest version, so that every feature works once the cluster is ready.
 
     Call it before the workers start. If it is interrupted, the version worker continues at the next start, and `dwctl
@@ -104,7 +104,7 @@ async def propose_cluster(
     # No version is raised before the first node is added, so the upgrade that needs this setting will find it.
     if bootstrap.operator_key:
         founder = format_founder_setting(bootstrap.operator_key, bootstrap.operator_expires_unix_ms)
-        await _create_first_operator(meta, SetSetting(name=FOUNDER_SETTING, value=founder), deadline)
+        await _store_first_operator_setting(meta, SetSetting(name=FOUNDER_SETTING, value=founder), deadline)
     await meta.control(
         AddNode(
             node=identity.node_id,
@@ -132,7 +132,7 @@ async def propose_cluster(
     paths.bootstrap.unlink(missing_ok=True)
 
 
-async def _create_first_operator(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
+async def _store_first_operator_setting(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
     """Stores the setting that describes the first operator.
 
     The control group reads the setting and creates the operator when it is upgraded to `VERSION`. If an interrupted run

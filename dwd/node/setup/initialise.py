@@ -129,7 +129,7 @@ def initialise(
         minio_compatible=minio_compatible,
     )
     credential = Credential(cluster_id=cluster, authority=authority.certificate, certificate=certificate, key=csr.key)
-    _write_first_run(paths, sealing.public, bootstrap, restore)
+    _write_bootstrap_files(paths, sealing.public, bootstrap, restore)
     write_private(paths.keyring, sealed_ring)
     _write_operator(operator_dir, settings, cluster_name, node, operator, key)
     identity = Identity(node_id=node, node_name=settings.node.name, credential=credential, sealing=sealing)
@@ -150,7 +150,7 @@ def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
         raise Corrupt("node.bootstrap_damaged", f"cannot read {paths.bootstrap}") from error
 
 
-def _write_first_run(paths: Paths, public: bytes, bootstrap: Bootstrap, restore: bytes) -> None:
+def _write_bootstrap_files(paths: Paths, public: bytes, bootstrap: Bootstrap, restore: bytes) -> None:
     write_private(paths.bootstrap, encrypt_for(public, _encode(bootstrap), context=BOOTSTRAP_CONTEXT))
     if restore:
         write_private(paths.restore_order, encrypt_for(public, restore, context=RESTORE_CONTEXT))

@@ -67,7 +67,7 @@ class Reporter:
 
     async def report(self) -> ShardReport:
         exit_if_out_of_memory()
-        traffic = self._meter.take(KEY_CHARACTERS_MAX)
+        traffic = self._meter.pop_counters(KEY_CHARACTERS_MAX)
         return ShardReport(traffic=traffic, has_more=self._meter.has_more(), leaving=self.leaving)
 
 

@@ -55,7 +55,7 @@ def migrate_node(config: Path | None, env: Mapping[str, str], *, dry_run: bool) 
     runs = [] if config is None else migrator.rename_settings(config.resolve(), marker.version, dry_run=dry_run)
     become_owner(paths.identity)
     if dry_run:
-        with open_image_directory(paths.images, patient=True) as images:
+        with open_image_directory(paths.working_copies_dir, patient=True) as images:
             runs += migrator.dry_run(list_migratable_stores(settings), marker.version, images)
     else:
         migrator.record(runs)

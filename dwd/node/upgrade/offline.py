@@ -65,7 +65,7 @@ async def run_offline_migrations(node_context: NodeContext) -> AsyncIterator[Non
             else:
                 log.error("a migration failed", code=run.error.code, error=run.error.message, hint=run.error.hint)
 
-    await asyncio.to_thread(remove_stale_images, node_context.paths.images)
+    await asyncio.to_thread(remove_stale_images, node_context.paths.working_copies_dir)
     await asyncio.to_thread(migrate, Direction.FORWARD)
     try:
         yield

@@ -18,7 +18,7 @@ from dwd.base.installation import SUPERVISOR_PORT_OFFSET
 from dwd.base.releases import SERIES, THIS, Release
 from dwd.features.upgrade.slots.core.activation import ActivationRecord, record_activation
 from dwd.features.upgrade.slots.link import ActiveLink
-from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot, in_use
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, Slot, lock_against_removal
 from dwd.features.upgrade.slots.rpc.client import supervisor_address
 from dwd.features.upgrade.slots.rpc.servicer import MembersOnly, SupervisorServicer
 from dwd.features.upgrade.slots.supervisor import Supervisor, Timeouts
@@ -66,7 +66,7 @@ async def supervise(
         raise build_config_error(config, faults)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     link = ActiveLink(paths.slot, release_dir)
-    with link.lock_for_writing(), in_use(Path(sys.prefix)):
+    with link.lock_for_writing(), lock_against_removal(Path(sys.prefix)):
         supervisor = Supervisor(
             release_dir,
             link,

@@ -24,7 +24,7 @@ from dwd.features.upgrade.offline.images import TOO_LARGE, Images, open_image_di
 from dwd.meta.codec import decode_envelope
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
-from dwd.meta.store.databases import folder_of, list_stored_groups
+from dwd.meta.store.databases import get_group_directory, list_stored_groups
 from dwd.meta.store.generations import DATABASE, Generations
 from dwd.meta.store.machine import SqliteMachine
 from dwd.net.keys.keyring import decrypt_keyring
@@ -88,13 +88,13 @@ class Trial:
                 self._result.notes.append(f"{paths.data} contains no data yet")
         if version is not None:
             # Each part gets the whole budget for copies, and gives it back.
-            with open_image_directory(paths.images) as images:
+            with open_image_directory(paths.working_copies_dir) as images:
                 self._test_groups(images, owner.cluster_id)
-            with open_image_directory(paths.images) as images:
+            with open_image_directory(paths.working_copies_dir) as images:
                 for number, device in enumerate(self._settings.devices):
                     with self._record_faults(f"device[{number}].path", str(device.path)):
                         self._test_device(images, number, device.path, owner.cluster_id)
-            with open_image_directory(paths.images) as images:
+            with open_image_directory(paths.working_copies_dir) as images:
                 for run in self._migrator.dry_run(list_migratable_stores(self._settings), version, images):
                     with self._record_faults(_DATA, str(run.migration)):
                         if run.error is not None:
@@ -112,7 +112,7 @@ class Trial:
             logs = self._recover_log(images)
         for group in copied:
             with self._record_faults(_DATA, f"group {group}"):
-                folder = folder_of(images.directory, group)
+                folder = get_group_directory(images.directory, group)
                 with closing(SqliteMachine(folder, cluster=cluster, group=group, files=self._files)) as machine:
                     if group in logs:
                         self._replay(machine, logs[group])
@@ -123,11 +123,11 @@ class Trial:
 
         The running daemon may drop or replace the database at any time.
         """
-        generations = Generations(folder_of(self._paths.groups, group), self._files)
+        generations = Generations(get_group_directory(self._paths.groups, group), self._files)
         live = generations.live()
-        if live is None or generations.quarantine_reason() is not None:
+        if live is None or generations.read_quarantine_reason() is not None:
             return False
-        folder = folder_of(images.directory, group)
+        folder = get_group_directory(images.directory, group)
         try:
             image = images.snapshot_database(live, f"{folder.name}/{live.parent.name}/{DATABASE}")
         except NoSpace:

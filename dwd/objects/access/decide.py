@@ -26,7 +26,7 @@ from __future__ import annotations
 from dataclasses import replace
 from enum import Enum
 
-from dwd.base.conflict_keys import CONFLICT_MARK, original_key
+from dwd.base.conflict_keys import CONFLICT_MARK, strip_conflict_suffixes
 from dwd.base.frozen import frozen
 from dwd.objects.access.acl import Acl, find_grant
 from dwd.objects.access.actions import Action
@@ -148,7 +148,7 @@ def decide_access(request: Request, rules: BucketRules) -> Decision:
     has_policies = rules.policy is not None or request.rights is not None
     if not has_policies or not decision.allowed or request.key is None or CONFLICT_MARK not in request.key:
         return decision
-    original = original_key(request.key)
+    original = strip_conflict_suffixes(request.key)
     return decision if original is None else decide_access(replace(request, key=original), rules)
 
 

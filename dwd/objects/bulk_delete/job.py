@@ -132,7 +132,7 @@ def require_bulk_deletable(view: ControlView, bucket: BucketRow) -> None:
         return
     if not (settings := view.replication(bucket.name)).is_full_replica(federation.own):
         raise wrong_region_error(federation, settings, bucket.name)
-    if view.pact(bucket.name):
+    if view.get_strong_config(bucket.name):
         raise SafetyRefused(
             "emptying.strong_bucket",
             f"bucket {bucket.name} uses `strong` consistency, which does not support bulk deletion",

@@ -47,7 +47,7 @@ class ContentRules:
     schema: str = ""
     """The JSON schema that each object's content must satisfy."""
 
-    def non_defaults(self) -> dict[str, Any]:
+    def get_non_default_rules(self) -> dict[str, Any]:
         """Returns the non-default rules by attribute name."""
         return {attribute: value for attribute in _ATTRIBUTES.values() if (value := getattr(self, attribute))}
 

@@ -96,7 +96,7 @@ class TokenVerifier:
             raise _build_token_error("it is not a JSON Web Token") from None
         if (algorithm := header.get("alg")) not in ALGORITHMS:
             raise _build_token_error(f"it must be signed with one of {', '.join(ALGORITHMS)}")
-        for key in await self._keys(provider, header.get("kid")):
+        for key in await self._get_signing_keys(provider, header.get("kid")):
             if key.get("alg", algorithm) == algorithm and (claims := _decode_claims(provider, token, key, algorithm)):
                 self._require_current(claims)
                 return claims
@@ -111,7 +111,7 @@ class TokenVerifier:
         if starts > now + LEEWAY_SECONDS:
             raise _build_token_error("it is not valid yet")
 
-    async def _keys(self, provider: Provider, wanted: object) -> list[PublicKey]:
+    async def _get_signing_keys(self, provider: Provider, wanted: object) -> list[PublicKey]:
         """Returns the provider's signing keys with the key id `wanted`, refreshing the cache if needed."""
         if len(self._published) >= PROVIDERS_MAX and provider not in self._published:
             self._published.clear()

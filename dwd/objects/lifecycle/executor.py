@@ -23,7 +23,7 @@ from dwd.meta.core.shard.commands import MOVED_MAX, AbortUpload, Expired, Expire
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
-from dwd.objects.lifecycle.core.passes import digest_of
+from dwd.objects.lifecycle.core.passes import hash_lifecycle_document
 from dwd.objects.lifecycle.scanner import DueUpload, DueVersion, Page
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
@@ -50,7 +50,7 @@ class ActionExecutor:
     rules: str
     group: GroupId
 
-    async def act(self, page: Page) -> None:
+    async def execute_page(self, page: Page) -> None:
         """Executes the page's expirations, transitions and upload aborts.
 
         Raises Conflict meta.bucket_stale if the bucket or its rules have changed, and Unavailable if this node's rules
@@ -64,7 +64,7 @@ class ActionExecutor:
             await self._transition_versions(
                 [action for action in moves if action.due.storage_class == storage_class], storage_class
             )
-        await self._abort(page.uploads)
+        await self._abort_uploads(page.uploads)
 
     async def _expire(self, due: Sequence[DueVersion]) -> None:
         now = self.clock.unix_ms()  # a shard knows the lock of a version, but not its data class's retention
@@ -100,7 +100,7 @@ class ActionExecutor:
             receipt = await self._send(command)
             _ACTIONS.add(receipt.count, action="moved")
 
-    async def _abort(self, due: Sequence[DueUpload]) -> None:
+    async def _abort_uploads(self, due: Sequence[DueUpload]) -> None:
         for action in due:
             command = AbortUpload(bucket=action.upload.bucket, key=action.upload.key, upload=action.upload.upload)
             with suppress(NotFound):
@@ -113,7 +113,7 @@ class ActionExecutor:
         The rules are checked each time, because a page takes many commands and each may be slow.
         """
         await self.meta.freshness.ensure()
-        if digest_of(self.meta.view.documents(self.bucket.name).get(LIFECYCLE, b"")) != self.rules:
+        if hash_lifecycle_document(self.meta.view.documents(self.bucket.name).get(LIFECYCLE, b"")) != self.rules:
             raise Conflict("meta.bucket_stale", f"the rules of bucket {self.bucket.name} have changed")
         return await self.meta.shard(self.group, command, deadline=self.clock.monotonic() + CALL_SECONDS)
 

@@ -98,7 +98,7 @@ async def preview(meta: MetaClient, clock: Clock, plan: Plan, *, limit: int, dea
         while not cursor.ended:
             if len(actions) > limit or scanned >= SCANNED_MAX:
                 return Preview(as_of_ms=as_of_ms, coming=tuple(actions[:limit]), scanned=scanned, more=True)
-            page = await scanner.look(status.group, cursor, deadline=deadline)
+            page = await scanner.scan_page(status.group, cursor, deadline=deadline)
             actions += _list_actions(page, as_of_ms)
             scanned, cursor = scanned + page.scanned, page.behind
     return Preview(as_of_ms=as_of_ms, coming=tuple(actions[:limit]), scanned=scanned, more=len(actions) > limit)

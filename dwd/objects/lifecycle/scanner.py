@@ -56,16 +56,16 @@ class Scanner:
     rules: Rules
     calendar: Calendar
 
-    async def look(self, group: GroupId, at: Pass, *, deadline: float) -> Page:
+    async def scan_page(self, group: GroupId, at: Pass, *, deadline: float) -> Page:
         """Scans the next page of this shard from the cursor `at`, and returns the actions that are due."""
         ranges = plan_scan_ranges(self.rules, at.as_of_ms, self.calendar)
         if at.stretch >= len(ranges):
-            return Page(behind=at.next_range(len(ranges)))
+            return Page(behind=at.advance_to_next_range(len(ranges)))
         stretch = ranges[at.stretch]
         page = await (self._scan_uploads if stretch.part is Part.UPLOADS else self._scan_versions)(
             group, at, stretch, deadline
         )
-        return page if page.behind.key else replace(page, behind=page.behind.next_range(len(ranges)))
+        return page if page.behind.key else replace(page, behind=page.behind.advance_to_next_range(len(ranges)))
 
     async def _scan_versions(self, group: GroupId, cursor: Pass, stretch: Stretch, deadline: float) -> Page:
         query = AgedVersions(

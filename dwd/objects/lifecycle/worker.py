@@ -25,7 +25,7 @@ from dwd.meta.core.shard.commands import GetCursor, SetCursor
 from dwd.objects.core.lifecycle_actions import REAL_DAYS, Calendar
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rules, decode_rules
 from dwd.objects.lifecycle.core.days import calendar_of
-from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, choose_pass, decode_pass, digest_of
+from dwd.objects.lifecycle.core.passes import PASSES_A_DAY, Pass, choose_pass, decode_pass, hash_lifecycle_document
 from dwd.objects.lifecycle.executor import ActionExecutor
 from dwd.objects.lifecycle.scanner import Scanner
 from dwd.objects.old_disks import require_caught_up
@@ -126,7 +126,9 @@ class LifecycleWorker:
             row, document = view.bucket(name), view.documents(name).get(LIFECYCLE, b"")
             if row is not None and row.state is BucketState.ACTIVE:
                 try:
-                    buckets.append(Ruled(row=row, rules=decode_rules(document), digest=digest_of(document)))
+                    buckets.append(
+                        Ruled(row=row, rules=decode_rules(document), digest=hash_lifecycle_document(document))
+                    )
                 except Corrupt as error:
                     _log.error("cannot read lifecycle rules", bucket=name, error=error.message)
             if not number % BUCKETS_A_PIECE:
@@ -178,12 +180,12 @@ class LifecycleWorker:
         if cursor is None:
             return False
         scanner = Scanner(meta=self._meta, bucket=row, rules=ruled.rules, calendar=calendar)
-        page = await scanner.look(group, cursor, deadline=self._new_deadline())
+        page = await scanner.scan_page(group, cursor, deadline=self._new_deadline())
         _SCANNED.add(page.scanned)
         try:
-            await ActionExecutor(meta=self._meta, clock=self._clock, bucket=row, rules=ruled.digest, group=group).act(
-                page
-            )
+            await ActionExecutor(
+                meta=self._meta, clock=self._clock, bucket=row, rules=ruled.digest, group=group
+            ).execute_page(page)
         except Conflict as error:
             if error.code != "meta.bucket_stale":
                 raise

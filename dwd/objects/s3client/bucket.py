@@ -274,7 +274,7 @@ class HttpBucket:
             return False
         return await run_in_steps(answers.read_object_lock(answer.document))
 
-    async def retain(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
+    async def set_retention(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
         """Locks `version`, or the current version, in compliance mode.
 
         An existing longer retention is kept, and a time in the past does nothing.
@@ -387,7 +387,7 @@ class HttpBucket:
     async def _send(self, request: Request, body: Body) -> str:
         """Uploads the body and returns the ETag. Reraises the body's own errors."""
         sent = SentBody(body)
-        digest = base64.b64encode(await sent.digest()).decode()  # AWS requires it where objects are locked by default
+        digest = base64.b64encode(await sent.compute_md5()).decode()  # AWS requires it with a default object lock
         headers = {**request.headers, "content-length": str(sent.length), "content-md5": digest}
         try:
             answer = await self.executor.send(replace(request, headers=headers), sent.chunks())

@@ -149,7 +149,7 @@ class RequestExecutor:
     async def _read_error(self, response: aiohttp.ClientResponse) -> Refusal:
         headers = lowercase_headers(response.headers)
         try:
-            body = await _body(response, DOCUMENT_BYTES_MAX, self._server.phase_seconds)
+            body = await _read_body(response, DOCUMENT_BYTES_MAX, self._server.phase_seconds)
         except DwError:
             if response.status < 500:  # only the document tells what such a status means
                 raise
@@ -161,7 +161,7 @@ class RequestExecutor:
 
     async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
         """Reads a response. Raises an error that is embedded in a 200 response."""
-        document = await _body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
+        document = await _read_body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
             raise malformed_response_error(f"it is larger than {ANSWER_BYTES_MAX} bytes")
         error = find_embedded_error(document)
@@ -171,7 +171,7 @@ class RequestExecutor:
         return Answer(headers=lowercase_headers(response.headers), document=document)
 
 
-async def _body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
+async def _read_body(response: aiohttp.ClientResponse, bytes_max: int, seconds: float) -> bytes:
     """Reads a body until it ends or exceeds `bytes_max`. The timeout restarts after every PROGRESS_BYTES."""
     body = bytearray()
     try:

@@ -32,7 +32,7 @@ class SentBody:
         self._md5 = b""
         self._pieces: list[Buffer] | None = None
 
-    async def digest(self) -> bytes:
+    async def compute_md5(self) -> bytes:
         """Computes the body's MD5, and must be called before `chunks`. Raises the same errors as `chunks`."""
         if isinstance(self._body, KnowsMd5):
             self._md5 = await self._body.md5()

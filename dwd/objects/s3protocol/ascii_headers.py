@@ -23,7 +23,7 @@ _NOT_ASCII = re.compile(r"[^\x00-\x7f]")
 _NOT_IN_FALLBACK = re.compile(r'[^ -~]|["\\%]')
 
 
-def ascii_header(name: str, value: str) -> str:
+def encode_ascii_header(name: str, value: str) -> str:
     """Converts a header value to ASCII. Non-ASCII user metadata becomes RFC 2047 encoded words, as on AWS."""
     if value.isascii():
         return value

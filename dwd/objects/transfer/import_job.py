@@ -146,7 +146,7 @@ async def sweep_until_equal(job: RunningJob, sweep: Sweep, target: str, *, must_
     """
     tally = await sweep.run()
     while tally.changed and tally.sweeps < SWEEPS_MAX - 1:
-        sweep.tally = tally.next_sweep()
+        sweep.tally = tally.start_next_sweep()
         await job.report(done=0, cursor=encode(sweep.tally))
         tally = await sweep.run()
     if must_settle and tally.applied:

@@ -170,7 +170,7 @@ class MirrorKind:
 
     async def _run_pass(self, job: RunningJob, spec: MirrorSpec, status: MirrorStatus) -> MirrorStatus:
         if status.next_ms or not status.began_ms:
-            tally = status.tally.next_sweep() if status.began_ms else status.tally
+            tally = status.tally.start_next_sweep() if status.began_ms else status.tally
             status = replace(status, tally=tally, began_ms=self._now(), next_ms=0)
         tally = await self._run_sweep(job, spec, status)
         return MirrorStatus(

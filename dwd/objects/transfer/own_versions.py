@@ -39,7 +39,7 @@ class OwnVersions:
         """Raises InvalidArgument if the bucket cannot store the source's versions or locks."""
         require_control_version(self._context, IMPORT_VERSION)
         row = await read_current_bucket(self._context, self._name, deadline=self._new_deadline())
-        if self._context.meta.view.pact(self._name):
+        if self._context.meta.view.get_strong_config(self._name):
             raise strong_unsupported_error(self._name, "importing versions")
         if has_versions and row.versioning is Versioning.OFF:
             message = f"the source has versions, but bucket {self._name} keeps none"

@@ -125,10 +125,10 @@ class Sweep:
         while page := await read_first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)
             await self._sync_page(page)
-            self._require_few_troubles()
-        return await self._end()
+            self._check_failure_limit()
+        return await self._finish_sweep()
 
-    async def _end(self) -> SweepProgress:
+    async def _finish_sweep(self) -> SweepProgress:
         """Aborts the uploads of failed objects, unless this is a mirror, and returns the progress."""
         if self._uploads and not self._is_mirror:
             await self.abort_uploads()
@@ -139,7 +139,7 @@ class Sweep:
         """Aborts all incomplete uploads."""
         await self._copier.abort_uploads()
 
-    def _require_few_troubles(self) -> None:
+    def _check_failure_limit(self) -> None:
         if self.tally.failed > TROUBLES_MAX:
             first = self.tally.troubles[0]
             message = f"over {TROUBLES_MAX:,} {self.noun}s cannot be copied; the first is {first.key!r}: {first.why}"
@@ -154,7 +154,7 @@ class Sweep:
         failures = [FailedObject(key=entry.key, why=KEPT_NEWER) for entry in skipped]
 
         async def copy_object(item: Due) -> None:
-            outcome = await self._attempt(item.wanted.key, partial(self._copy, item), item.wanted.etag)
+            outcome = await self._run_with_retries(item.wanted.key, partial(self._copy, item), item.wanted.etag)
             if isinstance(outcome, FailedObject):
                 failures.append(outcome)
             else:
@@ -242,7 +242,9 @@ class Sweep:
             await self._copier.copy(due.wanted, due.there)
         return True
 
-    async def _attempt(self, key: str, act: Callable[[], Awaitable[bool]], version: str = "") -> FailedObject | bool:
+    async def _run_with_retries(
+        self, key: str, act: Callable[[], Awaitable[bool]], version: str = ""
+    ) -> FailedObject | bool:
         """Runs `act` for one object, with retries, and returns its result.
 
         Returns a FailedObject if the object must be skipped, or False if the source key is gone. An error that affects

@@ -98,10 +98,10 @@ class VersionSweep(Sweep):
                 await self._remote.require_visible_locks(first)
                 must_see_locks = False
             await self._copy_page(page)
-            self._require_few_troubles()
+            self._check_failure_limit()
         if self._options.deletes:
             await self._prune()
-        return await self._end()
+        return await self._finish_sweep()
 
     async def _copy_page(self, page: dict[str, list[ListedVersion]]) -> None:
         self._compared_ms = self._own.unix_ms()
@@ -189,7 +189,7 @@ class VersionSweep(Sweep):
         changed = []
 
         async def apply(copy: VersionCopy) -> None:
-            outcome = await self._attempt(copy.source.key, partial(act, copy), copy.source.version)
+            outcome = await self._run_with_retries(copy.source.key, partial(act, copy), copy.source.version)
             if isinstance(outcome, FailedObject):
                 self._failures.append(replace(outcome, why=f"version {copy.source.version}: {outcome.why}"))
             elif outcome:
@@ -272,7 +272,8 @@ class VersionSweep(Sweep):
 
         for index, row in enumerate(rows):
             if isinstance(
-                outcome := await self._attempt(row.key, partial(delete, row), local_version_id(row)), FailedObject
+                outcome := await self._run_with_retries(row.key, partial(delete, row), local_version_id(row)),
+                FailedObject,
             ):
                 self._failures.append(_build_failure(row, f"the source no longer lists it, but {outcome.why}"))
                 self._failures += [

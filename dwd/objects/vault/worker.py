@@ -72,7 +72,7 @@ class VaultWorker:
             _ = _EXPIRING.watch(lambda: sum(check.is_expiring for check in self._checks.values()))
         due = [row for row, check in self._checks.items() if check.failure or check.due_at <= self._clock.monotonic()]
         for start in range(0, len(due), CHECKS_AT_ONCE):
-            _ = await asyncio.gather(*(self._check(row, keys[row]) for row in due[start : start + CHECKS_AT_ONCE]))
+            _ = await asyncio.gather(*(self._check_key(row, keys[row]) for row in due[start : start + CHECKS_AT_ONCE]))
         if self._meta.leads(CONTROL_GROUP):
             with suppress(DwError):  # the next round tries again
                 await self._logins.remove_unused(key.transit for key in keys.values())
@@ -81,7 +81,7 @@ class VaultWorker:
             raise Unavailable(vault.KMS_UNAVAILABLE, message)
         return Progress.IDLE
 
-    async def _check(self, row: NamedKeyRow, key: vault.VaultKey) -> None:
+    async def _check_key(self, row: NamedKeyRow, key: vault.VaultKey) -> None:
         """Tests an enabled key and renews its token.
 
         A disabled key's token is renewed too, so that the key can be enabled again.

@@ -13,7 +13,7 @@ from dwd.raft.core.status import NodeStatus, PeerStatus, ProgressState
 from dwd.raft.core.types import NO_REPLICA, ZERO_INDEX, Role
 
 
-def describe(state: State) -> NodeStatus:
+def build_status(state: State) -> NodeStatus:
     peers = (
         PeerStatus(
             replica=replica,

@@ -199,7 +199,7 @@ class LogView:
         chosen = self._entries[start : min(last - self.cache_first + 1, start + count_max)]
         return limit_to_bytes(chosen, bytes_max)
 
-    def may_equal(self, entry: Entry) -> bool:
+    def is_consistent_with_cache(self, entry: Entry) -> bool:
         """Returns whether `entry` equals the cached entry at its index, or True if that index is not cached."""
         offset = entry.index - self.cache_first
         return not 0 <= offset < len(self._entries) or self._entries[offset] == entry

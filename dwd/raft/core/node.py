@@ -25,7 +25,7 @@ from dwd.raft.core import (
     transfer,
 )
 from dwd.raft.core import read as reading
-from dwd.raft.core.describe import compute_follower_lag, describe
+from dwd.raft.core.describe import build_status, compute_follower_lag
 from dwd.raft.core.effects import Effects
 from dwd.raft.core.elect import reset_election_timer
 from dwd.raft.core.invariants import check
@@ -292,4 +292,4 @@ class Node:
         return compute_follower_lag(self._state)
 
     def status(self) -> NodeStatus:
-        return describe(self._state)
+        return build_status(self._state)

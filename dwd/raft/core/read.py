@@ -46,11 +46,11 @@ def read_index(state: State, read: ReadId) -> None:
             Unavailable("raft.witness", "a witness stores no data and cannot serve reads", hint="use another node"),
         )
     elif state.role is Role.LEADER:
-        _wait(state, local_read)
+        _answer_or_queue_read(state, local_read)
     elif state.leader == NO_REPLICA:
         _refuse_reads(state, (local_read,), state.make_not_leader_error())
     else:
-        _pass_on(state, local_read)
+        _forward_read(state, local_read)
 
 
 def _make_full_error() -> Busy:
@@ -91,13 +91,13 @@ def receive_read_request(state: State, request: ReadRequest) -> None:
         if request.source in state.sworn:
             _reply(state, WaitingRead(request.source, request.read, index_min), index_min, refused=True)
     waiting = WaitingRead(request.source, request.read, index_min)
-    if _confirms_leader(state, request):
-        _answer(state, waiting, state.commit)
+    if _can_skip_heartbeat_round(state, request):
+        _answer_read(state, waiting, state.commit)
     else:
-        _wait(state, waiting)
+        _answer_or_queue_read(state, waiting)
 
 
-def _confirms_leader(state: State, request: ReadRequest) -> bool:
+def _can_skip_heartbeat_round(state: State, request: ReadRequest) -> bool:
     """Returns whether the leader may answer this read request without a heartbeat round.
 
     With `thrifty_reads`, the request counts as its sender's heartbeat reply. That suffices if the sender and the leader
@@ -120,9 +120,9 @@ def _receive_relayed_request(state: State, request: ReadRequest) -> None:
     if state.tree is None or request.doubtful or state.witness or request.source not in state.configurations.members:
         _reply(state, waiting, LogIndex(0), refused=True)
     elif state.role is Role.LEADER:
-        _wait(state, waiting)
+        _answer_or_queue_read(state, waiting)
     else:
-        _pass_on(state, waiting)
+        _forward_read(state, waiting)
 
 
 def _reply(state: State, waiting: WaitingRead, index: LogIndex, *, refused: bool) -> None:
@@ -138,11 +138,11 @@ def _reply(state: State, waiting: WaitingRead, index: LogIndex, *, refused: bool
     )
 
 
-def _wait(state: State, waiting: WaitingRead) -> None:
+def _answer_or_queue_read(state: State, waiting: WaitingRead) -> None:
     """Answers the read immediately under a valid lease, or queues it for the next heartbeat round."""
     reads = state.leader_reads
     if waiting.index_min == 0 and lease.is_lease_valid(state):
-        _answer(state, waiting, state.commit)
+        _answer_read(state, waiting, state.commit)
         return
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
         _refuse_reads(state, (waiting,), _make_full_error())
@@ -199,11 +199,11 @@ def finish_round_if_confirmed(state: State) -> None:
         return
     joined, reads.joined = reads.joined, []
     for waiting in joined:
-        _answer(state, waiting, LogIndex(max(reads.round_index, waiting.index_min)))
+        _answer_read(state, waiting, LogIndex(max(reads.round_index, waiting.index_min)))
     begin_round(state)
 
 
-def _answer(state: State, waiting: WaitingRead, index: LogIndex) -> None:
+def _answer_read(state: State, waiting: WaitingRead, index: LogIndex) -> None:
     if waiting.source == state.replica:
         state.outbox.reads.append(ReadReady(read=waiting.read, index=index))
     else:
@@ -234,7 +234,7 @@ def refuse_leader_reads(state: State) -> None:
 # Follower and learner.
 
 
-def _pass_on(state: State, waiting: WaitingRead) -> None:
+def _forward_read(state: State, waiting: WaitingRead) -> None:
     reads = state.peer_reads
     if len(reads.waiting) + len(reads.joined) >= state.options.pending_reads_max:
         _refuse_reads(state, (waiting,), _make_full_error())
@@ -285,7 +285,7 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
         state.commit_to(min(reply.index, state.verified))
         reads.told = reply.index
         for waiting in joined:
-            _answer(state, waiting, reply.index)
+            _answer_read(state, waiting, reply.index)
     _start_request(state)
 
 

@@ -54,6 +54,6 @@ def _merge_entries(state: State, entries: tuple[Entry, ...]) -> None:
             state.truncate_after(entry.index - 1)
             state.append(entries[offset:])
             return
-        if not log.may_equal(entry):
+        if not log.is_consistent_with_cache(entry):
             raise InvariantViolation("two entries of one term at one index (log matching)", index=entry.index)
     state.append(entries[overlap:] if overlap else entries)

@@ -20,30 +20,30 @@ from dwd.raft.core.types import NO_REPLICA, Role
 def receive_vote_request(state: State, request: VoteRequest) -> None:
     if _may_have_live_leader(state) and not request.transfer:
         if request.pre:
-            _answer(state, request, state.term, granted=False)
+            _send_vote_reply(state, request, state.term, granted=False)
         return
     if request.term < state.term:
-        _answer(state, request, state.term, granted=False)
+        _send_vote_reply(state, request, state.term, granted=False)
         return
     up_to_date = state.log.is_up_to_date(request.last_index, request.last_term)
     if not up_to_date:
         witness.record_rejected_candidate(state, request.source)
     if request.pre:
         granted = request.term > state.term and up_to_date
-        _answer(state, request, request.term if granted else state.term, granted=granted)
+        _send_vote_reply(state, request, request.term if granted else state.term, granted=granted)
         return
     if request.term > state.term:
         become_follower(state, request.term, NO_REPLICA)
     may_vote = state.vote in {NO_REPLICA, request.source} and state.leader == NO_REPLICA
     if not (may_vote and up_to_date):
-        _answer(state, request, state.term, granted=False)
+        _send_vote_reply(state, request, state.term, granted=False)
         return
     if state.vote == NO_REPLICA:
         state.set_term(state.term, request.source)
         if state.doubt is not None:
             state.doubt.voted_term = state.term
     reset_election_timer(state)
-    _answer(state, request, state.term, granted=True)
+    _send_vote_reply(state, request, state.term, granted=True)
 
 
 def _may_have_live_leader(state: State) -> bool:
@@ -56,7 +56,7 @@ def _may_have_live_leader(state: State) -> bool:
     return state.leader != NO_REPLICA and state.timers.election < state.options.election_ticks_min
 
 
-def _answer(state: State, request: VoteRequest, term: Term, *, granted: bool) -> None:
+def _send_vote_reply(state: State, request: VoteRequest, term: Term, *, granted: bool) -> None:
     reply = VoteReply(
         source=state.replica,
         target=request.source,

@@ -244,7 +244,7 @@ class Engine:
             elif replica is None:
                 self._report_replica_absent(node, group, parcels)
             else:
-                self._guard(replica, partial(replica.receive, node, parcels))
+                self._run_or_stop_group(replica, partial(replica.receive, node, parcels))
                 self._stirred.add(group)
                 if replica.core.uses_relays:
                     self.contacts.update(dict.fromkeys(iter_reported_nodes(replica, parcels), self._clock.monotonic()))
@@ -255,7 +255,7 @@ class Engine:
         for group in ready:
             replica = self.replicas.get(group)
             if replica is not None:
-                self._guard(replica, partial(self._process_replica, replica))
+                self._run_or_stop_group(replica, partial(self._process_replica, replica))
 
     def _process_replica(self, replica: Replica) -> None:
         """Processes a replica's pending work, waking it from hibernation if necessary."""
@@ -287,7 +287,7 @@ class Engine:
         self.quiet.tick(now, awake)
         missed, self._missed = self._missed, 0
         for replica in awake:
-            self._guard(replica, partial(replica.tick, now, missed))
+            self._run_or_stop_group(replica, partial(replica.tick, now, missed))
             self._stirred.add(replica.group)
         self._on_tick(now)
 
@@ -310,7 +310,7 @@ class Engine:
         self.hibernation.tick(now, is_pulse=True)
         for replica in [replica for replica in self.replicas.values() if not replica.dormant]:
             for _ in range(self._options.heartbeat_ticks if replica.soft.role is Role.LEADER else 1):
-                self._guard(replica, partial(replica.tick, now, 0))
+                self._run_or_stop_group(replica, partial(replica.tick, now, 0))
             self._stirred.add(replica.group)
         for _ in range(ticks):
             self._on_tick(now)
@@ -322,10 +322,10 @@ class Engine:
             self.hibernation.report_unreachable(node)
         for replica in tuple(self.replicas.values()):
             for node in nodes:
-                self._guard(replica, partial(replica.report_unreachable, node))
+                self._run_or_stop_group(replica, partial(replica.report_unreachable, node))
             self._stirred.add(replica.group)
 
-    def _guard(self, replica: Replica, work: Callable[[], None]) -> None:
+    def _run_or_stop_group(self, replica: Replica, work: Callable[[], None]) -> None:
         try:
             work()
         except Exception as error:  # noqa: BLE001 - whatever it is, the other groups must go on
@@ -346,7 +346,7 @@ class Engine:
             await work
         except Busy as error:
             _log.warning("replica operation rejected", group=group, code=error.code, error=error.message)
-        except Exception as error:  # noqa: BLE001 - as in `_guard`
+        except Exception as error:  # noqa: BLE001 - as in `_run_or_stop_group`
             if self.replicas.get(group) is replica or isinstance(error, StorageFailed):
                 self.fail(group, error)
             else:

@@ -15,7 +15,7 @@ from dwd.raft.host.copies import Copies
 from dwd.raft.host.disk_latency import DiskStatus
 from dwd.raft.host.engine import Engine
 from dwd.raft.host.leadership import Election, Leadership, LeadershipCallback
-from dwd.raft.host.report import describe
+from dwd.raft.host.report import build_group_status
 from dwd.raft.host.transfers import Transfers
 from dwd.raft.ports import LogStore
 from dwd.raft.status import GroupStatus
@@ -54,7 +54,7 @@ class HostView:
 
     def status(self, group: GroupId) -> GroupStatus:
         """Returns the group's full status. Raises NotFound."""
-        return describe(
+        return build_group_status(
             self._engine,
             group,
             log=self._log,

@@ -58,7 +58,7 @@ class Installs:
         self._replacing = False
 
     @property
-    def under_way(self) -> bool:
+    def is_running(self) -> bool:
         return self._held is not None or self._replacing
 
     def defer_if_installing(self, effects: Effects) -> bool:

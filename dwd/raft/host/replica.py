@@ -120,7 +120,7 @@ class Replica:
             or self.proposals.has_waiting()
             or self.core.has_effects()
             or self.log_work.writes
-            or self.installs.under_way
+            or self.installs.is_running
             or self.quarantined is not None
         )
 
@@ -185,13 +185,13 @@ class Replica:
                 self._persist(effects)
             else:
                 self.installs.begin(effects, effects.snapshot, witness=self.witness)
-        self._answer(effects)
+        self._notify_callers(effects)
         for fetch in effects.fetches:
             self.log_work.fetch(fetch)
         if effects.offer is not None:
             self._context.fetch_snapshot(self.group, effects.offer)
 
-    def _answer(self, effects: Effects) -> None:
+    def _notify_callers(self, effects: Effects) -> None:
         """Notifies the callers that wait for proposals and reads.
 
         Accepted proposals are recorded first, so that a loss of leadership fails them with OutcomeUnknown.
@@ -247,7 +247,7 @@ class Replica:
     def _request_snapshot(self) -> None:
         """Starts fetching the leader's snapshot without waiting for an offer. A running transfer is not disturbed."""
         leader = self.soft.leader
-        if leader not in (NO_REPLICA, self.id) and not self.installs.under_way:
+        if leader not in (NO_REPLICA, self.id) and not self.installs.is_running:
             minimum = replace(EMPTY_SNAPSHOT, index=self.applier.applied)
             offer = SnapshotOffer(source=leader, target=self.id, term=self.soft.term, snapshot=minimum)
             self._context.fetch_snapshot(self.group, offer)
@@ -349,7 +349,7 @@ class Replica:
 
     def snapshot_fetched(self, meta: SnapshotMeta, path: Path) -> None:
         """Installs a downloaded snapshot, or deletes it if it is no longer needed."""
-        if self.installs.under_way:
+        if self.installs.is_running:
             path.unlink(missing_ok=True)
             self.snapshot_abandoned()
         elif self.quarantined is not None and self.core.can_replace_machine(meta):

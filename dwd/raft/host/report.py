@@ -25,7 +25,7 @@ from dwd.raft.ports import LogStore
 from dwd.raft.status import GroupStatus, MemberStatus
 
 
-def describe(
+def build_group_status(
     engine: Engine,
     group: GroupId,
     *,

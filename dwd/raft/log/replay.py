@@ -61,7 +61,7 @@ class _Group:
     """Whether entries may be missing between `held` and the next replayed write."""
 
     @property
-    def first_held(self) -> int:
+    def first_replayed_index(self) -> int:
         return self.held[0].entry.index if self.held else self.bounds.last_index + 1
 
     def mark_suspect(self, doubt: Doubt) -> None:
@@ -119,7 +119,7 @@ class _Group:
     def doubt(self) -> Doubt:
         """Returns whether the replayed log is complete, has an unverified tail, or is corrupt."""
         doubts = {self.bounds.doubt, self.suspect}
-        if Doubt.CORRUPT in doubts or self.first_held > self.bounds.compacted.index + 1:
+        if Doubt.CORRUPT in doubts or self.first_replayed_index > self.bounds.compacted.index + 1:
             return Doubt.CORRUPT
         return Doubt.TAIL if Doubt.TAIL in doubts else Doubt.NONE
 
@@ -148,7 +148,7 @@ class Replay:
         for group in self._groups.values():
             group.trim()
             group.bounds.doubt = group.doubt()
-            if group.first_held > group.bounds.compacted.index + 1:
+            if group.first_replayed_index > group.bounds.compacted.index + 1:
                 group.held.clear()
 
     def mark_tails_unverified(self) -> None:

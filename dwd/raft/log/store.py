@@ -179,7 +179,7 @@ class RaftLog:
             if error is None and self._groups.get(group) is index:
                 index.compact(position)
                 self._recovered.pop(group, None)
-                self._remove_unneeded()
+                self._remove_unneeded_segments()
 
         frame = compacted_frame(group, index.replica, position)
         note = LogNote(changes=(Compaction(group=group, position=position),))
@@ -215,7 +215,7 @@ class RaftLog:
             if error is None and self._groups.get(group) is index:
                 del self._groups[group]
                 self._recovered.pop(group, None)
-                self._remove_unneeded()
+                self._remove_unneeded_segments()
 
         self._recent.evict_group(group)
         note = LogNote(changes=(Removal(group=group),))
@@ -293,9 +293,9 @@ class RaftLog:
     def _track_segment(self, segment: int) -> None:
         if not self._segments or segment > self._segments[-1]:
             self._segments.append(segment)
-            self._remove_unneeded()
+            self._remove_unneeded_segments()
 
-    def _remove_unneeded(self) -> None:
+    def _remove_unneeded_segments(self) -> None:
         if self._removing is not None or not self._segments:
             return
         oldest = (index.oldest_segment for index in self._groups.values())
@@ -325,7 +325,7 @@ class RaftLog:
         removed = set(future.result())
         self._segments = [s for s in self._segments if s not in removed]
         if removed:
-            self._remove_unneeded()
+            self._remove_unneeded_segments()
 
     def _read_runs(self, runs: Sequence[Run], first: int) -> list[Entry]:
         """Reads and verifies the entries in `runs`, which start at `first`. It runs on a worker thread."""

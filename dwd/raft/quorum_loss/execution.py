@@ -122,7 +122,7 @@ class Execution:
                 continue
             planned = None if survivor is None else (survivor.replica, survivor.last_term, survivor.last_index)
             actual = None if current is None else (current.replica, current.last_term, current.last_index)
-            half_done = survivor is not None and current is not None and _is_half_done(current, order)
+            half_done = survivor is not None and current is not None and _has_recovered_voter(current, order)
             if planned != actual and not half_done:
                 raise Conflict(
                     "recover.stale",
@@ -131,7 +131,7 @@ class Execution:
                 )
 
 
-def _is_half_done(report: ReplicaReport, order: RecoveryOrder) -> bool:
+def _has_recovered_voter(report: ReplicaReport, order: RecoveryOrder) -> bool:
     """Returns whether the replica's configuration already contains a voter that this recovery creates.
 
     That happens in two cases. The recovery was interrupted on this node after it updated the state machine, but before

@@ -187,7 +187,7 @@ class PeerStream:
         self._sender: OneWaySender[tuple[GroupId, Parcel], bytes] = OneWaySender(
             self._connect,
             partial(encoder.frame, node),
-            moved=self._has_moved,
+            moved=self._has_address_changed,
             broken=self._report_broken_stream,
             pause=pause,
             limits=LIMITS,
@@ -239,10 +239,10 @@ class PeerStream:
 
     def _defer_commit_update(self, group: GroupId, append: Append) -> None:
         if not self._news:
-            asyncio.get_running_loop().call_later(NEWS_SECONDS, self._tell_news)
+            asyncio.get_running_loop().call_later(NEWS_SECONDS, self._send_commit_updates)
         self._news[group] = append
 
-    def _tell_news(self) -> None:
+    def _send_commit_updates(self) -> None:
         updates, self._news = self._news, {}
         for group, append in updates.items():
             _ = self._sender.tell((group, append), PARCEL_BYTES)
@@ -254,7 +254,7 @@ class PeerStream:
         await stream.connected(CONNECT_SECONDS)
         return stream
 
-    def _has_moved(self) -> bool:
+    def _has_address_changed(self) -> bool:
         return self._channel is None or self._channels.moved(self._node, ChannelKind.URGENT, self._channel)
 
     def _report_broken_stream(self, reason: DwError, dropped: int) -> None:

@@ -93,7 +93,7 @@ class AccountReceiver:
         federation = self._meta.view.federation()
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
-        await self._show_protections()
+        await self._reapply_protections()
         await self._merge_pending_keys()
         failure = None
         for bucket in (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled:
@@ -105,7 +105,7 @@ class AccountReceiver:
             raise failure
         return Progress.IDLE
 
-    async def fetch(self, region: Region) -> None:
+    async def pull_accounts(self, region: Region) -> None:
         """Merges all accounts of the region, revocations first. Raises as `Links.ask` does."""
         for revoked in (True, False):
             after, more = Stamp(0), True
@@ -128,7 +128,7 @@ class AccountReceiver:
         ending = {bucket.name for bucket in own if self._can_merge() or not bucket.notes.values(MERGED_INTO)}
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
-    async def _show_protections(self) -> None:
+    async def _reapply_protections(self) -> None:
         """Reapplies the bucket protections (labels, retentions and holds) that arrived before they could be enforced.
 
         This is done only once, after the cluster has been upgraded to RECORDS_VERSION, which enforces them.
@@ -192,7 +192,7 @@ class AccountReceiver:
         Cluster-wide protections come first, then other protections and named keys, then all other accounts.
         """
         for rank in range(3):
-            if batch := [offered for offered in page if _merge_priority(offered.account.name) == rank]:
+            if batch := [offered for offered in page if _get_merge_priority(offered.account.name) == rank]:
                 await for_each_concurrent(batch, self._merge, at_once=min(len(batch), MERGES_AT_ONCE))
 
     async def _merge(self, offered: OfferedAccount) -> None:
@@ -227,5 +227,5 @@ class AccountReceiver:
         return self._clock.monotonic() + SERVE_SECONDS
 
 
-def _merge_priority(name: str) -> int:
+def _get_merge_priority(name: str) -> int:
     return (name != PROTECTIONS + ALL_BUCKETS) + (not name.startswith((PROTECTIONS, named_keys.PREFIX)))

@@ -63,7 +63,7 @@ class AccountSender:
         self._tasks = tasks
         self._wake = wake
         self._followers: dict[RegionId, _Follower] = {}
-        links.serve(AskAccounts, self._answer)
+        links.serve(AskAccounts, self._serve_accounts_page)
 
     def on_accounts_changed(self) -> None:
         """Schedules an immediate send to every region."""
@@ -108,13 +108,15 @@ class AccountSender:
     async def _send_page(self, region: Region, follower: _Follower, *, revoked: bool) -> bool:
         """Sends the next page of changed accounts to the region. Returns whether more pages follow."""
         deadline = self._clock.monotonic() + ASK_SECONDS
-        page = await self._answer(region, AskAccounts(after=follower.cursors.get(revoked, Stamp(0)), revoked=revoked))
+        page = await self._serve_accounts_page(
+            region, AskAccounts(after=follower.cursors.get(revoked, Stamp(0)), revoked=revoked)
+        )
         if page.accounts:
             await self._links.ask(region, OfferAccounts(accounts=page.accounts), deadline=deadline)
         follower.cursors[revoked] = page.until
         return page.more
 
-    async def _answer(self, region: Region, ask: AskAccounts) -> AccountsPage:
+    async def _serve_accounts_page(self, region: Region, ask: AskAccounts) -> AccountsPage:
         if region.witness:
             raise PermissionDenied("federation.witness", "users, keys and buckets are not replicated to a witness")
         query = ListAccounts(after=ask.after, revoked=ask.revoked)

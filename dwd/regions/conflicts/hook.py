@@ -24,7 +24,7 @@ from dwd.objects.core.headers import decode_headers
 from dwd.objects.notifications.webhook import HttpPoster, Webhook
 from dwd.regions.conflicts.inbox import format_conflict_id, read_conflict_version
 from dwd.regions.conflicts.resolution import OpenConflict
-from dwd.regions.conflicts.strategies import SIDE_BYTES_MAX, writer_of
+from dwd.regions.conflicts.strategies import SIDE_BYTES_MAX, find_origin_region
 
 MERGED_BYTES_MAX = BLOCK_BYTES
 _PROXY_FORMS = {
@@ -64,7 +64,7 @@ async def merge_with_hook(
         bodies.append(data)
         headers = decode_headers(row.headers)
         return {
-            "region": writer_of(register, charter).name,
+            "region": find_origin_region(register, charter).name,
             "written_unix_ms": stamp_ms(origin_of(register)),
             "etag": row.etag,
             "content_type": headers.content_type,
@@ -81,11 +81,11 @@ async def merge_with_hook(
         "loser": await describe_version(record.loser, record.loser_row),
     }
     merged = await HttpPoster().ask(webhook, json.dumps(payload).encode(), bytes_max=MERGED_BYTES_MAX)
-    _require_merge(webhook, merged, bodies)
+    _reject_proxy_response(webhook, merged, bodies)
     await case.keep_merged(merged, record.current_object, deadline=deadline)
 
 
-def _require_merge(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
+def _reject_proxy_response(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
     """Raises Conflict if the hook's response looks like a proxy's login page or a compressed response.
 
     Such a response must not replace the object. The format is accepted if one of the conflicting versions has it too.

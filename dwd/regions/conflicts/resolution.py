@@ -29,7 +29,7 @@ from dwd.objects.encryption import NOT_ENCRYPTED
 from dwd.objects.upload import Target, Upload
 from dwd.objects.values import ObjectHeaders, inherit_headers
 from dwd.regions.conflicts.inbox import create_decryptor, format_conflict_id
-from dwd.regions.conflicts.strategies import writer_of
+from dwd.regions.conflicts.strategies import find_origin_region
 from dwd.runtime.observability.metrics import Audience, counter
 
 _RESOLVED = counter(
@@ -44,7 +44,7 @@ _log = structlog.get_logger("dwd.conflicts")
 
 def default_conflict_suffix(record: ConflictRecord, charter: FederationConfig) -> str:
     """Returns the default key suffix for the losing version. It is unique among the key's conflicts."""
-    return conflict_suffix(writer_of(record.loser, charter).name, record.loser.dot)
+    return conflict_suffix(find_origin_region(record.loser, charter).name, record.loser.dot)
 
 
 @frozen
@@ -80,7 +80,7 @@ class OpenConflict:
                 "the key with that suffix belongs to another shard",
                 hint="choose another --suffix, or save the conflicting version with `dwctl geo conflict get`",
             )
-        sealing = create_decryptor(self.context, self.row, loser).key_envelope_for(key)
+        sealing = create_decryptor(self.context, self.row, loser).build_copy_envelope(key)
         query = GetObject(bucket=bucket, key=loser.key, version=loser.version, limit=1)
         inline = (await meta.read(query, deadline=deadline)).inline
         if inline is not None:

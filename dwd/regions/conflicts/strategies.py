@@ -116,7 +116,7 @@ def needs_customer_key(row: ObjectRow) -> bool:
     return object_encryption(row.sealing).mode is EncryptionMode.CUSTOMER_KEY
 
 
-def writer_of(register: Register, charter: FederationConfig) -> Region:
+def find_origin_region(register: Register, charter: FederationConfig) -> Region:
     """Returns the region where a client originally wrote the version that `register` describes. Raises NotFound."""
     return charter.region_by_number(region_of(origin_of(register)))
 
@@ -131,5 +131,7 @@ def _outranks(loser: Register, rival: Register, charter: FederationConfig) -> bo
     `rival` may be a tombstone that undoes an earlier resolution. It then ranks just below the version that the
     resolution had replaced, so that this version can be restored.
     """
-    ours, theirs = ((writer_of(side, charter).priority, origin_of(side), not side.deleted) for side in (loser, rival))
+    ours, theirs = (
+        (find_origin_region(side, charter).priority, origin_of(side), not side.deleted) for side in (loser, rival)
+    )
     return ours > theirs

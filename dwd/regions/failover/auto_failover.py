@@ -81,7 +81,7 @@ class AutoFailover:
             mark = self._marks.get((source.number, target.number), 0)
             status = await parts.gate.fetch_status(federation.charter, source, target, mark=mark, without_parked=True)
             self._marks[source.number, target.number] = status.mark
-            settled = settled and status.is_settled
+            settled = settled and status.is_caught_up
         for peer in peers:
             proof = self._proofs.setdefault(peer.number, SyncCheck(since_unix_ms=parts.clock.unix_ms()))
             settled = settled and await parts.anti_entropy.advance_sync_check(own, peer, proof)

@@ -101,7 +101,7 @@ def warn_of_unserved_buckets(
     These are the buckets in `unheld`, which the target does not store, and the strongly consistent buckets in which the
     target has no vote.
     """
-    names = sorted({*unheld, *charter.strong_buckets_only_in(source, but_not=target)})
+    names = sorted({*unheld, *charter.list_strong_buckets_only_in(source, but_not=target)})
     return (f"{target.name} cannot serve these buckets of {source.name}: {join_first_few(names)}",) if names else ()
 
 

@@ -47,7 +47,7 @@ class RegionStanding:
     """A sample of the bucket names that refer to different buckets in this region and in another."""
 
     @property
-    def is_settled(self) -> bool:
+    def is_caught_up(self) -> bool:
         return not self.arrears.operations and not self.accounts_differ
 
 

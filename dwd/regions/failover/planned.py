@@ -150,11 +150,11 @@ class PlannedKind:
                 return
             try:
                 status = await self._fetch_status(config, record, mark)
-                behind = await self._explain_staleness(config, record) if status.is_settled else ""
+                behind = await self._explain_staleness(config, record) if status.is_caught_up else ""
             except DwError as error:
                 blocker = error.message
             else:
-                if status.is_settled and not behind:
+                if status.is_caught_up and not behind:
                     return
                 mark, blocker = status.mark, behind or f"replication of {job_spec.describe_unreplicated(status)}"
             await job.report(blocker=blocker)

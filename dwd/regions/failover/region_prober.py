@@ -161,7 +161,7 @@ class RegionProber:
                 self._anti_entropy.start_sync_check(peer.number)
         healing = self._anti_entropy.is_sync_pending
         own_observations = tuple(
-            replace(observations[member.number], arrears=self._total_backlog(member), healing=healing(member.number))
+            replace(observations[member.number], arrears=self._sum_backlog(member), healing=healing(member.number))
             for member in others
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
@@ -206,7 +206,7 @@ class RegionProber:
             self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
         return self._detectors[region]
 
-    def _total_backlog(self, region: Region) -> Arrears | None:
+    def _sum_backlog(self, region: Region) -> Arrears | None:
         if self._lag.age_seconds > 2 * REST_SECONDS_MAX:
             return None
         return total_backlog(

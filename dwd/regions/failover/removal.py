@@ -104,7 +104,7 @@ class RegionRemoveKind:
         if standing.stranded:
             danger = f"no other active region stores these buckets: {', '.join(standing.stranded)}"
             warn_or_refuse("failover.only_region", danger, "replicate them to another active region")
-        if not await self._wait_until_settled(charter, region, standing):
+        if not await self._wait_until_caught_up(charter, region, standing):
             warn_or_refuse(
                 "failover.unsent",
                 f"{name} has changes that are not replicated yet",
@@ -112,16 +112,16 @@ class RegionRemoveKind:
             )
         return warnings
 
-    async def _wait_until_settled(self, charter: FederationConfig, region: Region, standing: RegionStanding) -> bool:
+    async def _wait_until_caught_up(self, charter: FederationConfig, region: Region, standing: RegionStanding) -> bool:
         """Waits briefly for the region's backlog to drain, and returns whether it did.
 
         The region forwards the changes of other regions, so it always has a small backlog while they write.
         """
         deadline, successors = self._parts.clock.monotonic() + SETTLE_SECONDS, job_spec.successors_of(charter, region)
-        while not standing.is_settled and self._parts.clock.monotonic() < deadline:
+        while not standing.is_caught_up and self._parts.clock.monotonic() < deadline:
             await asyncio.sleep(LOOK_SECONDS)
             standing = await self._parts.gate.fetch_status(charter, region, *successors, mark=standing.mark)
-        return standing.is_settled
+        return standing.is_caught_up
 
 
 def _find_endangered_buckets(charter: FederationConfig, region: Region) -> list[str]:

@@ -50,7 +50,7 @@ class SeedKind:
         if not federation.own.seeding:
             return JobPlan(steps=(SERVE,), lines=(f"{name} does not need seeding",))
         source_estimates = await asyncio.gather(
-            *(self._estimate(federation, source) for source in _pending_sources(federation))
+            *(self._estimate(federation, source) for source in _list_seed_sources(federation))
         )
         estimates = tuple(line for _, line in source_estimates)
         if arguments:
@@ -81,7 +81,7 @@ class SeedKind:
 
     async def verify(self, job: RunningJob) -> None:
         federation = await self._read_federation()
-        job.conclude(federation.why_closed() or f"region {federation.own.name} is ready for clients")
+        job.conclude(federation.explain_write_refusal() or f"region {federation.own.name} is ready for clients")
 
     async def cancelled(self, job: RunningJob) -> None:
         """Handles the job's cancellation, which undoes nothing.
@@ -112,7 +112,7 @@ class SeedKind:
         while True:
             federation, began = await self._read_federation(), parts.clock.monotonic()
             left, blocker = 0, ""
-            for source in _pending_sources(federation):
+            for source in _list_seed_sources(federation):
                 status = await parts.gate.fetch_status(federation.charter, source, federation.own, without_parked=True)
                 left = max(left, status.arrears.bytes)
                 if status.accounts_differ:
@@ -131,7 +131,7 @@ class SeedKind:
         proofs: dict[RegionId, SyncCheck] = {}
         while True:
             federation = await self._read_federation()
-            for source in _pending_sources(federation):
+            for source in _list_seed_sources(federation):
                 proof = proofs.setdefault(source.number, SyncCheck(since_unix_ms=since_unix_ms))
                 if not await self._parts.anti_entropy.advance_sync_check(federation.own, source, proof):
                     await job.report(blocker=proof.flaw)
@@ -162,7 +162,7 @@ class SeedKind:
         return federation
 
 
-def _pending_sources(federation: Federation) -> list[Region]:
+def _list_seed_sources(federation: Federation) -> list[Region]:
     """Returns the regions from which this region must receive its initial copy of the data."""
     peers = federation.peers() if federation.own.seeding else ()
     return [peer for peer in peers if not peer.seeding and peer.state is not RegionState.FENCED]

@@ -123,7 +123,7 @@ class WriteGate:
 
         async def check_peer(peer: Region) -> None:
             try:
-                if (await self._request_status(peer, request)).is_settled:
+                if (await self._request_status(peer, request)).is_caught_up:
                     return
             except InvariantViolation:
                 raise
@@ -178,8 +178,8 @@ class WriteGate:
             mark=mark,
             arrears=total_backlog(pending, self._clock.unix_ms()),
             accounts_differ=not all(equal),
-            stranded=_visible_bucket_names(stranded, asker),
-            clashing=_visible_bucket_names(clashing, asker),
+            stranded=_list_visible_buckets(stranded, asker),
+            clashing=_list_visible_buckets(clashing, asker),
             bytes_per_second=min(filter(None, map(self._throttle.limit, request.towards)), default=0),
         )
 
@@ -205,7 +205,9 @@ class WriteGate:
         revision = federation.charter.revision
 
         async def set_gate(group: GroupId) -> None:
-            command = SetWriteGate(revision=revision, refusal=federation.why_closed(), pacts=federation.charter.pacts)
+            command = SetWriteGate(
+                revision=revision, refusal=federation.explain_write_refusal(), pacts=federation.charter.pacts
+            )
             await self._meta.shard(group, command, deadline=self._new_deadline())
             self._applied_revisions[group] = revision
 
@@ -216,5 +218,5 @@ class WriteGate:
         return self._clock.monotonic() + STANDING_SECONDS
 
 
-def _visible_bucket_names(buckets: list[str], asker: Region) -> tuple[str, ...]:
+def _list_visible_buckets(buckets: list[str], asker: Region) -> tuple[str, ...]:
     return ("(names are hidden from a witness)",) if buckets and asker.witness else tuple(buckets[:BUCKETS_NAMED_MAX])

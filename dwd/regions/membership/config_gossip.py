@@ -41,7 +41,7 @@ class ConfigGossip:
         """The number of this node's gossip requests that failed, by region."""
 
     async def work(self) -> Progress:
-        federation = self._federation_if_member()
+        federation = self._get_federation_if_member()
         if federation is not None and self._meta.leads(CONTROL_GROUP):
             await self.gossip_with_all(federation)
             if federation.own.authorities != format_ca_bundle(self._meta.view.topology()):
@@ -66,7 +66,7 @@ class ConfigGossip:
 
     async def publish_authorities(self) -> tuple[str, ...]:
         """Publishes this region's current CAs to all regions. Returns the names of those that could not be updated."""
-        federation = self._federation_if_member()
+        federation = self._get_federation_if_member()
         if federation is None:
             return ()
         answers = await self.gossip_with_all(await self._update_authorities(federation))
@@ -84,7 +84,7 @@ class ConfigGossip:
         await self._paxos.change(set_authorities, deadline=deadline)
         return await self._paxos.read_federation(deadline=deadline)
 
-    def _federation_if_member(self) -> Federation | None:
+    def _get_federation_if_member(self) -> Federation | None:
         federation = self._meta.view.federation()
         return None if federation is None or federation.own.state is RegionState.REMOVED else federation
 

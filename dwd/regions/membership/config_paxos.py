@@ -194,7 +194,7 @@ class ConfigPaxos:
         if not sender.witness:
             return
         row = await self._meta.read(GetCharter(), deadline=deadline)
-        known = {*vouched, *_rosters(row.charter, row.proposal)}
+        known = {*vouched, *_hash_data_region_lists(row.charter, row.proposal)}
         for charter in map(decode_charter, filter(None, configs)):
             if sender.number != row.own and regions_digest(charter) not in known:
                 raise witness_only_error(sender, decode_charter(row.charter), charter)
@@ -206,7 +206,7 @@ class ConfigPaxos:
 
         A witness's vote is ignored if it contains a list of data regions that this region does not know.
         """
-        vouched, witness_errors = (believed, *_rosters(ballot.charter, ballot.proposal)), list[DwError]()
+        vouched, witness_errors = (believed, *_hash_data_region_lists(ballot.charter, ballot.proposal)), list[DwError]()
         votes: list[CharterRow] = []
         silent: dict[str, str] = {}
         majority = len(voters) // 2 + 1
@@ -272,7 +272,7 @@ class ConfigPaxos:
         return self._clock.monotonic() + STEP_SECONDS
 
 
-def _rosters(*encoded: bytes) -> list[str]:
+def _hash_data_region_lists(*encoded: bytes) -> list[str]:
     """Returns the hash of the data-region list of each encoded config that is not empty."""
     return [regions_digest(decode_charter(config)) for config in encoded if config]
 

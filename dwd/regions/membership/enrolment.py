@@ -43,7 +43,7 @@ class Enrolment:
         authorities = await self._read_authorities(deadline)
         known = self.meta.view.federation()
         if known is not None and known.own.name != name:
-            raise _already_member_error(known)
+            raise _make_already_member_error(known)
         region = Region(
             number=RegionId(1),
             name=name,
@@ -64,7 +64,7 @@ class Enrolment:
         known = self.meta.view.federation()
         if known is not None:
             if all(region.cluster != token.cluster_id for region in known.other_regions()):
-                raise _already_member_error(known)
+                raise _make_already_member_error(known)
             return known
         buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
         application = Application(
@@ -111,7 +111,7 @@ class Enrolment:
         return format_ca_bundle(topology)
 
 
-def _already_member_error(known: Federation) -> Conflict:
+def _make_already_member_error(known: Federation) -> Conflict:
     return Conflict(
         "federation.other",
         f"this cluster is already region {known.own.name} of a federation",

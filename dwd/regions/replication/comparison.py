@@ -132,12 +132,12 @@ class Comparison:
         diff.there = answer.root
         if diff.here == diff.there:
             return LEAVES
-        branches = tuple(_differing_nodes(local, answer.branches, first_leaf // FANOUT))
+        branches = tuple(_find_differing_nodes(local, answer.branches, first_leaf // FANOUT))
         for first in range(0, len(branches), BRANCHES_AT_ONCE):
             batch = branches[first : first + BRANCHES_AT_ONCE]
             local = await self.trees.nodes(bucket, self.identity, batch)
             remote = await self._send_request(TellLeaves(bucket=bucket, identity=self.identity, branches=batch))
-            for leaves in _batch_leaves(_differing_nodes(local, remote.nodes, first_leaf)):
+            for leaves in _batch_leaves(_find_differing_nodes(local, remote.nodes, first_leaf)):
                 request = TellSightings(bucket=bucket, identity=self.identity, leaves=leaves, after=None)
                 while (last_slot := await self._compare_page(request)) is not None:
                     request = replace(request, after=last_slot)
@@ -169,8 +169,8 @@ class Comparison:
             for page in pages
         )
         differences = [
-            *_find_differences(_expected_entries(before, remote, self._oldest_there), remote, lacked_here=False),
-            *_find_differences(_expected_entries(remote, after, self._oldest_here), after, lacked_here=True),
+            *_find_differences(_select_expected_entries(before, remote, self._oldest_there), remote, lacked_here=False),
+            *_find_differences(_select_expected_entries(remote, after, self._oldest_here), after, lacked_here=True),
         ]
         for entry in differences:
             self.found.add_difference(
@@ -209,7 +209,7 @@ class Comparison:
         return await self.links.ask(self.found.region, request, deadline=self.clock.monotonic() + ASK_SECONDS)
 
 
-def _expected_entries(
+def _select_expected_entries(
     sender: dict[Slot, Sighting], receiver: dict[Slot, Sighting], oldest: dict[str, int]
 ) -> dict[Slot, Sighting]:
     """Returns the sender's entries that the receiver should have.
@@ -257,7 +257,7 @@ def _find_differences(
             yield Difference(newer=entry, lacked_here=False, cause=Cause.DAMAGED)
 
 
-def _differing_nodes(mine: Sequence[TreeNode], theirs: Sequence[TreeNode], first: int) -> dict[int, int]:
+def _find_differing_nodes(mine: Sequence[TreeNode], theirs: Sequence[TreeNode], first: int) -> dict[int, int]:
     """Returns the Merkle nodes that differ between the regions, in order, starting at node number `first`.
 
     The result maps each node's number to the larger of the two regions' version counts for that node.

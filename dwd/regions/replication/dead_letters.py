@@ -9,7 +9,7 @@ from dwd.base.ids import RegionId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.queries import Sighting, SurveyFailures
 from dwd.meta.core.shard.replication.rows import Debt, Slot
-from dwd.regions.replication.horizon_check import has_outlived_bucket
+from dwd.regions.replication.horizon_check import predates_bucket_deletion
 from dwd.regions.replication.tree import queue_retries
 
 
@@ -39,7 +39,7 @@ async def retry_dead_letters(
     async for page in list_dead_letters(meta, bucket, region, key=key, deadline=deadline):
         retries = []
         for entry in page:
-            reason = entry.reason if has_outlived_bucket(entry.reason) and not force else ""
+            reason = entry.reason if predates_bucket_deletion(entry.reason) and not force else ""
             retries.append(Debt(slot=entry.slot, changed=entry.changed, reason=reason, forced=force))
         await queue_retries(meta, bucket, region, retries, deadline=deadline)
         count += len(retries)

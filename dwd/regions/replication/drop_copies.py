@@ -71,7 +71,7 @@ class DropCopiesKind:
         bucket, holders = arguments["bucket"], await self._find_full_replicas(arguments["bucket"])
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         if await read_backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
-            raise _copies_needed_error(f"changes to bucket {bucket} are still being replicated")
+            raise _make_copies_needed_error(f"changes to bucket {bucket} are still being replicated")
         for holder in holders:
             await self._fetch_version_states(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
@@ -96,7 +96,7 @@ class DropCopiesKind:
         async for page in self._trees.iter_entry_pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
             if losers := await self._compare_with_replicas(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
-                raise _copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
+                raise _make_copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
                 await self._drop(job, bucket, (Copy(slot=entry.slot, changed=entry.changed) for entry in page))
             done += sum(not entry.deleted for entry in page)
@@ -134,7 +134,7 @@ class DropCopiesKind:
             )
         holders = list(filter(settings.is_full_replica, federation.peers()))
         if not holders or any(holder.state is RegionState.FENCED for holder in holders):
-            raise _copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
+            raise _make_copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
     async def _compare_with_replicas(
@@ -148,7 +148,7 @@ class DropCopiesKind:
         holders = await self._find_full_replicas(bucket)
         for entry in page:
             if entry.delivery is not Delivery.ACKNOWLEDGED or entry.left_out or first not in holders:
-                raise _copies_needed_error(f"{entry.slot.key!r} has not reached region {first.name}")
+                raise _make_copies_needed_error(f"{entry.slot.key!r} has not reached region {first.name}")
         versions = [entry for entry in page if not entry.deleted]
         answers = [await self._fetch_version_states(holder, bucket, versions) for holder in holders]
         trusts_horizon = await self._unknown.find(bucket) is None
@@ -172,7 +172,7 @@ class DropCopiesKind:
                     losers.append(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True, lost_to=remote.dated))
                     break
                 if not (_is_same_or_newer(remote, entry) or (is_gone and not remote.dot)):
-                    raise _copies_needed_error(f"region {holder.name} lacks {entry.slot.key!r}")
+                    raise _make_copies_needed_error(f"region {holder.name} lacks {entry.slot.key!r}")
         return losers
 
     async def _fetch_version_states(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
@@ -183,7 +183,7 @@ class DropCopiesKind:
         except Conflict as error:
             if error.code != NOT_WHOLE:
                 raise
-            raise _copies_needed_error(error.message) from error
+            raise _make_copies_needed_error(error.message) from error
         return [held for _, held in answer.pair_with(versions)]
 
     async def _drop(self, job: RunningJob, bucket: str, copies: Iterable[Copy]) -> None:
@@ -245,5 +245,5 @@ def _has_won_conflict(remote: Held, local: Sighting) -> bool:
     return unseen and not remote.may_follow_deletion_of(local)
 
 
-def _copies_needed_error(why: str) -> Unavailable:
+def _make_copies_needed_error(why: str) -> Unavailable:
     return Unavailable("geo.copies_needed", f"cannot drop the copies yet: {why}", hint="see `dwctl geo status`")

@@ -117,7 +117,7 @@ class HorizonCheck:
         return self._clock.monotonic() + ASK_SECONDS
 
 
-def has_outlived_bucket(reason: str) -> bool:
+def predates_bucket_deletion(reason: str) -> bool:
     """Returns whether a retry entry's `reason` says that the version predates the deletion of its bucket.
 
     Such an entry is sent only if it is forced.
@@ -134,7 +134,7 @@ async def force_filtered_entries(replicator: ObjectReplicator, owed: list[Debt],
     """
     view, clock, bucket = replicator.context.meta.view, replicator.context.clock, replicator.row.name
     settings, federation = view.replication(bucket), view.federation()
-    peers = filter(settings.is_settled_replica, () if federation is None else federation.peers())
+    peers = filter(settings.is_established_replica, () if federation is None else federation.peers())
     informed_peers = [peer for peer in peers if peer.number != replicator.region.number]
     to_force = {entry.slot: entry.changed for entry in owed if entry.changed <= sifted}
     old = [
@@ -167,7 +167,7 @@ async def _collect_rejections(
             raise
         except DwError as error:
             for doubt in request.doubts:
-                rejections.setdefault(doubt.slot, error_to_ack(_unconfirmed_error(region, error)))
+                rejections.setdefault(doubt.slot, error_to_ack(_make_unconfirmed_error(region, error)))
         else:
             rejections.update(dict.fromkeys(answer.slots, error_to_ack(reword_error(make_maybe_deleted_error()))))
 
@@ -176,7 +176,7 @@ async def _collect_rejections(
     return rejections
 
 
-def _unconfirmed_error(region: Region, error: DwError) -> Unavailable:
+def _make_unconfirmed_error(region: Region, error: DwError) -> Unavailable:
     return Unavailable(
         "geo.age_unconfirmed",
         (

@@ -96,7 +96,7 @@ async def _read_bucket_backlogs(
 
     If the shard is not yet set up to replicate the bucket to a region, that region is assumed to lack every object.
     """
-    peers = _filters_by_peer(meta, federation, row, share)
+    peers = _get_filters_by_peer(meta, federation, row, share)
     by_region: dict[RegionId, Backlog] = {}
     following: set[RegionId] = set()
     if share is not None and (share.created, share.identity) == (row.created, meta.view.shared_bucket_id(row.name)):
@@ -117,7 +117,7 @@ async def _read_bucket_backlogs(
     return [by_region[region] for region in peers if region in by_region]
 
 
-def _filters_by_peer(
+def _get_filters_by_peer(
     meta: MetaClient, federation: Federation, row: BucketRow, share: Share | None
 ) -> dict[RegionId, str]:
     """Returns a fingerprint of the bucket's replication filters for each peer region.

@@ -69,7 +69,7 @@ class Levels:
         """Delays a write as the lag nears the bucket's RPO. At the RPO, raises Busy if the bucket is set to refuse."""
         if settings.rpo_guard is RpoGuard.OFF or not settings.rpo_seconds:
             return
-        seconds, reason = self._lag_at_most(row.name)
+        seconds, reason = self._estimate_max_lag(row.name)
         if settings.rpo_guard is RpoGuard.REFUSE and seconds >= settings.rpo_seconds:
             _GUARDED.add(outcome="refused")
             raise Busy(
@@ -77,11 +77,11 @@ class Levels:
                 f"bucket {row.name} has an RPO of {settings.rpo_seconds} s, but {reason}",
                 hint=f"try again later, or throttle writes instead: `dwctl geo bucket {row.name} --rpo-guard slow`",
             )
-        if pause := pause_seconds(seconds, settings.rpo_seconds):
+        if pause := compute_write_delay(seconds, settings.rpo_seconds):
             _GUARDED.add(outcome="slowed")
             await asyncio.sleep(min(pause, (deadline - self._clock.monotonic()) / 2))
 
-    def _lag_at_most(self, bucket: str) -> tuple[float, str]:
+    def _estimate_max_lag(self, bucket: str) -> tuple[float, str]:
         """Returns an upper bound on the bucket's lag in seconds, and a phrase that explains the figure.
 
         The bound is at least the age of the last scan, because writes since that scan may still be unreplicated.
@@ -108,7 +108,7 @@ class Levels:
         return await self._sender.make_replicator(asking, row).send_version(request.slot)
 
 
-def pause_seconds(lag_seconds: float, rpo_seconds: int) -> float:
+def compute_write_delay(lag_seconds: float, rpo_seconds: int) -> float:
     """Returns how long to delay a write.
 
     The delay is zero while the lag is below half the RPO, and grows linearly to PAUSE_SECONDS_MAX at the RPO.

@@ -132,7 +132,7 @@ def decode_piece(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) 
     data, plain = _unpack_and_verify(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
     if not 0 < plain <= PACKED_BLOCK_BYTES_MAX:
         raise InvalidArgument("geo.malformed", f"a block must be 1 to {PACKED_BLOCK_BYTES_MAX} bytes")
-    packed = unsealer.block_decoder(
+    packed = unsealer.make_block_decoder(
         packing=piece.packing, length=piece.length, plain_length=plain, position=within, salt=salt
     )
     return data if packed is None else packed.unpack(data, 0, plain, None)

@@ -105,7 +105,7 @@ class Quorum:
         while True:
             missing = await self._run_on_majority(partial(self._fetch_missing_versions, version, floor))
             if missing:
-                raise self._no_quorum_error(missing)
+                raise self._make_no_quorum_error(missing)
             self._floor, floor = floor, (await self._read_local_state(version)).floor
             if floor >= self._floor:  # else the newest version was deleted, and older ones matter
                 return
@@ -125,7 +125,7 @@ class Quorum:
                 regions=self._format_reached(missing),
             )
         if missing:
-            raise self._no_quorum_error(missing)
+            raise self._make_no_quorum_error(missing)
 
     async def _fetch_missing_versions(self, version: int, floor: int, region: Region) -> None:
         async def fetch(entry: SharedEntry) -> None:
@@ -222,7 +222,7 @@ class Quorum:
         identity = self._meta.view.shared_bucket_id(self._row.name)
         return GetKeyState(bucket=self._row.name, identity=identity, key=self._key, version=version, floor=floor)
 
-    def _no_quorum_error(self, missing: dict[str, str]) -> Unavailable:
+    def _make_no_quorum_error(self, missing: dict[str, str]) -> Unavailable:
         return Unavailable(
             "geo.no_quorum",
             f"nothing was changed: the request reached {self._describe_reach(missing)}",

@@ -202,7 +202,7 @@ class ReadThroughClient:
         if best is None or best[0] == own:
             return None
         source, entry = best
-        _require_undisputed(own, states, settings, entry.slot)
+        _reject_if_maybe_deleted(own, states, settings, entry.slot)
         request = LendVersion(
             bucket=row.name, identity=identity, slot=Slot(key=key, name=entry.slot.name), dot=entry.register.dot
         )
@@ -300,7 +300,9 @@ def _select_version(
     return max(live, key=lambda pair: version_sort_key(pair[1].slot, pair[1].register.client_dot), default=None)
 
 
-def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot) -> None:
+def _reject_if_maybe_deleted(
+    own: Region, states: dict[Region, KeyStateAnswer], settings: Replication, slot: Slot
+) -> None:
     """Raises Conflict if a region that stores the whole bucket may have deleted the version.
 
     That is possible if the region lacks the version and has garbage-collected newer tombstones. The error is not
@@ -313,7 +315,7 @@ def _require_undisputed(own: Region, states: dict[Region, KeyStateAnswer], setti
         if (
             region not in {own, *stamps}
             and max(stamps.values()) < state.horizon
-            and settings.is_settled_replica(region)
+            and settings.is_established_replica(region)
         ):
             raise Conflict(
                 "geo.maybe_deleted",

@@ -22,7 +22,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetBlocks, ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock
 from dwd.objects.context import Context
-from dwd.objects.moved_blocks import find_moved
+from dwd.objects.moved_blocks import find_moved_block
 
 IDLE_SECONDS = 1_800.0
 """How long an unused pin lasts. It is enough for a client to read a block at 20 kbit/s."""
@@ -123,7 +123,7 @@ class ReadThroughPins:
         if version.pin.rest and offset >= version.pin.rest.start:
             blocks = (await version.pin.rest.read_page(offset)).blocks
         placed = next((placed for placed in blocks if offset < placed.end), None)
-        return placed and (await find_moved(self._context.meta, version.row, placed, deadline) or placed)
+        return placed and (await find_moved_block(self._context.meta, version.row, placed, deadline) or placed)
 
     def _count_blocks(self) -> int:
         return sum(len(version.blocks) for version in self._versions.values())

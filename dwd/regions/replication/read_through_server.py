@@ -161,6 +161,6 @@ def require_shared_bucket(view: ControlView, asking: Region, name: str, identity
     require_replicating(federation.own, asking)
     require_holders(view, name, asking)
     settings = view.replication(name)
-    if not (federation.own.name in settings.sources and settings.seeding_name(asking, identity)):
+    if not (federation.own.name in settings.sources and settings.compute_seeding_id(asking, identity)):
         require_holders(view, name, federation.own)
     return row

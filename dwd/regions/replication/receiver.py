@@ -26,7 +26,7 @@ from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_if_extended
-from dwd.objects.upload import Target, may_have_happened
+from dwd.objects.upload import Target, may_take_effect
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication import partial, payload_codec, replacements
 from dwd.regions.replication.horizon_check import HorizonCheck
@@ -264,7 +264,7 @@ class Receiver:
         try:
             receipt = await self._meta.keyed(command, deadline=deadline)
         except DwError as error:
-            if command.block is not None and not may_have_happened(error):
+            if command.block is not None and not may_take_effect(error):
                 self._context.blocks.discard([command.block])
             if isinstance(error, Conflict) and error.code in _TRANSIENT_CONFLICTS:
                 raise Unavailable(error.code, error.message) from error

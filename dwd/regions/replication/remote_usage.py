@@ -71,7 +71,7 @@ class RemoteUsage:
 
         await for_each_concurrent(wanted, query_region, at_once=len(wanted))
         for name, reports in by_bucket.items():
-            if reports and self._is_served(name):  # what was written here may not have gone there yet
+            if reports and self._is_stored_locally(name):  # what was written here may not have gone there yet
                 reports.append(local[name])
         return {name: _subtract_local(local[name], reports) for name, reports in by_bucket.items()}
 
@@ -83,7 +83,7 @@ class RemoteUsage:
         answer = await (self._report_usage(region, ask) if is_local else self._links.ask(region, ask, deadline=soon))
         return any(report.objects or report.bytes for report in answer.buckets)
 
-    def _is_served(self, bucket: str) -> bool:
+    def _is_stored_locally(self, bucket: str) -> bool:
         settings, federation = try_get_replication(self._meta.view, bucket), self._meta.view.federation()
         return settings is not None and federation is not None and settings.is_stored_in(federation.own)
 

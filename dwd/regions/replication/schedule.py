@@ -47,7 +47,7 @@ def parse_schedule(text: str) -> tuple[Rule, ...]:
     """Parses a schedule into its rules. Raises InvalidArgument."""
     rules = [" ".join(rule.split()) for rule in text.split(";") if rule.strip()]
     if len(rules) > RULES_MAX:
-        raise _schedule_error(f"a schedule can have at most {RULES_MAX} rules")
+        raise _make_schedule_error(f"a schedule can have at most {RULES_MAX} rules")
     return tuple(map(_parse_rule, rules))
 
 
@@ -63,10 +63,10 @@ def rate_at(rules: tuple[Rule, ...], unix_ms: int) -> int:
 def _parse_rule(text: str) -> Rule:
     match = _RULE.fullmatch(text.lower())
     if match is None:
-        raise _schedule_error(f"invalid rule: {text[:60]!r}")
+        raise _make_schedule_error(f"invalid rule: {text[:60]!r}")
     days, begins, ends, size = match.groups()
     if text.endswith("b/s"):
-        raise _schedule_error("rates must be in bytes with a capital B, or in bits, such as 400Mbit/s")
+        raise _make_schedule_error("rates must be in bytes with a capital B, or in bits, such as 400Mbit/s")
     rate = 0 if size is None else parse_rate(text[-len(size) :].removesuffix("/S"))
     if size is not None and not RATE_MIN <= rate <= RATE_MAX:
         raise InvalidArgument(
@@ -98,7 +98,7 @@ def _parse_minute(text: str) -> int:
     return int(hours) * 60 + int(minutes)
 
 
-def _schedule_error(message: str) -> InvalidArgument:
+def _make_schedule_error(message: str) -> InvalidArgument:
     return InvalidArgument("geo.schedule", message, hint="use a format like 'Mon-Fri 08:00-18:00 50MB/s' or 200MB/s")
 
 

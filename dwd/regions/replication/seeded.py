@@ -121,7 +121,7 @@ class SeedWatch:
         meta, view, deadline = self._meta, self._meta.view, self._new_deadline()
         row, federation = require_shared_bucket(view, asking, ask.bucket, ask.identity), view.federation()
         settings = view.replication(row.name)
-        if federation is None or settings.seeding_name(asking, ask.identity) != ask.seeding:
+        if federation is None or settings.compute_seeding_id(asking, ask.identity) != ask.seeding:
             raise make_not_replicated_error(row.name)
         seeded, head = not open_seeding(view, federation.own, settings, row.name), row.created
         for group in meta.holders(row.name):

@@ -25,7 +25,7 @@ from dwd.meta.core.shard.queries import PAGE_BYTES_MAX
 from dwd.meta.core.shard.replication.commands import STEP_ROWS, AdvanceFeed, SettleDebts
 from dwd.meta.core.shard.replication.queries import DueDebts, FeedAnswer, FeedPage
 from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel, SharedEntry, Slot
-from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, force_filtered_entries, has_outlived_bucket
+from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, force_filtered_entries, predates_bucket_deletion
 from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, WANTED, Acknowledgement, Reception
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
 from dwd.runtime.concurrency import first_error, for_each_concurrent
@@ -187,7 +187,7 @@ async def _send_batch(
     bucket, region, queued = replicator.row.name, replicator.region.number, [item for item, _ in batch]
     answers = dict(zip(queued, await _offer_without_content(replicator, batch, large=large), strict=True))
     for item in queued:
-        if has_outlived_bucket(item.reason) and not item.forced and answers[item].reception is not Reception.TAKEN:
+        if predates_bucket_deletion(item.reason) and not item.forced and answers[item].reception is not Reception.TAKEN:
             answers[item] = OUTLIVED_BUCKET
 
     async def send(item: Debt) -> None:

@@ -181,7 +181,7 @@ class Sender:
         finally:
             lease.release()
 
-    def route_errors(self) -> dict[Route, DwError]:
+    def get_route_errors(self) -> dict[Route, DwError]:
         """Returns the error of each route whose last attempt to send failed."""
         return {route: turns.error for route, turns in self._turns.items() if turns.error is not None}
 
@@ -197,7 +197,7 @@ class Sender:
         self._shares = {group: await self._read_shard_state(group) for group in led}
         await self._load_desired_config()
         changed = await self._reconcile_shards()
-        waiting = dict(self._pending_routes())
+        waiting = dict(self._iter_pending_routes())
         self._turns = {route: self._turns.get(route, _RouteState()) for route in waiting}
         if federation.own.state not in HALTED and not await self._must_wait_for_rpo_count():
             self._start_send_tasks(federation, waiting)
@@ -271,7 +271,7 @@ class Sender:
             await self._meta.shard(group, command, deadline=self._new_deadline())
         return command is not None
 
-    def _pending_routes(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
+    def _iter_pending_routes(self) -> Iterator[tuple[Route, tuple[Feed, int]]]:
         """Yields each pending route with its cursor state (`Feed`) and its due time in Unix milliseconds."""
         for group, (_, shares) in self._shares.items():
             for bucket, share in shares.items():

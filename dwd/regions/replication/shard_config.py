@@ -89,7 +89,7 @@ def desired_replication(view: ControlView, federation: Federation, row: BucketRo
     )
 
 
-def is_as_wanted(share: Share, wanted: ShareBucket) -> bool:
+def matches_desired_state(share: Share, wanted: ShareBucket) -> bool:
     """Returns whether the shard's replication state matches the `wanted` command."""
     actual = (share.created, share.identity, share.own, tuple(feed.region for feed in share.feeds))
     same_rules = [feed.filters for feed in share.feeds] == list(map(fingerprint, wanted.filters))
@@ -102,7 +102,7 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
         return wanted
     if wanted is None or wanted.created != share.created or not share.own:
         return ForgetBucket(bucket=share.bucket, created=share.created)
-    if not is_as_wanted(share, wanted):
+    if not matches_desired_state(share, wanted):
         return wanted
     if share.adopting:
         return AdoptVersions(bucket=share.bucket)

@@ -96,8 +96,8 @@ def _merge_pages(pages: Sequence[UploadsAnswer], limit: int) -> UploadsAnswer:
 
     The result stops at the earliest end of a truncated page, because later entries of that region are unknown.
     """
-    ends = [max(keys) for page in pages if page.truncated and (keys := _sort_keys(page))]
-    ordered = sorted({key for page in pages for key in _sort_keys(page)})
+    ends = [max(keys) for page in pages if page.truncated and (keys := _list_sort_keys(page))]
+    ordered = sorted({key for page in pages for key in _list_sort_keys(page)})
     shown = (ordered[: ordered.index(min(ends)) + 1] if ends else ordered)[:limit]
     rows = {(row.key, row.upload): row for page in pages for row in page.uploads}
     return UploadsAnswer(
@@ -107,5 +107,5 @@ def _merge_pages(pages: Sequence[UploadsAnswer], limit: int) -> UploadsAnswer:
     )
 
 
-def _sort_keys(page: UploadsAnswer) -> list[tuple[str, str]]:
+def _list_sort_keys(page: UploadsAnswer) -> list[tuple[str, str]]:
     return [*((row.key, row.upload) for row in page.uploads), *((prefix, "") for prefix in page.prefixes)]

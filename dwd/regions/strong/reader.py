@@ -41,7 +41,7 @@ class StrongReader:
 
     async def settle(self, pact: Pact, key: str, *, ballot_min: int = 0, deadline: float) -> None:
         """Applies the key's chosen value locally, so that a local read is linearizable."""
-        if await self._has_not_begun(pact):
+        if await self._is_awaiting_this_region(pact):
             return
         chosen = await self._proposer.read_chosen(pact, key, ballot_min=ballot_min, deadline=deadline)
         if chosen is not None and await self._find_unapplied(pact, [KeyNews(key=key, ballot=chosen.ballot)], deadline):
@@ -59,7 +59,7 @@ class StrongReader:
                     raise
                 unavailable[key] = error
 
-        if await self._has_not_begun(pact):
+        if await self._is_awaiting_this_region(pact):
             return unavailable
         query = replace(self._build_changes_query(pact, after), prefix=prefix)
         while True:
@@ -103,7 +103,7 @@ class StrongReader:
         remaining = await self._quorums.ask(replace(request, shown=tuple(applied)), voter)
         return changes[-1].key if len(changes) == NEWS_MAX else "", not remaining.news
 
-    async def _has_not_begun(self, pact: Pact) -> bool:
+    async def _is_awaiting_this_region(self, pact: Pact) -> bool:
         """Returns whether strong consistency is still being enabled, and this region is not yet ready for it.
 
         Strong consistency starts only once every region is ready. Until then no region can have made a strongly

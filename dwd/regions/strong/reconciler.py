@@ -117,7 +117,7 @@ class StrongReconciler:
             await self._meta.shard(group, SweepPacts(), deadline=deadline)
         more = chores.sweep
         for old in chores.drafts:
-            pact = self._meta.view.pact(old.bucket)
+            pact = self._meta.view.get_strong_config(old.bucket)
             if pact is not None and pact.state is PactState.ACTIVE:
                 motion = Motion(draft=old.draft, withdrawn=True)
                 chosen = await self._proposer.decide(pact, old.key, motion, deadline=deadline)

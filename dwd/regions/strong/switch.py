@@ -100,7 +100,7 @@ class Switch:
         Returns what still blocks the change, or an empty string once it is complete.
         """
         limit = self._clock.monotonic() + patience_seconds
-        while (pact := self._meta.view.pact(bucket)) and pact.state is not PactState.ACTIVE:
+        while (pact := self._meta.view.get_strong_config(bucket)) and pact.state is not PactState.ACTIVE:
             if obstacle := await self.advance(pact, deadline=deadline):
                 if self._clock.monotonic() >= limit:
                     return obstacle
@@ -218,7 +218,7 @@ class Switch:
             share = (
                 await shard_config.read_replication_states(self._meta, group, bucket=row.name, deadline=deadline)
             ).get(row.name)
-            if share is None or share.adopting or not shard_config.is_as_wanted(share, wanted):
+            if share is None or share.adopting or not shard_config.matches_desired_state(share, wanted):
                 return "it is still preparing the bucket for replication"
         lags = await read_backlogs(self._meta, bucket=pact.bucket, deadline=deadline)
         unsent = sum(lag.operations for lag in lags if lag.region in pact.holders)

@@ -54,9 +54,9 @@ class UnusedVotes:
         self._counts = Records("strong-unused-votes", Counted, meta=meta, clock=clock)
         self._passes: dict[int, _Pass] = {}
 
-    def limit_error(self, pact: Pact) -> PermissionDenied | None:
+    def get_limit_error(self, pact: Pact) -> PermissionDenied | None:
         """Returns the error for a new key if the bucket has reached its limit on deleted keys, or else None."""
-        if not 0 < self._limit(pact) <= self._read_row_count(pact):
+        if not 0 < self._compute_limit(pact) <= self._read_row_count(pact):
             return None
         return PermissionDenied("meta.quota_exceeded", self._describe_count(pact), hint=_REMEDY)
 
@@ -65,8 +65,8 @@ class UnusedVotes:
 
         For a bucket without a limit, the threshold is half of DEFAULT_ROWS.
         """
-        for pact in self._strong_configs():
-            if 2 * self._read_row_count(pact) >= (self._limit(pact) or DEFAULT_ROWS):
+        for pact in self._list_strong_configs():
+            if 2 * self._read_row_count(pact) >= (self._compute_limit(pact) or DEFAULT_ROWS):
                 yield f"{self._describe_count(pact)}: {_REMEDY}"
 
     async def continue_count(self, pact: Pact, deadline: float) -> None:
@@ -95,7 +95,7 @@ class UnusedVotes:
 
     async def remove_obsolete_counts(self) -> None:
         """Removes the counts that remain after strong consistency was turned off for a bucket."""
-        configs = self._strong_configs()
+        configs = self._list_strong_configs()
         self._passes = {config.era: self._passes[config.era] for config in configs if config.era in self._passes}
         for name in {record.name for record in self._counts.read_local(self._meta.view)}.difference(
             map(_record_name, configs)
@@ -111,10 +111,10 @@ class UnusedVotes:
         return next((record.value.rows for record in records if record.name == _record_name(pact)), 0)
 
     def _describe_count(self, pact: Pact) -> str:
-        limit = f", and rejects new keys at {self._limit(pact)}" if self._limit(pact) else ""
+        limit = f", and rejects new keys at {self._compute_limit(pact)}" if self._compute_limit(pact) else ""
         return f"the strong bucket {pact.bucket} tracks {counted(self._read_row_count(pact), 'deleted key')}{limit}"
 
-    def _limit(self, pact: Pact) -> int:
+    def _compute_limit(self, pact: Pact) -> int:
         """Returns the bucket's limit on deleted keys, or 0 if neither the setting nor a quota applies."""
         view = self._meta.view
         if (limit := DELETED_KEYS_MAX.effective_value(view.topology())) or (row := view.bucket(pact.bucket)) is None:
@@ -125,7 +125,7 @@ class UnusedVotes:
             return 0
         return max(DEFAULT_ROWS, min((quota.objects for quota in quotas if quota.objects), default=0))
 
-    def _strong_configs(self) -> tuple[Pact, ...]:
+    def _list_strong_configs(self) -> tuple[Pact, ...]:
         return () if (federation := self._meta.view.federation()) is None else federation.charter.pacts
 
 

@@ -50,7 +50,7 @@ class StrongWriter:
             raise strong_unsupported_error(row.name, "versioning")
         command, seen = await self._make_draft_command(pact, change, deadline)
         key, condition = command.key, command.precondition
-        if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.limit_error(pact)):
+        if (once is not None or not isinstance(command, DeleteObject)) and (full := self._unused.get_limit_error(pact)):
             local = await self._proposer.read_local_state(pact, key, deadline=deadline)
             if not local.promised and local.shown.etag is None:
                 raise full

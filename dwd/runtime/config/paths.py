@@ -89,7 +89,7 @@ class Paths:
         return self.data / "last-scan.json"
 
     @property
-    def passes(self) -> Path:
+    def scan_progress_dir(self) -> Path:
         return self.data / "passes"
 
     @property
@@ -113,7 +113,7 @@ class Paths:
         return self.data / "migrations"
 
     @property
-    def images(self) -> Path:
+    def working_copies_dir(self) -> Path:
         return self.data / "images"
 
     @property

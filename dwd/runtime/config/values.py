@@ -127,7 +127,7 @@ def _infer_unit(key: str) -> str:
     return "" if "_per_" in key else key.removesuffix("_max").rpartition("_")[2]
 
 
-def _size(value: object) -> object:
+def _parse_size(value: object) -> object:
     if isinstance(value, str):
         try:
             return parse_bytes(value)
@@ -152,7 +152,7 @@ class TextRules:
         return value
 
 
-Size = Annotated[int, BeforeValidator(_size)]
+Size = Annotated[int, BeforeValidator(_parse_size)]
 """A size in bytes, such as 4096 or "64MiB"."""
 Name = Annotated[str, TextRules(NAME)]
 """A short lower-case name without spaces, for metric labels, certificates and tables."""

@@ -35,7 +35,7 @@ class IncrementTracker:
         self._sums: dict[str, dict[Key, float]] = {}
         self._distributions: dict[str, dict[Key, Distribution]] = {}
 
-    def take(self) -> Increments:
+    def collect_increments(self) -> Increments:
         """Returns the growth of counters and histograms since the last call, and the current gauge values."""
         increments = Increments()
         for metric in metrics.instruments():

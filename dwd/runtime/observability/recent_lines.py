@@ -35,7 +35,7 @@ class RecentLines:
             self._bytes += len(stored) + 1
             self._trim_to(self._bytes_max)
 
-    def take(self) -> list[str]:
+    def drain(self) -> list[str]:
         """Clears the buffer, and returns the newest lines that fit into a heartbeat."""
         with self._lock:
             self._trim_to(SENT_BYTES_MAX)
@@ -65,7 +65,7 @@ class NewLines:
 
 
 def drain_new_lines() -> NewLines:
-    return NewLines(lines=ALL.take(), warnings=WARNINGS.take())
+    return NewLines(lines=ALL.drain(), warnings=WARNINGS.drain())
 
 
 def add_child_lines(new: NewLines) -> None:

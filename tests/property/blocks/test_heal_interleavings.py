@@ -234,7 +234,7 @@ def delete_before_commit(patch: pytest.MonkeyPatch) -> None:
 
     async def hasty(self: Repairer, *arguments: Any) -> Any:
         found = await left(self, *arguments)
-        await self._forget(found)
+        await self._delete_copies(found)
         return found
 
     patch.setattr(Repairer, "_find_replaced_copies", hasty)
@@ -257,13 +257,13 @@ def a_batch_is_never_refused(patch: pytest.MonkeyPatch) -> None:
 
 def one_proof_is_enough(patch: pytest.MonkeyPatch) -> None:
     """The orphan sweep removes what was disowned once."""
-    find_unnamed = OrphanWorker._find_unnamed
+    find_unnamed = OrphanWorker._find_unreferenced
 
     async def hasty(self: OrphanWorker, device: Any, owners: Any) -> Any:
         await self._local.devices()[0].delete_copies(list(await find_unnamed(self, device, owners)), deadline=0)
         return {}
 
-    patch.setattr(OrphanWorker, "_find_unnamed", hasty)
+    patch.setattr(OrphanWorker, "_find_unreferenced", hasty)
 
 
 @pytest.mark.campaign

@@ -86,7 +86,7 @@ class _Reshaper:
             bucket, key = pick(self._rng, keys)
             key = key.partition(b".")[0]  # a loser stays open where a cut lies between its key and its suffix
             cut = bucket.encode() + b"\0" + pick(self._rng, [key, key, key + b"~", b""])
-            if site.shards[group] < cut < (site.meta.view.topology().shard_map.span_of(group) or (b"", b""))[1]:
+            if site.shards[group] < cut < (site.meta.view.topology().shard_map.find_key_range(group) or (b"", b""))[1]:
                 reshard(site, (group,), cut)
 
 

@@ -87,7 +87,7 @@ async def _under_way(sites: Sequence[Site]) -> str:
             return f"{unready}: {[one.last_error for one in site.workers.snapshot() if one.name == 'geo.rollback']}"
         if behind := await read_backlogs(site.meta, deadline=site.soon()):
             reasons = site.rows("SELECT reason FROM debts")
-            return f"{site.name} owes {behind[0]}: {reasons} {site.parts.sender.route_errors()}"
+            return f"{site.name} owes {behind[0]}: {reasons} {site.parts.sender.get_route_errors()}"
     if left := await undecided(storing[0]):
         return left
     return "" if before == [site.stamp for site in storing] else "the regions keep each other busy"

@@ -99,7 +99,11 @@ class ShardNode(SimNode):
         if self.endpoint is None or not other.ready:
             raise Unavailable("sim.refused", "nobody listens there")
         return await self._world.network.call(
-            self.endpoint, node, lambda _: other.gauges.tell(groups, keys=keys), seconds=ASK_SECONDS, mutation=False
+            self.endpoint,
+            node,
+            lambda _: other.gauges.build_reports(groups, keys=keys),
+            seconds=ASK_SECONDS,
+            mutation=False,
         )
 
 

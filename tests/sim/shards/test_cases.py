@@ -14,7 +14,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.commands import PutObject
-from dwd.meta.store.databases import folder_of
+from dwd.meta.store.databases import get_group_directory
 from dwd.meta.store.generations import CURRENT
 from dwd.raft.core.types import MemberRole
 from tests.sim.clients import BUCKET
@@ -239,7 +239,7 @@ def test_database_of_a_parent_goes_when_the_node_died_while_it_dropped_that() ->
         remove = voter.disk.files.remove
 
         def die_instead(path: object) -> None:
-            if path == folder_of(voter.disk.root / "groups", SHARD) / CURRENT:
+            if path == get_group_directory(voter.disk.root / "groups", SHARD) / CURRENT:
                 patch.undo()
                 voter.disk.die_after(0)
             remove(path)

@@ -26,7 +26,7 @@ from dwd.meta.core.shard.outbox.commands import SetSubscription
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.meta.core.versions import NEWEST, OLDEST
-from dwd.meta.store.databases import folder_of
+from dwd.meta.store.databases import get_group_directory
 from dwd.meta.store.generations import MIRROR
 from dwd.raft.core.types import Configuration, MemberRole
 from dwd.raft.host.host import Host
@@ -170,7 +170,9 @@ class ShardWorld(World):
             root = node.disk.root / "groups"
             if node.host is not None and (held := set(replaced).intersection(node.host.groups())):
                 return f"node {node.id} still has replicas of {held}"
-            files = [path for group in replaced for path in folder_of(root, group).rglob("*") if path.is_file()]
+            files = [
+                path for group in replaced for path in get_group_directory(root, group).rglob("*") if path.is_file()
+            ]
             if files := files or list(root.glob(f"*/{MIRROR}*")):
                 return f"node {node.id} still has {sorted(str(path.relative_to(root)) for path in files)}"
         return None

@@ -117,7 +117,7 @@ class _World:
         await self._miss_first_vote()
         restore()
         for _ in range(int(PATIENCE_SECONDS)):
-            if self._forgetful.meta.view.pact(BUCKET) is None:
+            if self._forgetful.meta.view.get_strong_config(BUCKET) is None:
                 await asyncio.sleep(1)
         for site, key in product(self._holders, KEYS):
             await self._clients.act(site, Verb.GET, key)
@@ -210,7 +210,7 @@ class _World:
         for site in self._sites:
             reshaping.trim(site)
         first = self._sites[0]
-        pact = first.meta.view.pact(BUCKET)
+        pact = first.meta.view.get_strong_config(BUCKET)
         assert pact is not None
         await first.parts.strong.turn_off(pact, deadline=first.soon())
         await self._finish()
@@ -257,7 +257,7 @@ class _World:
     async def _relearned(self) -> None:
         self._heal()
         first, absent = self._sites[0], ""
-        pact = first.meta.view.pact(BUCKET)
+        pact = first.meta.view.get_strong_config(BUCKET)
         assert pact is not None
         for _ in range(int(PATIENCE_SECONDS)):
             if not (absent := await first.parts.strong.describe_absent_voters(pact)):

@@ -78,7 +78,7 @@ class Line:
 
     @property
     def verb(self) -> str:
-        return " ".join(tree.find(root(), shlex.split(self.text)).path)
+        return " ".join(tree.resolve_command(root(), shlex.split(self.text)).path)
 
     @property
     def words(self) -> list[str]:

@@ -55,13 +55,15 @@ def verbs() -> dict[str, Any]:
 
 
 def has(verb: str, option: str) -> bool:
-    return any(option in (*one.opts, *one.secondary_opts) for one in tree.find(root(), verb.split()).command.params)
+    return any(
+        option in (*one.opts, *one.secondary_opts) for one in tree.resolve_command(root(), verb.split()).command.params
+    )
 
 
 def examples(verb: str) -> list[list[str]]:
     """Returns the words after `dwctl` of each example, without what the shell takes for itself."""
     found = []
-    for example in build_help_page(verb, tree.find(root(), verb.split()).command).examples:
+    for example in build_help_page(verb, tree.resolve_command(root(), verb.split()).command).examples:
         line = example[example.index("dwctl ") :].removesuffix(')"' if example.startswith("eval") else "")
         words = list(takewhile(lambda word: word not in {"|", ">", ">>", "<", "&&"}, shlex.split(line)))
         found.append(list(tree.insert_implied_verb(words[1:])))
@@ -100,7 +102,7 @@ def play(words: Sequence[str], node: SampleNode, *, columns: int = 0, watched: b
     Standard output is a terminal if it has `columns`, and standard error is one if it is `watched`.
     """
     out, err, code = Stream(terminal=bool(columns)), Stream(terminal=watched), 0
-    found = tree.find(root(), words)
+    found = tree.resolve_command(root(), words)
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("dwctl.client.connect", lambda cluster: nullcontext(AdminClient(node, "sample", cluster)))
         patch.setattr(sys, "stdin", io.StringIO("typed\n"))

@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from dwd.base.units import format_instant
 from dwd.features.vulnerabilities.core import database
-from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.nvd import cpe_name
 from dwd.features.vulnerabilities.core.osv import OsvRecord
 from dwd.features.vulnerabilities.core.values import Advisory
@@ -75,7 +75,7 @@ def cve_without_cpe(name: str, *affected: dict[str, Any], text: str = "A flaw", 
 
 
 def advisories(*records: dict[str, Any]) -> tuple[Advisory, ...]:
-    return tuple(one for record in records for one in read(OsvRecord, record, "it").advisories())
+    return tuple(one for record in records for one in parse_document(OsvRecord, record, "it").advisories())
 
 
 def write_database(path: Path, *records: dict[str, Any], as_of_unix_ms: int) -> Path:

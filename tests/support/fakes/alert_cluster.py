@@ -131,7 +131,7 @@ class AlertCluster:
         )
 
     def answer(self, query: Query[A]) -> A:
-        found: Any = read.answer(self.machine.tx, query)
+        found: Any = read.run_query(self.machine.tx, query)
         answer: A = found
         return answer
 
@@ -190,13 +190,15 @@ class AlertNode:
             clock=self,
             rng=rng,
         )
-        dispatcher = NotificationDispatcher(store, self, tasks, tenure=evaluation.tenure, on_done=dispatch, rng=rng)
+        dispatcher = NotificationDispatcher(
+            store, self, tasks, tenure=evaluation.get_fencing_token, on_done=dispatch, rng=rng
+        )
         quorum_loss = QuorumLossNotifier(
             store,
             self,
             tasks,
             quorum=self,
-            why_unwritable=evaluation.why_unwritable,
+            why_unwritable=evaluation.get_write_error,
             outage_file=self,
             config=cluster.config,
             clock=self,

@@ -25,7 +25,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Domain, Liveness, NodeAddresses
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.answer import answer
+from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.tx import At
 from dwd.meta.core.versions import OLDEST, Versions
@@ -251,11 +251,11 @@ class JobNode:
 
     async def read(self, query: Any, *, deadline: float) -> Any:
         await self._travel()
-        return read.answer(self.cluster.machines[CONTROL_GROUP].tx, query)
+        return read.run_query(self.cluster.machines[CONTROL_GROUP].tx, query)
 
     async def read_group(self, group: GroupId, query: Any, *, deadline: float) -> Any:
         await self._travel()
-        return answer(self.cluster.machines[group].tx, query)
+        return run_query(self.cluster.machines[group].tx, query)
 
     async def following(self, work: Callable[[], Awaitable[Any]], *, deadline: float) -> Any:
         return await work()

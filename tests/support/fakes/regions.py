@@ -105,7 +105,7 @@ class Site:
         assert known is not None
         wanted = {row.name: shard_config.desired_replication(view, known, row) for row in view.buckets()}
         return shares.keys() == wanted.keys() and all(
-            shard_config.is_as_wanted(one, wanted[name]) and not one.adopting for name, one in shares.items()
+            shard_config.matches_desired_state(one, wanted[name]) and not one.adopting for name, one in shares.items()
         )
 
     def rows(self, statement: str) -> list[tuple[Any, ...]]:
@@ -131,7 +131,7 @@ class World:
         limit = soon()
         while not await holds():
             assert not self.failures
-            assert CLOCK.monotonic() < limit, (what, [site.parts.sender.route_errors() for site in self.sites])
+            assert CLOCK.monotonic() < limit, (what, [site.parts.sender.get_route_errors() for site in self.sites])
             await asyncio.sleep(0.02)
 
     async def converge(self) -> None:

@@ -25,7 +25,7 @@ _RUNNING: ContextVar[tuple[LeasedJob, Any] | None] = ContextVar("running", defau
 def kill_at_each_change(patch: pytest.MonkeyPatch, node: DrNode, kind: str) -> set[tuple[object, ...]]:
     """Returns the places at which jobs of this kind were killed: (job, step, change, "before" or "after")."""
     kills: set[tuple[object, ...]] = set()
-    real_body = JobRunner._body
+    real_body = JobRunner._run_steps
 
     async def body(runner: JobRunner, job: LeasedJob, *, taken_over: bool) -> None:
         _RUNNING.set((job, asyncio.current_task()) if job.kind == kind else None)
@@ -56,7 +56,7 @@ def kill_at_each_change(patch: pytest.MonkeyPatch, node: DrNode, kind: str) -> s
 
     real_run = JobRunner._run
     patch.setattr(JobRunner, "_run", run)
-    patch.setattr(JobRunner, "_body", body)
+    patch.setattr(JobRunner, "_run_steps", body)
     patch.setattr("dwd.meta.jobs.core.spread.TURN_SECONDS", 0)
     intercept(MetaClient, "control", _name)
     intercept(MetaClient, "shard", lambda _, command: _name(command))

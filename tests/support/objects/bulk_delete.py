@@ -10,7 +10,7 @@ from dwd.meta import listings
 from dwd.meta.core.control import read
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import GetBucket
-from dwd.meta.core.shard.answer import answer
+from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import ListUploads, ListVersions
 from tests.support.fakes.job_cluster import JobCluster, JobNode
@@ -51,7 +51,7 @@ class TwoShards:
 
 
 def epoch(cluster: JobCluster) -> int:
-    found: Any = read.answer(cluster.machines[CONTROL_GROUP].tx, GetBucket(name="bkt"))
+    found: Any = read.run_query(cluster.machines[CONTROL_GROUP].tx, GetBucket(name="bkt"))
     return int(found.bucket.epoch)
 
 
@@ -63,5 +63,5 @@ def put(cluster: JobCluster, key: str, versioning: Versioning) -> None:
 
 
 def held(cluster: JobCluster) -> list[str]:
-    found: list[Any] = [answer(cluster.machines[owner(key)].tx, ListVersions(bucket="bkt")) for key in "az"]
+    found: list[Any] = [run_query(cluster.machines[owner(key)].tx, ListVersions(bucket="bkt")) for key in "az"]
     return [row.key for page in found for row in page.versions]

@@ -29,7 +29,8 @@ async def make_strong(world: World) -> None:
     await configure(world.sites[0], consistency="strong", survive_region=True)
     await until(
         lambda: all(
-            (pact := site.meta.view.pact(BUCKET)) and pact.state is PactState.ACTIVE for site in world.sites[:2]
+            (pact := site.meta.view.get_strong_config(BUCKET)) and pact.state is PactState.ACTIVE
+            for site in world.sites[:2]
         )
     )
 

@@ -21,7 +21,9 @@ SIZES = (0, 1, PAGE_BYTES - 1, PAGE_BYTES, PAGE_BYTES + 1, 4 * PAGE_BYTES - 1, 8
 @pytest.mark.parametrize("has_isal", [True, False])
 @pytest.mark.parametrize("kind", [bytes, bytearray])
 def test_checksums_are_right_for_unaligned_views(monkeypatch, kind, has_isal):
-    monkeypatch.setattr(checksum, "_routine", isal_library.load_crc32c() if has_isal else checksum.extend_by_google)
+    monkeypatch.setattr(
+        checksum, "_routine", isal_library.load_crc32c() if has_isal else checksum.extend_with_google_crc32c
+    )
     whole = memoryview(kind(CONTENT))
     for size in SIZES:
         view, content = whole[3 : 3 + size], CONTENT[3 : 3 + size]

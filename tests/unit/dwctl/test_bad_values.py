@@ -27,7 +27,7 @@ def _with(verb: str, words: list[str], parameter: Any, value: str) -> list[str]:
     """Returns the line with that value in place of the parameter's own."""
     if parameter.opts[0].startswith("-"):
         return [*words, parameter.opts[0], value]
-    found = tree.find(root(), words)
+    found = tree.resolve_command(root(), words)
     valued = {name for one in found.command.params if not getattr(one, "is_flag", True) for name in one.opts}
     options, arguments, rest = [], [], iter(found.rest)
     for word in rest:

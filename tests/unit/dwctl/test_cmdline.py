@@ -55,7 +55,7 @@ def changes(monkeypatch: pytest.MonkeyPatch) -> list[object]:
 
 def test_every_verb_has_examples_that_its_own_parser_takes() -> None:
     for verb in verbs():
-        found = [tree.find(root(), words) for words in examples(verb)]
+        found = [tree.resolve_command(root(), words) for words in examples(verb)]
         assert any(" ".join(one.path) == verb for one in found), f"{verb} has no example of itself"
         for one in found:
             one.command.make_context(verb, list(one.rest))
@@ -66,7 +66,7 @@ def test_plain_values_are_read_as_typer_reads_them() -> None:
     theirs = tree.build_declared_tree(command_tree())
     for verb in verbs():
         for words in examples(verb):
-            ours, own = tree.find(root(), words), tree.find(theirs, words).command
+            ours, own = tree.resolve_command(root(), words), tree.resolve_command(theirs, words).command
             shared = {name for one in ours.command.params if one.name.startswith(PREFIX) for name in one.opts}
             if not shared & set(words):
                 found = ours.command.make_context(verb, list(ours.rest)).params
@@ -96,7 +96,7 @@ def test_a_verb_loads_only_what_it_needs(stage: Path) -> None:
 def test_a_verb_is_the_same_when_it_alone_is_loaded() -> None:
     for verb, command in verbs().items():
         words = verb.split()
-        alone = tree.find(tree.build_command_tree(command_tree(words[0]), words), words).command
+        alone = tree.resolve_command(tree.build_command_tree(command_tree(words[0]), words), words).command
         assert [one.opts for one in alone.params] == [one.opts for one in command.params], verb
 
 

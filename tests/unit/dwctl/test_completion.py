@@ -77,7 +77,7 @@ def test_the_last_values_are_offered_when_the_cluster_is_silent(tmp_path: Path) 
     with staged(tmp_path), socket.create_server(("127.0.0.1", 0)) as silent:
         file = tmp_path / "cluster.json"
         file.write_text(file.read_text().replace("127.0.0.1:1", f"127.0.0.1:{silent.getsockname()[1]}"))
-        values._cache(read_cluster(file), ["node"]).write_text('[["n1", "up"]]')
+        values._ensure_cache_path(read_cluster(file), ["node"]).write_text('[["n1", "up"]]')
         ended, alive = os.pipe()
         done = subprocess.run(
             [sys.executable, "-m", "dwctl.main", "node", "drain", ""],

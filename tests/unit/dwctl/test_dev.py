@@ -15,7 +15,7 @@ from types import SimpleNamespace
 import pytest
 
 from dwctl.dev import cluster, processes
-from dwctl.dev.cluster import unplaced
+from dwctl.dev.cluster import describe_unplaced_devices
 from dwctl.dev.commands import lock_folder
 from dwctl.dev.layout import (
     DevFolder,
@@ -272,9 +272,9 @@ def test_cluster_of_many_shards_is_given_more_time_when_it_is_not_ready_yet(
 
 def test_cluster_has_not_settled_when_a_device_waits_for_an_automatic_layout() -> None:
     devices = [layout_pb2.LayoutDeviceView(state=state) for state in ("up", "waiting")]
-    assert "1 of 2" in unplaced(layout_pb2.LayoutView(automatic=True, devices=devices))
-    assert not unplaced(layout_pb2.LayoutView(automatic=True, devices=devices[:1]))
-    assert not unplaced(layout_pb2.LayoutView(automatic=False, devices=devices))
+    assert "1 of 2" in describe_unplaced_devices(layout_pb2.LayoutView(automatic=True, devices=devices))
+    assert not describe_unplaced_devices(layout_pb2.LayoutView(automatic=True, devices=devices[:1]))
+    assert not describe_unplaced_devices(layout_pb2.LayoutView(automatic=False, devices=devices))
 
 
 def test_door_for_postgresql_opens_only_while_the_cluster_is_down_and_stays_open(folder: DevFolder) -> None:

@@ -186,7 +186,7 @@ def test_command_does_not_fail_when_the_renewal_does_and_it_is_not_tried_each_ti
     for _ in range(3):
         renewal.renew_when_due(node, context)
     assert len(node.asked) == 1
-    os.utime(renewal._tried(context), (1, 1))
+    os.utime(renewal._get_attempt_marker_path(context), (1, 1))
     renewal.renew_when_due(node, context)
     assert len(node.asked) == 2
     assert days_left(context) > 8

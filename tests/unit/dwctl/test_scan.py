@@ -14,7 +14,7 @@ from cyclonedx.validation.json import JsonStrictValidator
 
 from dwctl.credentials import now_unix_ms
 from dwd.base.units import DAY_MS
-from dwd.features.vulnerabilities.core.matcher import day_of
+from dwd.features.vulnerabilities.core.matcher import to_utc_date
 from dwd.pb.admin.v1 import advisories_pb2 as pb
 from tests.support.fakes.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
 from tests.unit.dwctl.conftest import Node, Ran
@@ -81,7 +81,9 @@ def test_reports_point_at_the_lock_and_escape_what_advisories_say(dwctl: Dwctl) 
 
 
 def test_ignored_finding_is_no_result_in_sarif(dwctl: Dwctl) -> None:
-    Path("ignore.toml").write_text(f'[[ignore]]\nid = "X-2"\nreason = "r"\nuntil = {day_of(now_unix_ms() + DAY_MS)}')
+    Path("ignore.toml").write_text(
+        f'[[ignore]]\nid = "X-2"\nreason = "r"\nuntil = {to_utc_date(now_unix_ms() + DAY_MS)}'
+    )
     dwctl(*LOCKED, *OFFLINE, "--ignore", "ignore.toml", "--out", "scan.sarif")
     (run,) = json.loads(Path("scan.sarif").read_text())["runs"]
     assert [one["ruleId"] for one in run["results"]] == ["CVE-1"]

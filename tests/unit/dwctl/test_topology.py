@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from dwctl.commands.cluster.topology import _drawn, _notes
+from dwctl.commands.cluster.topology import _format_node_notes, _render_tree_labels
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import topology_pb2 as pb
@@ -27,8 +27,15 @@ DOMAINS = [
 
 
 def test_the_tree_has_lines_on_a_terminal_and_paths_in_a_pipe(dwctl: Dwctl, node: Node) -> None:
-    assert _drawn(DOMAINS) == ["region eu", "├ zone z1", "│ └ n1", "│   └ 01234567", "└ zone (none)", "  └ n2"]
-    assert list(_notes(DOMAINS)) == ["maintenance: n1"]
+    assert _render_tree_labels(DOMAINS) == [
+        "region eu",
+        "├ zone z1",
+        "│ └ n1",
+        "│   └ 01234567",
+        "└ zone (none)",
+        "  └ n2",
+    ]
+    assert list(_format_node_notes(DOMAINS)) == ["maintenance: n1"]
     node.answers["ShowTree"] = pb.ShowTreeReply(domains=DOMAINS, now=FATAL, doubts=["1 shard did not tell"])
     ran = dwctl("topology", "tree")
     rows = [line.split("\t") for line in ran.out.splitlines()]

@@ -12,7 +12,7 @@ from dwd.base.errors import Busy, Unavailable
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.store.database import translate_db_errors
-from dwd.meta.store.databases import folder_of
+from dwd.meta.store.databases import get_group_directory
 from dwd.meta.store.guest import GuestDatabases
 from dwd.runtime.os_files import OsFiles
 from tests.support.fakes.meta_group import SHARD, Group
@@ -23,7 +23,7 @@ HEAD = HeadObject(bucket="b", key="k")
 
 async def test_guest_follows_a_snapshot_and_leaves_the_files_as_they_are(tmp_path: Path) -> None:
     guest = GuestDatabases(tmp_path, OsFiles())
-    with closing(Group(folder_of(tmp_path, SHARD))) as group:
+    with closing(Group(get_group_directory(tmp_path, SHARD))) as group:
         machine = group.machine
         guest.update_generation(SHARD, machine.live.number)
         assert not (await guest.readers(SHARD).answer(HEAD, index_min=machine.position().index)).object

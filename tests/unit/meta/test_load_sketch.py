@@ -17,7 +17,7 @@ SHARD = GroupId(1)
 def reads_of(meter: Meter, keys: list[str]) -> LoadSketch:
     for key in keys:
         meter.record_query(SHARD, HeadObject(bucket="b", key=key), 0.0)
-    return meter.take()[SHARD].reads
+    return meter.pop_counters()[SHARD].reads
 
 
 def test_counts_keep_their_bounds_when_keys_are_evicted_and_tallies_joined() -> None:
@@ -46,12 +46,12 @@ def test_meter_counts_listings_but_no_scans_of_background_work() -> None:
     meter.record_query(SHARD, GetCounts(), 1.0)
     assert not meter.has_more()
     meter.record_query(SHARD, ListObjects(bucket="b"), 0.25)
-    assert meter.take()[SHARD].reads == LoadSketch(operations=1, seconds=0.25)
+    assert meter.pop_counters()[SHARD].reads == LoadSketch(operations=1, seconds=0.25)
 
 
 def test_meter_keeps_the_rest_when_it_hands_over_a_part() -> None:
     meter = Meter()
     for group in (1, 2, 3):
         meter.record_query(GroupId(group), HeadObject(bucket="b", key="k" * 100), 0.0)
-    assert list(meter.take(300)) == [1, 2]
-    assert list(meter.take()) == [3]
+    assert list(meter.pop_counters(300)) == [1, 2]
+    assert list(meter.pop_counters()) == [3]

@@ -81,7 +81,7 @@ def test_label_stays_when_its_class_was_put_on_hold_meanwhile(pair: list[Control
     place(pair[0], "case", name)
     pair[1].edit("bkt", UNLABELLED)
     found = agreed(pair)
-    assert found.find_hold(found.classes_of("key", {}))
+    assert found.find_hold(found.classify_object("key", {}))
 
 
 def test_label_stays_when_a_hold_for_all_buckets_has_met_it_in_a_third_region(tmp_path: Path) -> None:

@@ -67,7 +67,7 @@ class Asked:
         self._cluster = cluster
 
     async def read(self, query: Any, *, deadline: float) -> Any:
-        return read.answer(self._cluster.machines[CONTROL_GROUP].tx, query)
+        return read.run_query(self._cluster.machines[CONTROL_GROUP].tx, query)
 
     async def held(self, node: NodeId) -> Held:
         held = _held.setdefault(self._cluster, {})

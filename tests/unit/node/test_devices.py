@@ -130,7 +130,7 @@ class Site:
 @pytest.fixture
 async def site(tmp_path, monkeypatch):
     site = Site(tmp_path)
-    monkeypatch.setattr(device_inspection, "_is_mounted", lambda path: path in site.mounted)
+    monkeypatch.setattr(device_inspection, "_is_mount_point", lambda path: path in site.mounted)
     monkeypatch.setattr(device_inspection, "_find_inner_path", lambda path: site.inner_paths.get(path, "/"))
     monkeypatch.setattr(device_opener, "SURVEY_SECONDS", 60)
     monkeypatch.setattr(device_monitor, "NEXT_DEVICE_SECONDS", 60)
@@ -338,7 +338,7 @@ async def test_node_starts_when_a_hung_process_still_locks_its_device(site, d0):
 async def test_node_starts_while_one_disk_hangs(site, d0, d1, monkeypatch):
     await site.create(d0, d1)
     thawed = threading.Event()
-    monkeypatch.setattr(device_inspection, "_is_mounted", lambda path: path == d0 and not thawed.wait(60))
+    monkeypatch.setattr(device_inspection, "_is_mount_point", lambda path: path == d0 and not thawed.wait(60))
     monkeypatch.setattr(device_opener, "SURVEY_SECONDS", 0.01)
     monkeypatch.setattr(device_monitor, "NEXT_DEVICE_SECONDS", 0.01)
     hung, healthy = await site.start(d0, d1, settle=False)

@@ -211,7 +211,7 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
 def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> None:
     worker, daemon = Meter(), Meter()
     worker.record_query(GroupId(1), HeadObject(bucket="b", key="ü"), 0.5)
-    traffic = worker.take()
+    traffic = worker.pop_counters()
     block = BlockId(b"\xff" * 16)
     stored = StoredBlock(block=block, profile="rs-4-2", length=9, crc32c=1, layout_epoch=LayoutEpoch(1))
     report = Report(block=stored, owner=Owner(bucket="b", key="ü"), indexes=frozenset({1, 4}), cause="missing")
@@ -236,7 +236,7 @@ def test_reports_leftovers_and_reads_of_a_worker_reach_those_of_the_daemon() -> 
     WorkerRpcHandler(node, node, node, node, node, node, await_first_check=node).apply_report(
         WorkerReport.model_validate_json(found.encode())
     )
-    assert daemon.take() == traffic != {}
+    assert daemon.pop_counters() == traffic != {}
     assert meter.take() == found.counts
     assert node.reports.take(9) == [report]
     assert node.leftovers.take(9) == [(2**63 - 1, FragmentKey(block, 3))]
@@ -249,7 +249,7 @@ def test_totals_stay_and_gauges_go_when_a_worker_ends(monkeypatch: pytest.Monkey
     for _ in range(2):
         metrics.counter("sum", "").add(2, status=200)
         metrics.histogram("time", "").record(1.5)
-        told.append(tally.take())
+        told.append(tally.collect_increments())
     monkeypatch.setattr(metrics, "_instruments", {})
     with closing(IncrementMerger(gateway_worker=1)) as absorber:
         for one in told:

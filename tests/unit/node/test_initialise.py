@@ -19,7 +19,7 @@ from dwd.net.pki import identity as identities
 from dwd.net.pki.authority import Authority, decrypt_authority
 from dwd.net.pki.tokens import JoinToken, decode_token, encode_token
 from dwd.node.config.settings import Settings
-from dwd.node.membership.removal import write_removed
+from dwd.node.membership.removal import record_removal
 from dwd.node.setup import join as joining
 from dwd.node.setup.initialise import load_bootstrap
 from dwd.runtime.clock import SystemRng
@@ -162,7 +162,7 @@ async def test_join_is_refused_when_this_node_was_removed(cluster: Cluster, tmp_
     settings, paths = other_node(tmp_path)
     token = cluster.token()
     made = await join(settings, token)
-    write_removed(OsFiles(), paths, made, NodeId(1), CLOCK)
+    record_removal(OsFiles(), paths, made, NodeId(1), CLOCK)
     with pytest.raises(SafetyRefused, match="was removed from its cluster"):
         await join(settings, token)
 

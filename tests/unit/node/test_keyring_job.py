@@ -57,7 +57,7 @@ class Asked:
         self._cluster = cluster
 
     async def read(self, query: Any, *, deadline: float) -> Any:
-        return read.answer(self._cluster.machines[CONTROL_GROUP].tx, query)
+        return read.run_query(self._cluster.machines[CONTROL_GROUP].tx, query)
 
 
 def pair(node: NodeId) -> NodeKeyPair:

@@ -17,9 +17,9 @@ from dwd.meta.core.control.rows import RemovedNodeRow
 from dwd.node.membership.removal import (
     SILENCE_SECONDS,
     RemovalWorker,
+    record_removal,
     removed_peer_error,
     require_not_removed,
-    write_removed,
 )
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
@@ -91,7 +91,7 @@ def test_a_removed_node_does_not_start_again(tmp_path: Path) -> None:
     paths, files = Paths(identity=tmp_path / "identity", data=tmp_path / "data"), OsFiles()
     files.make_directory(paths.identity)
     require_not_removed(files, paths, IDENTITY)
-    error = write_removed(files, paths, IDENTITY, NodeId(9), ManualClock())
+    error = record_removal(files, paths, IDENTITY, NodeId(9), ManualClock())
     with pytest.raises(SafetyRefused) as refused:
         require_not_removed(files, paths, IDENTITY)
     assert refused.value.code == error.code == "node.removed"

@@ -40,19 +40,19 @@ def set_(
     dry_run: DryRunFlag = False,
 ) -> None:
     """Set the sharding mode. It takes effect in the next measurement window."""
-    _change(client, sink, {"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run)
+    _apply_settings(client, sink, {"shards.mode": mode, "shards.dry_run": "on" if advise else None}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode pause")
 def pause(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
     """Pause automatic shard changes until `resume`. Measurements and running jobs continue."""
-    _change(client, sink, {"shards.paused": "on"}, dry_run)
+    _apply_settings(client, sink, {"shards.paused": "on"}, dry_run)
 
 
 @app.command(epilog="Example: dwctl shard mode resume")
 def resume(client: Client, sink: Output, dry_run: DryRunFlag = False) -> None:
     """Resume automatic shard changes."""
-    _change(client, sink, {"shards.paused": None}, dry_run)
+    _apply_settings(client, sink, {"shards.paused": None}, dry_run)
 
 
 def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
@@ -70,7 +70,7 @@ def criteria_table(criteria: Iterable[shards_pb2.ShardModeCriteria]) -> Table:
     return table("modes", ("mode", "nodes", "splits at", "merges below", "moves", "forecasts"), rows)
 
 
-def _change(client: Client, sink: Output, values: dict[str, str | None], dry_run: bool) -> None:
+def _apply_settings(client: Client, sink: Output, values: dict[str, str | None], dry_run: bool) -> None:
     request = client.settings_pb.SettingsChangeRequest()
     for name, value in values.items():
         request.wishes.add(name=name, value=value)

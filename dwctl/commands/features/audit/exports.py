@@ -55,7 +55,7 @@ def export(
     form = form or next((candidate for candidate in Format if path.suffix.lower() == f".{candidate}"), Format.JSONL)
     if with_verifier and (form is not Format.JSONL or file == "-"):
         raise InvalidArgument("dwctl.usage", "--with-verifier requires a JSON Lines file", hint="export to FILE.jsonl")
-    conditions = only.conditions()
+    conditions = only.to_filter_fields()
     records = size = 0
     with admin(context) as client:
         progress = Output(as_json=sink.as_json or file == "-")  # a bar would mingle with the records

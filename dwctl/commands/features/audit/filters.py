@@ -35,7 +35,7 @@ class Filter:
     ] = ""
     request_id: Annotated[str, typer.Option(help="Only events with this request ID.")] = ""
 
-    def conditions(self) -> dict[str, Any]:
+    def to_filter_fields(self) -> dict[str, Any]:
         """Converts the options to the fields of the gRPC message `AuditFilter`. Raises InvalidArgument."""
         fields, now = asdict(self), now_unix_ms()
         fields["target_prefix"] = fields.pop("prefix")

@@ -41,7 +41,7 @@ def query(
     ] = None,
 ) -> None:
     """Search the audit log, oldest record first. Archived records are included."""
-    conditions = only.conditions()
+    conditions = only.to_filter_fields()
     page = _fetch_latest(client, conditions, limit, before - 1 if before else 0)
     sink.table(_build_table(page.records), as_document(page))
     if only.user and "/" not in only.user and not page.records:
@@ -73,7 +73,7 @@ def tail(
     context: ContextOption = None,
 ) -> None:
     """Print the latest audit records, and optionally follow new ones."""
-    conditions = only.conditions()
+    conditions = only.to_filter_fields()
     with admin(context) as client:
         page = _fetch_latest(client, conditions, limit, 0)
     _print_each(page.records, sink)

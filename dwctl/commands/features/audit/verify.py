@@ -49,7 +49,7 @@ def verify(
 
     Exits 1 at the first error, or 5 if an anchor cannot be read.
     """
-    anchors, period = _parse_anchors(anchor or ()), filters.Filter(since=since, until=until).conditions()
+    anchors, period = _parse_anchors(anchor or ()), filters.Filter(since=since, until=until).to_filter_fields()
     if file is None:
         if key == "":
             raise InvalidArgument("audit.key", "--key is empty", hint=_KEY_HINT)

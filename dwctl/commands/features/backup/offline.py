@@ -76,7 +76,7 @@ class Opened:
         self._location, self._identity, self._sink = location, identity, sink
 
     async def list_backups(self) -> list[str]:
-        async with self._reading() as repository:
+        async with self._open_for_reading() as repository:
             chain, windows = await read_chain(repository), await Reader(repository).list_restore_windows()
         backups = [
             {
@@ -108,8 +108,8 @@ class Opened:
         return damage
 
     async def list_objects(self, choice: Choice) -> list[str]:
-        async with self._reading() as repository:
-            async for entry in extraction.current_objects(*await self._view(repository, choice)):
+        async with self._open_for_reading() as repository:
+            async for entry in extraction.current_objects(*await self._load_view(repository, choice)):
                 name, size, modified = entry.name, entry.content.size, format_stamp_time(entry.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
                 self._sink.print_result(document, f"{modified}\t{size}\t{_format_name(name)}")
@@ -118,8 +118,8 @@ class Opened:
     async def extract(self, choice: Choice, directory: Path, *, skip_disabled_keys: bool = False) -> list[str]:
         count = size = failed = 0
         problems, by_disabled_key = [], Counter[str]()
-        async with self._reading() as repository:
-            view, scope = await self._view(repository, choice)
+        async with self._open_for_reading() as repository:
+            view, scope = await self._load_view(repository, choice)
             extraction.create_empty_directory(directory)
             disabled = await self._read_disabled_keys(Reader(repository), view, required=skip_disabled_keys)
             async for entry in extraction.current_objects(view, scope):
@@ -153,13 +153,13 @@ class Opened:
         return problems
 
     async def verify(self) -> list[str]:
-        async with self._reading() as repository:
+        async with self._open_for_reading() as repository:
             scan = RepoScan(repository)
             chain = await scan.scan_all({})
             files, size = await scan.count_files(needed=True)
             with self._sink.progress() as progress:
                 task = progress.add_task("reading", total=size)
-                async for file in scan.needed_files():
+                async for file in scan.iter_needed_files():
                     await scan.check(file)
                     progress.advance(task, file.size)
         backups, findings = len(chain.manifests), [*scan.findings.values(), *find_incomplete_backups(chain)]
@@ -171,7 +171,7 @@ class Opened:
 
     async def export(self, to: Path, volume_bytes: int) -> None:
         labels = []
-        async with self._reading() as repository:
+        async with self._open_for_reading() as repository:
             async for inventory in export_volumes(
                 repository, to, volume_bytes, made=format_utc(SystemClock().unix_ms())
             ):
@@ -182,7 +182,7 @@ class Opened:
         )
 
     @asynccontextmanager
-    async def _reading(self) -> AsyncIterator[Repository]:
+    async def _open_for_reading(self) -> AsyncIterator[Repository]:
         """Yields the open backup repository, and afterward warns if it changed while it was being read.
 
         Readers take no lock, so the cluster may delete expired backups at the same time.
@@ -213,7 +213,7 @@ class Opened:
             self._sink.note(f"cannot determine which named keys are disabled: {error.message}")
             return set()
 
-    async def _view(self, repository: Repository, choice: Choice) -> tuple[View, Scope]:
+    async def _load_view(self, repository: Repository, choice: Choice) -> tuple[View, Scope]:
         reader, scope = Reader(repository), Scope(bucket=choice.bucket, prefix=choice.prefix)
         if choice.backup:
             view = await reader.view(await reader.manifest(choice.backup))

@@ -65,7 +65,7 @@ def controls(
         return
     assessment = reply.frameworks[0]
     for number, result in reversed(list(enumerate(assessment.controls))):
-        if (checked and not result.control.checks) or (paragraph and not _is_named(result.control, paragraph)):
+        if (checked and not result.control.checks) or (paragraph and not _matches_paragraph(result.control, paragraph)):
             del assessment.controls[number]
     if paragraph and not assessment.controls:
         hint = f"see `dwctl compliance controls {framework}`"
@@ -122,7 +122,7 @@ def parse_report_period(since: str, until: str) -> dict[str, int]:
     return parse_span(since, until, now_unix_ms())
 
 
-def _is_named(control: pb.Control, paragraph: str) -> bool:
+def _matches_paragraph(control: pb.Control, paragraph: str) -> bool:
     return paragraph.casefold() in {name.casefold() for name in (control.paragraph, *control.also)}
 
 

@@ -53,7 +53,7 @@ def _fetch_overview(client: Client) -> diagnosis_pb2.Overview:
 def _print_history(sink: Output, context: str | None, view: View, since: str) -> None:
     from dwctl.commands.features.metrics.verbs import seconds_since, warn_of_unreachable_nodes
     from dwctl.top import past
-    from dwctl.top.page import below
+    from dwctl.top.page import append_panels
     from dwctl.top.panels import as_table
     from dwd.base.terminal import terminal_width
 
@@ -62,7 +62,7 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
         history = past.fetch_history(client, seconds, width)
     panels = past.panels(history)
     if sink.on_terminal:
-        sink.lines(below(list(past.render_history_header(history, width)), panels, view, width))
+        sink.lines(append_panels(list(past.render_history_header(history, width)), panels, view, width))
     else:
         sink.page([past.title(history)], [as_table(panel, view.rows(panel)) for panel in panels], history.document())
     warn_of_unreachable_nodes(sink, history.whole)

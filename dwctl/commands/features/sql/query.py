@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from dwctl.commands.features.sql.request import QueryOptions, ask
+from dwctl.commands.features.sql.request import QueryOptions, run_query
 from dwctl.files import convert_file_errors
 from dwctl.output import Output, can_ask
 from dwctl.session import ContextOption, admin
@@ -79,7 +79,7 @@ def query(
         with convert_file_errors(file or "standard input", code="dwctl.usage"):
             text = text or decode(read_bytes(file or STANDARD_INPUT))  # a literal keeps its line ends
     with admin(context) as client:
-        run = partial(ask, client, sink, options)
+        run = partial(run_query, client, sink, options)
         if interactive:
             from dwctl.commands.features.sql.prompt import run_sql_prompt
 

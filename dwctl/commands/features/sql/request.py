@@ -36,7 +36,7 @@ class QueryOptions:
     purpose: str
 
 
-def ask(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
+def run_query(client: Client, sink: Output, options: QueryOptions, text: str) -> None:
     """Runs a query and prints its result. Ctrl-C cancels it.
 
     Raises DwError, possibly after printing some rows.

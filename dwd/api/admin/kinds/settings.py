@@ -120,11 +120,11 @@ class SettingHandler(Handler[str]):
         if edit.value == self.view.topology().setting(edit.key):
             return []
         self.planned_settings[edit.key] = edit.value
-        return [Call(_CHANGE, {"wishes": [{"name": setting.name, "value": value, **_parse_owner(name)}]})]
+        return [Call(_CHANGE, {"wishes": [{"name": setting.name, "value": value, **_parse_scope_suffix(name)}]})]
 
     def _parse_scoped_name(self, name: str) -> tuple[AnySetting, Scope]:
         """Parses NAME@SCOPE. A named bucket need not exist yet. Raises InvalidArgument or NotFound."""
-        setting, owner = look_up_setting(self.context, name.partition("@")[0]), _parse_owner(name)
+        setting, owner = look_up_setting(self.context, name.partition("@")[0]), _parse_scope_suffix(name)
         if setting in _OWN_COMMANDS:
             raise InvalidField("", f"a file cannot set {setting.name}", hint=f"use `{_OWN_COMMANDS[setting]}`")
         if ("bucket" in owner) != self.of_buckets:
@@ -141,7 +141,7 @@ class BucketSettingHandler(SettingHandler):
     of_buckets = True
 
 
-def _parse_owner(name: str) -> dict[str, str]:
+def _parse_scope_suffix(name: str) -> dict[str, str]:
     if "@" not in name:
         return {}
     level, _, owner = name.partition("@")[2].partition("/")

@@ -96,7 +96,7 @@ class UserHandler(Handler[UserEntry]):
             more = page.more
         self._names = {row.name for row in rows}
         _, self._oldest_admin = min(((row.created, row.name) for row in rows if row.admin), default=(0, ""))
-        system = await SYSTEM_BUCKETS.in_use(self.context)  # the audit archive has an owner of the same name
+        system = await SYSTEM_BUCKETS.load_active(self.context)  # the audit archive has an owner of the same name
         entries = (
             (row.name, self._decode(row))
             for row in rows

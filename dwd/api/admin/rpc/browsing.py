@@ -164,7 +164,7 @@ async def create_share_link(
     )
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
-    keys = await _keys_of(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
+    keys = await _find_signing_key(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
     request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)
@@ -243,7 +243,7 @@ def _describe_version(info: ObjectInfo, *, latest: bool, marker: bool) -> pb.Obj
     )
 
 
-async def _keys_of(context: AdminContext, owner: str) -> Keys:
+async def _find_signing_key(context: AdminContext, owner: str) -> Keys:
     """Returns the owner's newest active access key that has no limits, such as an expiry or a policy.
 
     The newest key is chosen because a key rotation removes it last. Raises Conflict if there is no such key.

@@ -66,7 +66,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if level is not None and level is not Consistency.STRONG:
             settings = replace(settings, consistency=level)
         if request.survive_region:
-            self._require_survival(request.bucket, federation, settings, level)
+            self._require_survives_region_loss(request.bucket, federation, settings, level)
         settings = _apply_rpo(settings, request)
         document, deadline = encode_replication(settings), self._context.deadline()
         await self._context.objects.set_document(OPERATOR, request.bucket, REPLICATION, document, deadline=deadline)
@@ -80,7 +80,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         """Turns strong consistency on or off, and returns what the switch is still waiting for."""
         switch, strong_config = (
             self._context.regions.strong,
-            self._context.regions.objects.meta.view.pact(bucket),
+            self._context.regions.objects.meta.view.get_strong_config(bucket),
         )
         if level is Consistency.STRONG:
             await switch.turn_on(bucket, settings, deadline=deadline)
@@ -99,7 +99,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if not request.relearn_without:
             return
         regions = self._context.regions
-        strong_config = regions.objects.meta.view.pact(request.bucket)
+        strong_config = regions.objects.meta.view.get_strong_config(request.bucket)
         if strong_config is None:
             raise InvalidArgument(
                 "geo.invalid_level", f"bucket {request.bucket} does not use strong consistency, so it has no voters"
@@ -115,11 +115,11 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         await require_catch_up_sources(objects, federation, before, after)
         return after.plan_seeding(before, federation, objects.clock.unix_ms())
 
-    def _require_survival(
+    def _require_survives_region_loss(
         self, bucket: str, federation: Federation, settings: Replication, level: Consistency | None
     ) -> None:
         strong_config, reason = (
-            self._context.regions.objects.meta.view.pact(bucket),
+            self._context.regions.objects.meta.view.get_strong_config(bucket),
             "it does not use strong consistency",
         )
         if level is Consistency.STRONG or (
@@ -141,7 +141,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         federation, settings = await self._read_replication(bucket)
         regions, config = self._context.regions, federation.charter
         info = _build_info(regions.objects.meta.view, bucket, federation, settings)
-        if strong_config := regions.objects.meta.view.pact(bucket):
+        if strong_config := regions.objects.meta.view.get_strong_config(bucket):
             if strong_config.state is not PactState.ACTIVE and not waits_for:
                 waits_for = await regions.strong.find_blocker(strong_config, deadline=self._context.deadline())
             survives, survival = bucket_config.assess_region_loss(config, strong_config)

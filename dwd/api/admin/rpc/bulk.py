@@ -38,7 +38,7 @@ Uploads without it belong to S3 clients, and the service must not touch them.
 
 class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
     async def PutObjects(self, request: pb.PutObjectsRequest, context: Context) -> pb.BulkReply:
-        _require_batch([len(entry.data) for entry in request.objects])
+        _check_batch_size([len(entry.data) for entry in request.objects])
         deadline = self._context.deadline()
 
         async def put(entry: pb.PutObjectsRequest.Small) -> pb.BulkResult:
@@ -52,7 +52,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         return await _run_batch(request.objects, put)
 
     async def GetObjects(self, request: pb.GetObjectsRequest, context: Context) -> pb.BulkReply:
-        _require_batch([entry.size for entry in request.objects])
+        _check_batch_size([entry.size for entry in request.objects])
         deadline = self._context.deadline()
 
         async def get(entry: pb.GetObjectsRequest.Listed) -> pb.BulkResult:
@@ -117,7 +117,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
         return OwnBucket(self._context.objects, self._context.clock, name)
 
 
-def _require_batch(sizes: Sequence[int]) -> None:
+def _check_batch_size(sizes: Sequence[int]) -> None:
     if len(sizes) > BULK_OBJECTS_MAX or sum(sizes) > BULK_BYTES_MAX:
         raise InvalidArgument(
             "admin.batch_too_large",

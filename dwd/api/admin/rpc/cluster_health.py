@@ -21,8 +21,14 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
     ]
     if not reply.layout_epoch:
         leaderless.append("no layout: no device has been added")
-    reasons = [*_check_nodes(reply), *leaderless, *_check_groups(reply), *_check_devices(reply), *_check_blocks(reply)]
-    reasons += _check_audit_log(reply, led=AUDIT_GROUP not in leaderless_groups)
+    reasons = [
+        *_list_node_problems(reply),
+        *leaderless,
+        *_list_group_problems(reply),
+        *_list_device_problems(reply),
+        *_list_block_problems(reply),
+    ]
+    reasons += _list_audit_log_problems(reply, led=AUDIT_GROUP not in leaderless_groups)
     if leaderless_groups:
         reasons.append(RECOVER)
     reply.reasons.extend(reasons)
@@ -61,7 +67,7 @@ def format_shard_list(groups: Iterable[int]) -> str:
     return f"shard{'s' if len(numbers) > 1 else ''} {', '.join(numbers)}"
 
 
-def _check_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _list_node_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
     for node in reply.nodes:
         name = node.name or node.id
         if node.state != "up":
@@ -75,7 +81,7 @@ def _check_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"node {name}: data disk is full ({node.full}); shards that need its vote reject new objects"
 
 
-def _check_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _list_group_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
     names = {node.id: node.name or node.id for node in reply.nodes}
     up = {node.id for node in reply.nodes if node.state == "up"}
     for group in reply.groups:
@@ -92,7 +98,7 @@ def _check_groups(reply: pb.ClusterStatusReply) -> Iterator[str]:
             yield f"group {group.group}: {group.alarm}"
 
 
-def _check_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
+def _list_audit_log_problems(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:
     """Yields problems with the audit log. `led` is whether the log's Raft group has a leader.
 
     These problems make the cluster degraded but not unavailable, because it can run without the audit log.
@@ -105,13 +111,13 @@ def _check_audit_log(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str
             yield f"node {node.name or node.id} cannot reach the audit log; its spool contains {spooled}"
 
 
-def _check_devices(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _list_device_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
     for device in reply.devices:
         if device.state not in {"active", "retired", "lost"}:
             yield f"device {device.id} is {device.state}{': ' + device.reason if device.reason else ''}"
 
 
-def _check_blocks(reply: pb.ClusterStatusReply) -> Iterator[str]:
+def _list_block_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
     if reply.unknown_shards:
         yield f"usage of {format_shard_list(reply.unknown_shards)} is unknown: no leader responded in time"
     if reply.redundancy.blocks_degraded:

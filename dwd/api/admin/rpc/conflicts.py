@@ -36,7 +36,12 @@ from dwd.regions.conflicts import inbox
 from dwd.regions.conflicts.hook import Webhooks, merge_with_hook, missing_hook_error
 from dwd.regions.conflicts.inbox import parse_conflict_id
 from dwd.regions.conflicts.resolution import OpenConflict, default_conflict_suffix
-from dwd.regions.conflicts.strategies import explain_merge_obstacle, plan_resolution, resolver_region, writer_of
+from dwd.regions.conflicts.strategies import (
+    explain_merge_obstacle,
+    find_origin_region,
+    plan_resolution,
+    resolver_region,
+)
 
 PREVIEW_BYTES = 1_024
 KEEP_DAYS_MAX = 3_650
@@ -113,8 +118,10 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
             new_key=new_key,
             who=case.who,
             decided_unix_ms=self._context.clock.unix_ms(),
-            loser_region=writer_of(record.loser, federation.charter).name,
-            current_region="" if record.current is None else writer_of(record.current, federation.charter).name,
+            loser_region=find_origin_region(record.loser, federation.charter).name,
+            current_region=""
+            if record.current is None
+            else find_origin_region(record.current, federation.charter).name,
         )
 
     async def ListConflictDecisions(
@@ -272,7 +279,7 @@ def _describe_side(register: Register | None, row: ObjectRow | None, config: Fed
             size=row.size, etag=row.etag, checksum=unwrap_checksum(row.checksum), metadata=_collect_metadata(row)
         )
     if register is not None:
-        side.region, side.written_unix_ms = writer_of(register, config).name, stamp_ms(origin_of(register))
+        side.region, side.written_unix_ms = find_origin_region(register, config).name, stamp_ms(origin_of(register))
     return side
 
 

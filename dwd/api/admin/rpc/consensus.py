@@ -15,7 +15,7 @@ from dwd.api.admin.rpc.raft_status import fetch_raft_status
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import GroupId, NodeId, hex_id, parse_hex_id
 from dwd.base.version import VERSION
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.net.pki.trust import build_ca_bundle
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
@@ -95,7 +95,7 @@ async def transfer_leadership(
 
 async def _transfer(context: AdminContext, request: pb.TransferLeadershipRequest) -> pb.TransferLeadershipReply:
     group = GroupId(request.group)
-    to = node_named(context.meta.view.topology(), request.node).node if request.node else None
+    to = resolve_node(context.meta.view.topology(), request.node).node if request.node else None
     began = context.clock.monotonic()
     leader = await context.host.transfer(group, to, deadline=context.deadline(TRANSFER_LEADERSHIP_SECONDS))
     return pb.TransferLeadershipReply(
@@ -119,7 +119,7 @@ async def compact_group(
     (status,) = (await fetch_raft_status(context, frozenset({group}), local=False)).groups
     holders = [NodeId(parse_hex_id(member.node)) for member in status.members]
     if request.node:
-        node = node_named(context.meta.view.topology(), request.node).node
+        node = resolve_node(context.meta.view.topology(), request.node).node
         if node not in holders:
             raise NotFound(
                 "raft.no_member",

@@ -60,7 +60,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         cross_region = [_describe_failover(config, record) for record in reversed(config.failovers)]
         return pb.ListFailoversReply(
             failovers=merge(cross_region, local, key=lambda failover: -failover.began_unix_ms),
-            automatic=self._describe_automatic(config),
+            automatic=self._describe_auto_failover(config),
         )
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
@@ -68,7 +68,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         config = await failover.change_config(
             lambda config: transitions.set_auto_failover(config, request.after_seconds)
         )
-        return self._describe_automatic(config)
+        return self._describe_auto_failover(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
         failover = self._context.regions.failover
@@ -81,7 +81,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         config = await failover.change_config(lambda config: transitions.reopen(config, request.name))
         return _describe_health(await failover.read_health_matrix(), config.region_by_name(request.name))
 
-    def _describe_automatic(self, config: FederationConfig) -> pb.AutoFailover:
+    def _describe_auto_failover(self, config: FederationConfig) -> pb.AutoFailover:
         hold_ms = transitions.compute_cooldown_ms(config, self._context.clock.unix_ms())
         return pb.AutoFailover(after_seconds=config.auto_failover_seconds, held_seconds=hold_ms / 1000 or None)
 

@@ -319,7 +319,7 @@ async def _find_blocker(context: AdminContext, backlog: Backlog) -> str:
     meta, bucket = context.meta, backlog.bucket
     if not meta.view.shared_bucket_id(bucket):
         return "the bucket is not shared; run `dwctl region accounts` to see why"
-    for route, error in context.regions.sender.route_errors().items():
+    for route, error in context.regions.sender.get_route_errors().items():
         if (route.bucket, route.region) == (bucket, backlog.region):
             return error.message
     query, deadline = SurveyFailures(bucket=bucket, region=backlog.region, parked=False), context.deadline()

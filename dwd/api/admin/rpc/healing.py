@@ -201,7 +201,7 @@ def sum_heal_status(
         total.parked.extend(answer.parked)
         total.uncounted_shards.extend(answer.uncounted_shards)
     shards = context.meta.shards()
-    total.unknown_shards.extend(_unknown(shards, total.nodes))
+    total.unknown_shards.extend(_list_unreported_shards(shards, total.nodes))
     del total.parked[PARKED_SHOWN_MAX:]
     total.classes.extend(classes.values())
     total.devices.extend(devices[name] for name in sorted(devices))
@@ -232,7 +232,7 @@ _SUMMED = (
 _DEVICE_SUMMED = ("out_fragments", "out_bytes", "in_fragments", "in_bytes", "pace_bytes")
 
 
-def _unknown(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:
+def _list_unreported_shards(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:
     """Returns the shards that no node has reported on.
 
     Nodes on an older release report how many shards they lead, but not which. If they lead at least as many shards as

@@ -135,7 +135,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         await self._refresh_view()
         reference = Entity.ROLE.reference(request.name)
         trusted = iam.build_link_edits(
-            Entity.USER, self._list_holders(Entity.USER, reference), reference, present=False
+            Entity.USER, self._list_linked_entities(Entity.USER, reference), reference, present=False
         )
         return await self._delete(Entity.ROLE, request.name, *trusted)
 
@@ -234,18 +234,18 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def _refresh_view(self) -> None:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
-    def _list_holders(self, kind: Entity, reference: str) -> list[str]:
+    def _list_linked_entities(self, kind: Entity, reference: str) -> list[str]:
         return self._context.meta.view.iam_names(kind, reference)
 
     def _describe_policy(self, name: str) -> pb.IamPolicy:
         kinds = Entity.USER, Entity.GROUP, Entity.ROLE
-        holders = [self._list_holders(kind, Entity.POLICY.reference(name)) for kind in kinds]
+        holders = [self._list_linked_entities(kind, Entity.POLICY.reference(name)) for kind in kinds]
         return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=holders[0], groups=holders[1], roles=holders[2])
 
     def _describe_group(self, name: str) -> pb.IamGroup:
         policies = Entity.POLICY.list_referenced(self._context.meta.view.iam_attributes(Entity.GROUP, name))
         return pb.IamGroup(
-            name=name, users=self._list_holders(Entity.USER, Entity.GROUP.reference(name)), policies=policies
+            name=name, users=self._list_linked_entities(Entity.USER, Entity.GROUP.reference(name)), policies=policies
         )
 
     def _describe_role(self, name: str) -> pb.IamRole:
@@ -256,7 +256,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             arn=user_arn(ROLE + name),
             enabled=entities.DISABLED not in role,
             policies=Entity.POLICY.list_referenced(role),
-            users=self._list_holders(Entity.USER, Entity.ROLE.reference(name)),
+            users=self._list_linked_entities(Entity.USER, Entity.ROLE.reference(name)),
             provider="".join(Entity.PROVIDER.list_referenced(role)[-1:]),
             claims=[f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns],
             seconds_max=int(role.get(entities.SECONDS_MAX, 0)),

@@ -53,7 +53,7 @@ async def ask_to_join(token: JoinToken, joining: JoiningNode) -> JoinResult:
     untrusted = False
     try:
         for address in token.addresses:
-            stub = admin_pb2_grpc.AdminStub(channels.to_address(address))
+            stub = admin_pb2_grpc.AdminStub(channels.get_channel_at(address))
             try:
                 reply: pb.JoinReply = await call(stub.Join, request, seconds=JOIN_SECONDS, mutation=False)
             except DwError as error:

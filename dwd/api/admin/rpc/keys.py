@@ -63,7 +63,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         )
         if not request.enabled:
             lock_warning = await keys.warn_of_locked_objects(self._context, request.name)
-            others = [await warn(self._context) for warn in await KEY_WARNINGS.in_use(self._context)]
+            others = [await warn(self._context) for warn in await KEY_WARNINGS.load_active(self._context)]
             reply.warning = "\n".join([lock_warning, *others]).lstrip()
         return reply
 

@@ -19,7 +19,7 @@ from dwd.blocks.placement.core.movement import Losses, Survival
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.commands import DropStagedLayout
-from dwd.meta.core.control.lookup import device_named, node_named
+from dwd.meta.core.control.lookup import resolve_device, resolve_node
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import layout_pb2 as pb
 from dwd.pb.admin.v1 import layout_pb2_grpc
@@ -66,9 +66,9 @@ def _parse_what_if(context: AdminContext, request: pb.PlanLayoutRequest) -> What
             AddedNode(name=n.name, zone=n.zone, rack=n.rack, weight=n.weight, devices=n.devices or 1)
             for n in request.add_nodes
         ),
-        removed_nodes=frozenset(node_named(topology, name).node for name in request.remove_nodes),
-        removed_devices=frozenset(device_named(topology, text).device for text in request.remove_devices),
-        weights={device_named(topology, w.device).device: w.weight for w in request.weights},
+        removed_nodes=frozenset(resolve_node(topology, name).node for name in request.remove_nodes),
+        removed_devices=frozenset(resolve_device(topology, text).device for text in request.remove_devices),
+        weights={resolve_device(topology, w.device).device: w.weight for w in request.weights},
     )
 
 
@@ -78,7 +78,7 @@ async def _describe_layout(context: AdminContext, profile_name: str) -> pb.Layou
     if topology.staged_layout is not None:
         staged = topology.staged_layout
         view.staged.epoch, view.staged.staged_unix_ms = staged.epoch, stamp_ms(staged.staged)
-        view.staged.hash = layouts.digest_of(staged.layout).hex()
+        view.staged.hash = layouts.hash_layout(staged.layout).hex()
     if layout is None:
         return view
     profile = layouts.choose_display_profile(context, profile_name, layout)

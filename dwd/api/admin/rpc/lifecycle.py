@@ -51,7 +51,7 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
                 pb.LifecycleRule(id=rule.id, enabled=rule.enabled, words=describe_rule(rule))
                 for rule in plan.rules.rules
             ],
-            passes=[_describe_pass(status) for status in plan.standings],
+            passes=[_describe_lifecycle_pass(status) for status in plan.standings],
             day_seconds=plan.calendar.day_ms / 1_000,
         )
         if request.preview:
@@ -187,7 +187,7 @@ def _describe_quota(view: QuotaView) -> pb.QuotaInfo:
     )
 
 
-def _describe_pass(status: PassStatus) -> pb.LifecyclePass:
+def _describe_lifecycle_pass(status: PassStatus) -> pb.LifecyclePass:
     position = status.at
     if position is None:
         return pb.LifecyclePass(group=status.group)

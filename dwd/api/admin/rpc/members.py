@@ -18,7 +18,7 @@ from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, group_kind, hex_id
 from dwd.meta.core import pins
 from dwd.meta.core.control.commands import SetSetting
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.membership import THREE_AND_TWO, Desired, choose_members, find_pinned_members
 from dwd.meta.core.pins import Pin, voters_setting
@@ -117,15 +117,15 @@ def _plan_membership(
     """Returns the desired membership, or None for automatic, and remarks for the operator."""
     if request.verb == _Verb.AUTO:
         return None, (TURNING,) if request.voters else ()
-    node = node_named(context.meta.view.topology(), request.node).node
+    node = resolve_node(context.meta.view.topology(), request.node).node
     base = present or pins.make_pin_from_members(status.group, status.configuration)
-    requested = _apply_verb(base, request, node)
+    requested = _apply_member_change(base, request, node)
     return requested, pins.check_membership_change(
         status.configuration, requested, reachable=_find_reachable(context, status), force=request.force
     )
 
 
-def _apply_verb(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
+def _apply_member_change(base: Pin, request: pb.ChangeMembersRequest, node: NodeId) -> Pin:
     match request.verb:
         case _Verb.ADD:
             role = pins.parse_member_role(request.role) if request.role else MemberRole.LEARNER

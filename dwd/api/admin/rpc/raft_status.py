@@ -32,7 +32,7 @@ async def fetch_raft_status(context: AdminContext, groups: Collection[GroupId], 
     if local:
         return get_local_raft_status(context, groups)
     rows = context.meta.view.topology().nodes
-    replies = await _ask(context, groups, [row.node for row in rows])
+    replies = await _fetch_node_statuses(context, groups, [row.node for row in rows])
     reply = pb.RaftStatusReply(answered_by=hex_id(context.node), recovery_epoch=context.recovery.epoch)
     reply.nodes.extend(_describe_node(row, replies.get(row.node)) for row in rows)
     selected = _select_groups(context, groups, replies.values())
@@ -54,7 +54,7 @@ async def count_missing_groups(
     paused their heartbeats (hibernating groups) stay paused.
     """
     targets = set(nodes)
-    answers = await _ask(context, groups, targets) if groups else {}
+    answers = await _fetch_node_statuses(context, groups, targets) if groups else {}
     missing = groups - {GroupId(replica.group) for answer in answers.values() for replica in answer.replicas}
     return len(missing), bool(missing) and len(answers) < len(targets)
 
@@ -112,7 +112,7 @@ def _select_groups(
     return tuple(sorted(groups or known))
 
 
-async def _ask(
+async def _fetch_node_statuses(
     context: AdminContext, groups: Collection[GroupId], nodes: Collection[NodeId]
 ) -> dict[NodeId, pb.RaftStatusReply]:
     """Fetches from each of `nodes` the status of its own replicas of `groups`."""

@@ -80,7 +80,7 @@ async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.Reco
     answers = await _inspect_all(context)
     plan = _build_plan(context, answers)
     _require_lost_quorum(context, plan)
-    _require_fenced_nodes_down(context, plan, answers, discovered)
+    _require_lost_nodes_down(context, plan, answers, discovered)
     return _describe_plan(context, plan)
 
 
@@ -97,7 +97,7 @@ async def apply_recovery(
     if order is None:
         plan = _build_plan(context, answers)
         _require_lost_quorum(context, plan)
-        _require_fenced_nodes_down(context, plan, answers, discovered)
+        _require_lost_nodes_down(context, plan, answers, discovered)
         order = _create_order(context, plan, wanted, ordered_by)
     elif context.node not in order.plan.nodes:
         raise _make_excluded_error()
@@ -161,7 +161,7 @@ async def _discover_nodes(context: AdminContext, places: Sequence[str]) -> froze
     return discovered
 
 
-def _require_fenced_nodes_down(
+def _require_lost_nodes_down(
     context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer], discovered: frozenset[NodeId]
 ) -> None:
     """Raises SafetyRefused if a node that the recovery would exclude from the cluster is still running."""

@@ -83,7 +83,7 @@ async def count_bucket_redundancy(
                     f"shard {group} does not count its blocks yet; check meta.version in `dwctl worker list`"
                 )
             else:
-                _count_rows(result, rows)
+                _add_survival_counts(result, rows)
         elif survival.counts is None:
             result.unknown = f"devices are down, and the blocks of shard {group} are being counted"
         else:
@@ -157,7 +157,7 @@ def _add_counts(context: AdminContext, stored: Counter[Holding], rows: Iterable[
     return stored
 
 
-def _count_rows(result: BucketRedundancy, rows: Iterable[Holding]) -> None:
+def _add_survival_counts(result: BucketRedundancy, rows: Iterable[Holding]) -> None:
     for row in rows:
         if not is_remote_tier(row.profile):
             result.survives[parse_scheme(row.profile).parity - row.missing] += row.blocks

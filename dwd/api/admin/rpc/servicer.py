@@ -18,7 +18,7 @@ from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, MINIO_USER, NO_NEW_BUCKETS, Entity
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
 from dwd.meta.core.versions import OLDEST
@@ -184,18 +184,18 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             no_new_buckets=no_new_buckets,
             minio_compatible=minio_compatible,
         )
-        return _describe_user(self._context.meta.view, user, await self._read_key_uses())
+        return _describe_user(self._context.meta.view, user, await self._read_last_key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
         await users.delete_user(self._context, request.name)
         return pb.DeleteUserReply()
 
     async def GetUser(self, request: pb.GetUserRequest, context: Context) -> pb.User:
-        user, uses = await users.read_user(self._context, request.name), await self._read_key_uses()
+        user, uses = await users.read_user(self._context, request.name), await self._read_last_key_uses()
         return _describe_user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
-        views, uses = await users.list_users(self._context), await self._read_key_uses()
+        views, uses = await users.list_users(self._context), await self._read_last_key_uses()
         messages = (_describe_user(self._context.meta.view, view, uses) for view in views)
         return pb.ListUsersReply(users=await run_in_steps(collect(messages, USERS_A_TURN)))
 
@@ -219,13 +219,13 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def SetAccessKey(self, request: pb.SetAccessKeyRequest, context: Context) -> pb.AccessKey:
         enabled = request.enabled if request.HasField("enabled") else None
         row = await users.set_access_key(self._context, request.id, enabled=enabled)
-        return key_message(self._context.meta.view, row, await self._read_key_uses())
+        return key_message(self._context.meta.view, row, await self._read_last_key_uses())
 
     async def DeleteAccessKey(self, request: pb.DeleteAccessKeyRequest, context: Context) -> pb.DeleteAccessKeyReply:
         await users.delete_access_key(self._context, request.id)
         return pb.DeleteAccessKeyReply()
 
-    async def _read_key_uses(self) -> Mapping[str, int]:
+    async def _read_last_key_uses(self) -> Mapping[str, int]:
         """Returns when each key was last used. It also refreshes the local replica of policies and limits."""
         await self._context.meta.refresh_view(deadline=self._context.deadline())
         return await read_last_uses(self._context.meta, self._context.clock)
@@ -234,7 +234,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
 async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) -> pb.ListSettingsReply:
     """Lists the settings of the named node, or of this one. Raises NotFound, or Unavailable without an answer."""
     if not request.local and request.node:
-        node = node_named(context.meta.view.topology(), request.node).node
+        node = resolve_node(context.meta.view.topology(), request.node).node
         if node != context.node:
             stub = admin_pb2_grpc.AdminStub(context.channels.to(node))
             local_request = pb.ListSettingsRequest(local=True)

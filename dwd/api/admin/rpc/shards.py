@@ -47,7 +47,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         )
         return pb.ShowShardReply(
             shard=self._describe_shards((shard,), rules)[0],
-            pressure=str(rules.highest_pressure(shard)),
+            pressure=str(rules.compute_highest_pressure(shard)),
             spread=median.spread,
             spread_words=describe_load_spread(median),
             load_median_hex=median.key.hex() if median.spread is Spread.SHARED else "",
@@ -124,7 +124,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         return pb.ListShardDecisionsReply(decisions=[pb.ShardDecision(**asdict(row)) for row in rows])
 
     async def TellShards(self, request: pb.TellShardsRequest, context: Context) -> pb.TellShardsReply:
-        reports = await self._context.shards.gauges.tell(set(map(GroupId, request.groups)), keys=request.keys)
+        reports = await self._context.shards.gauges.build_reports(set(map(GroupId, request.groups)), keys=request.keys)
         return pb.TellShardsReply(reports=map(encode_report, reports))
 
     def _read_rules(self) -> Rules:
@@ -146,7 +146,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
                     objects=shard.objects,
                     bytes=shard.bytes,
                     load=encode_load(shard.load),
-                    pressure=rules.highest_pressure(shard).share,
+                    pressure=rules.compute_highest_pressure(shard).share,
                     job=job_name(job.job) if job else "",
                     job_kind=job.kind if job else "",
                 )

@@ -82,7 +82,7 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
     reply.node.disk_slow = disk.slow
     if (full := context.host.full()) is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
-    for add in await NODE_STATUS.in_use(context):
+    for add in await NODE_STATUS.load_active(context):
         add(context, reply)
     reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
     reply.devices.extend(
@@ -135,7 +135,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     add_capacity(context, reply)
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
-    for add in await CLUSTER_STATUS.in_use(context):
+    for add in await CLUSTER_STATUS.load_active(context):
         await add(context, reply)
     reply.reasons.extend(context.regions.warnings())
     if reply.health == "healthy" and has_urgent_expiry(reply.nodes, reply.authorities):

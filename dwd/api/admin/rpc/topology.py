@@ -19,7 +19,7 @@ from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.tree import LEVELS, build_domain_tree
 from dwd.meta.core.absences import AbsenceKind, list_absences
-from dwd.meta.core.control.lookup import node_named, nodes_in_zone
+from dwd.meta.core.control.lookup import nodes_in_zone, resolve_node
 from dwd.meta.core.control.queries import GetBucket, GetTopology
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import topology_pb2 as pb
@@ -78,7 +78,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
     async def SetMaintenance(self, request: pb.SetMaintenanceRequest, context: Context) -> pb.SetMaintenanceReply:
         meta, survival, by = self._context.meta, self._context.survival, str(peer_of(context))
         topology = meta.view.topology()
-        named = [node_named(topology, name) for name in request.nodes]
+        named = [resolve_node(topology, name) for name in request.nodes]
         rows = list(dict.fromkeys([*named, *(nodes_in_zone(topology, request.zone) if request.zone else ())]))
         if not rows:
             raise InvalidArgument("node.not_named", "no nodes were specified", hint="specify nodes, or pass --zone")
@@ -108,19 +108,19 @@ def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:
             notes=branch.notes,
             used_bytes=branch.used_bytes,
             total_bytes=branch.total_bytes,
-            if_lost=_describe_cost(branch.cost),
+            if_lost=_describe_loss_cost(branch.cost),
         )
         for depth, branch in build_domain_tree(picture).walk()
         if branch.level in shown
     ]
     return pb.ShowTreeReply(
         domains=domains,
-        now=_describe_cost(LossAnalysis(picture).compute_current_margin()),
+        now=_describe_loss_cost(LossAnalysis(picture).compute_current_margin()),
         doubts=picture.stock.list_caveats(),
     )
 
 
-def _describe_cost(cost: Cost) -> pb.LossCost:
+def _describe_loss_cost(cost: Cost) -> pb.LossCost:
     return pb.LossCost(
         fragments_spare=cost.fragments_spare,
         unreadable=cost.unreadable,

@@ -115,7 +115,7 @@ async def change_rules(context: AdminContext, bucket: str, given: ContentRules, 
 
     Raises InvalidArgument for invalid rules, or NotFound objects.no_such_bucket.
     """
-    rules = replace(reset_rules(await read_content_rules(context, bucket), unset), **given.non_defaults())
+    rules = replace(reset_rules(await read_content_rules(context, bucket), unset), **given.get_non_default_rules())
     if len(rules.types) > TYPES_MAX:
         raise InvalidArgument("objects.too_many_types", f"a bucket can allow at most {TYPES_MAX} types")
     if len(rules.schema.encode()) > SCHEMA_BYTES_MAX:

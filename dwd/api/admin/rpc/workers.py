@@ -8,7 +8,7 @@ from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import call_nodes
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.ids import NodeId, hex_id
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
@@ -56,7 +56,7 @@ async def set_worker(context: AdminContext, request: pb.SetWorkerRequest) -> pb.
             "worker.bad_pace", f"the pace must be between {PACE_FULL:g} and {PACE_MAX:g}, not {request.pace:g}"
         )
     topology = context.meta.view.topology()
-    chosen = [node_named(topology, request.node)] if request.node else topology.nodes
+    chosen = [resolve_node(topology, request.node)] if request.node else topology.nodes
     outcomes = await map_concurrent(chosen, lambda row: _set_worker_on_node(context, row.node, request))
     changed = sum(outcome for outcome in outcomes if isinstance(outcome, int))
     failed = [(row, error) for row, error in zip(chosen, outcomes, strict=True) if isinstance(error, DwError)]

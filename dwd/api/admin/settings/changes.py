@@ -12,7 +12,7 @@ from dataclasses import replace
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
-from dwd.api.admin.settings.minio_switch import check_minio_switch
+from dwd.api.admin.settings.minio_switch import check_minio_mode_change
 from dwd.api.admin.settings.names import format_setting_key, format_stored_value
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
@@ -113,7 +113,7 @@ async def make_plan(context: AdminContext, planner: Planner, *, expected: int | 
     if expected is not None and expected != snapshot.version:
         raise _make_conflict_error(context, snapshot, snapshot.list_changes_after(expected))
     plan = planner(snapshot)
-    return replace(plan, notes=plan.notes + await check_minio_switch(context, plan.proposal))
+    return replace(plan, notes=plan.notes + await check_minio_mode_change(context, plan.proposal))
 
 
 async def apply_plan(

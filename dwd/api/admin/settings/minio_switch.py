@@ -17,7 +17,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 AT_ONCE = 16
 
 
-async def check_minio_switch(context: AdminContext, proposal: Proposal) -> tuple[str, ...]:
+async def check_minio_mode_change(context: AdminContext, proposal: Proposal) -> tuple[str, ...]:
     """Checks a change of MinIO compatibility, and returns notes for the operator.
 
     Raises InvalidArgument settings.contradiction if the change would hide objects whose keys start with a slash.

@@ -14,7 +14,7 @@ from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.base.settings.keys import Level, Scope, split_key
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
-from dwd.meta.core.control.lookup import node_name, node_named
+from dwd.meta.core.control.lookup import node_name, resolve_node
 from dwd.objects.settings import DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 
 NAME_CHARACTERS_SHOWN = 64
@@ -58,7 +58,7 @@ def resolve_setting_scope(context: AdminContext, *, node: str = "", bucket: str 
             hint="run `dwctl bucket list` to list buckets",
         )
     if not region:
-        return Scope(node=node_named(view.topology(), node).node if node else None, bucket=bucket)
+        return Scope(node=resolve_node(view.topology(), node).node if node else None, bucket=bucket)
     federation = view.federation()
     if federation is None:
         raise NotFound("geo.no_such_region", "this cluster has no regions", hint="see `dwctl region --help`")

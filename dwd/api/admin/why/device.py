@@ -21,7 +21,7 @@ def explain(snapshot: ClusterSnapshot, device: DeviceSnapshot, jobs: tuple[Reaso
 
 def list_wait_reasons(snapshot: ClusterSnapshot, device: DeviceSnapshot) -> Iterator[Reason]:
     """Yields what the device is waiting for."""
-    about, led = f"device {device.id}", snapshot.is_led(CONTROL_GROUP)
+    about, led = f"device {device.id}", snapshot.has_leader(CONTROL_GROUP)
     retire = f"dwctl device retire {device.id} --force" if led else RECOVER
     match device.state:
         case "full":

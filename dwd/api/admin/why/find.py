@@ -55,12 +55,14 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
         whole = await _add_shards_and_goals(
             context, _explain_cluster(snapshot), context.meta.shards(), context.meta.view.buckets()
         )
-        feature_reasons = [reason for reasons in await CLUSTER_REASONS.in_use(context) for reason in reasons(context)]
+        feature_reasons = [
+            reason for reasons in await CLUSTER_REASONS.load_active(context) for reason in reasons(context)
+        ]
         return replace(
             whole, reasons=(*whole.reasons, *feature_reasons), events=await _read_latest_events(context, snapshot, ())
         )
     finders = dict(_FINDERS)
-    for added in await EXPLAINERS.in_use(context):
+    for added in await EXPLAINERS.load_active(context):
         finders |= added
     kind, _, name = wanted.partition("/")
     named = name and kind in finders
@@ -93,7 +95,7 @@ async def _read_latest_events(
     context: AdminContext, snapshot: ClusterSnapshot, about: tuple[str, ...]
 ) -> tuple[EventRow, ...]:
     query = ListEvents(about=about, latest=True, limit=EVENTS_MAX)
-    page, _ = await read_history(context, query, led=snapshot.is_led(CONTROL_GROUP))
+    page, _ = await read_history(context, query, led=snapshot.has_leader(CONTROL_GROUP))
     return page.events
 
 
@@ -101,7 +103,7 @@ async def _add_shards_and_goals(
     context: AdminContext, explanation: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
 ) -> Explanation:
     of_shards, of_goals = await asyncio.gather(
-        shard.list_shard_reasons(context, frozenset(shards)), _goal_reasons(context, buckets)
+        shard.list_shard_reasons(context, frozenset(shards)), _explain_unmet_goals(context, buckets)
     )
     return replace(explanation, reasons=(*explanation.reasons, *of_shards, *of_goals))
 
@@ -200,9 +202,9 @@ def _explain_bucket(
         waits_for = "its shards to confirm that it is empty; a background worker checks this"
         reasons.append(Reason(about=f"bucket {name}, which is being deleted,", waits_for=waits_for))
     for number in shards:
-        if not snapshot.is_led(number):
+        if not snapshot.has_leader(number):
             reasons += group.list_group_wait_reasons(snapshot, number)
-    served = [number for number in shards if snapshot.is_led(number)]
+    served = [number for number in shards if snapshot.has_leader(number)]
     status = "served" if len(served) == len(shards) else "not served" if not served else "partially served"
     if snapshot.degraded:
         degraded = counted(snapshot.degraded, "block is degraded", "blocks are degraded")
@@ -240,7 +242,7 @@ def _explain_cluster(snapshot: ClusterSnapshot) -> Explanation:
     )
 
 
-async def _goal_reasons(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
+async def _explain_unmet_goals(context: AdminContext, buckets: Sequence[BucketRow]) -> tuple[Reason, ...]:
     """Explains the buckets' unmet survival goals. A goal names the kind of failure that a bucket must survive.
 
     Goals that are violated come before goals that are only at risk.

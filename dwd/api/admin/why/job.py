@@ -64,7 +64,7 @@ def _list_reasons(context: AdminContext, snapshot: ClusterSnapshot, row: JobRow)
     id_ = job_name(row.job)
     if row.is_finished:
         return []
-    if not snapshot.is_led(CONTROL_GROUP):
+    if not snapshot.has_leader(CONTROL_GROUP):
         return [
             Reason(
                 about=id_,

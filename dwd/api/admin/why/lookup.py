@@ -32,7 +32,7 @@ async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucke
     """Explains an object from the state of its shard and blocks. Raises NotFound, or the error of the shard's read."""
     shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
     about = (subjects.bucket(bucket), subjects.group(shard))
-    if not snapshot.is_led(shard):
+    if not snapshot.has_leader(shard):
         status = f"not served, because shard {shard} has no reachable leader"
         waiting = group.list_group_wait_reasons(snapshot, shard)
         return Explanation(id=name, what="object", standing=status, reasons=waiting, subjects=about)

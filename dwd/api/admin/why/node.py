@@ -18,12 +18,12 @@ def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, .
     words = [node.state, *(["full"] if node.full else []), *([node.standing] if node.standing != "active" else [])]
     words += [*(["in maintenance"] if node.maintenance_until_unix_ms else []), *(["failed over"] * node.failed_over)]
     reasons = [
-        *_check_daemon(snapshot, node),
-        *_check_disk_and_clock(node),
-        *_check_groups(snapshot, node),
-        *_check_devices(snapshot, node),
+        *_explain_daemon(snapshot, node),
+        *_explain_disk_and_clock(node),
+        *_explain_replicas(snapshot, node),
+        *_explain_devices(snapshot, node),
     ]
-    reasons += _check_operator_actions(node)
+    reasons += _explain_operator_actions(node)
     if node.standing == "drained":
         advice = f"dwctl node undrain {node.name}, or to remove it: dwctl node remove {node.name}"
         reasons.append(Reason(about=f"node {node.name}, which was drained,", waits_for="an operator", next=advice))
@@ -32,13 +32,13 @@ def explain(snapshot: ClusterSnapshot, node: NodeSnapshot, jobs: tuple[Reason, .
     return Explanation(id=node.name, what="node", standing=status, reasons=(*reasons, *jobs), subjects=about)
 
 
-def _check_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+def _explain_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     if node.state == "up":
         return
     last_contact = "" if node.silent_seconds is None else f"; last seen {format_duration(node.silent_seconds)} ago"
     check_hint = f"check that dwd is running on the node and is reachable at {node.address}"
     lost_hint = (
-        f"if it is permanently lost: dwctl node remove {node.name}" if snapshot.is_led(CONTROL_GROUP) else RECOVER
+        f"if it is permanently lost: dwctl node remove {node.name}" if snapshot.has_leader(CONTROL_GROUP) else RECOVER
     )
     is_expected = node.failed_over or node.maintenance_until_unix_ms
     yield Reason(
@@ -53,7 +53,7 @@ def _check_daemon(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Rea
         yield Reason(about="autopilot", waits_for=what, next="dwctl topology autopilot")
 
 
-def _check_operator_actions(node: NodeSnapshot) -> Iterator[Reason]:
+def _explain_operator_actions(node: NodeSnapshot) -> Iterator[Reason]:
     about = f"node {node.name}"
     if node.maintenance_until_unix_ms:
         what = f"the end of its maintenance at {format_time(node.maintenance_until_unix_ms)}"
@@ -68,7 +68,7 @@ def _check_operator_actions(node: NodeSnapshot) -> Iterator[Reason]:
         yield Reason(about=f"setting {name}", waits_for=what, next=f"dwctl settings explain {name}")
 
 
-def _check_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
+def _explain_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
     if node.full:
         yield Reason(
             about=f"node {node.name}",
@@ -86,7 +86,7 @@ def _check_disk_and_clock(node: NodeSnapshot) -> Iterator[Reason]:
         yield Reason(about=f"node {node.name}", waits_for="its log disk, which is slow; it transfers leadership away")
 
 
-def _check_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+def _explain_replicas(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     for group in snapshot.groups:
         for member, state in group.members:
             if member == node.name and state == "quarantined":
@@ -98,7 +98,7 @@ def _check_groups(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Rea
                 yield Reason(about=f"its replica of {group.name}, {state},", waits_for="the leader to re-create it")
 
 
-def _check_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
+def _explain_devices(snapshot: ClusterSnapshot, node: NodeSnapshot) -> Iterator[Reason]:
     devices = [entry for entry in snapshot.devices if entry.node == node.id]
     if node.state == "up":
         for entry in devices:

@@ -30,12 +30,12 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
     waiting = describe_resharding_waits(context, {number}) or job.list_affecting_jobs(
         context, {str(number)}, arguments={"group"}
     )
-    if not waiting and rules.highest_pressure(shard).share >= 1:
+    if not waiting and rules.compute_highest_pressure(shard).share >= 1:
         median = find_load_median(
             await survey.read_key_load(shard), shard.start, shard.end, trickle=rules.idle_threshold
         )
         last = None
-        if snapshot.is_led(CONTROL_GROUP):
+        if snapshot.has_leader(CONTROL_GROUP):
             with suppress(DwError):  # the rest of the answer is still worth having
                 last = next(iter(await context.shards.store.list_decisions(number, 1)), None)
         waiting = (explain_unsplit_shard(shard, rules, median, last),)
@@ -43,7 +43,9 @@ async def explain(context: AdminContext, snapshot: ClusterSnapshot, found: Group
     keys = f"keys from {key_text(shard.start) or 'the first'} to {key_text(shard.end) or 'the last'}"
     return replace(
         result,
-        standing="; ".join((result.standing, keys, *([str(rules.highest_pressure(shard))] if shard.leader else []))),
+        standing="; ".join(
+            (result.standing, keys, *([str(rules.compute_highest_pressure(shard))] if shard.leader else []))
+        ),
     )
 
 
@@ -98,7 +100,7 @@ async def list_shard_reasons(context: AdminContext, shards: Collection[int]) -> 
 
 
 def explain_hottest_shards(shards: Collection[ShardFacts], rules: Rules) -> Iterator[Reason]:
-    for shard in sorted(shards, key=lambda facts: -rules.highest_pressure(facts).share)[:NAMED_MAX]:
-        if (pressure := rules.highest_pressure(shard)).share >= 1:
+    for shard in sorted(shards, key=lambda facts: -rules.compute_highest_pressure(facts).share)[:NAMED_MAX]:
+        if (pressure := rules.compute_highest_pressure(shard)).share >= 1:
             what = f"a split, or less load: it has {pressure}"
             yield Reason(about=f"shard {shard.group}", waits_for=what, next=f"dwctl why shard/{shard.group}")

@@ -100,7 +100,7 @@ class ClusterSnapshot:
     def is_up(self, node_name: str) -> bool:
         return any(node.name == node_name and node.state == "up" for node in self.nodes)
 
-    def is_led(self, number: int) -> bool:
+    def has_leader(self, number: int) -> bool:
         """Returns whether the group has a leader on a responsive node."""
         group = self.group(number)
         return group is not None and bool(group.leader) and self.is_up(group.leader)

@@ -21,7 +21,7 @@ async def _load_settings(view: View) -> Values:
         "found": configuration,
         "seen_policy": hash_document(configuration.policy),
         "documents": [await summarize_document(kind, getattr(configuration, kind)) for kind in FORMS],
-        "quota": await view.look("Lifecycle/ShowQuota", holder="bucket", name=name),
+        "quota": await view.read("Lifecycle/ShowQuota", holder="bucket", name=name),
     }
 
 

@@ -29,9 +29,9 @@ KEYS_PER_PAGE = SELECTED_MAX
 async def _load_buckets(view: View) -> Values:
     query = {"after": view.arguments["after"] or _make_cursor_before(view.arguments["from"]), "limit": ROWS + 1}
     try:
-        listing, counted = await view.look("Admin/ListBuckets", **query), True
+        listing, counted = await view.read("Admin/ListBuckets", **query), True
     except (Unavailable, DeadlineExceeded):  # one shard without a leader must not hide the buckets of all others
-        listing, counted = await view.look("Admin/ListBuckets", **query, without_usage=True), False
+        listing, counted = await view.read("Admin/ListBuckets", **query, without_usage=True), False
     rows = listing.buckets[:ROWS]
     later = with_query(view.path, after=rows[-1].name) if len(listing.buckets) > ROWS else ""
     names = [bucket.name for bucket in rows]
@@ -42,7 +42,7 @@ async def _load_buckets(view: View) -> Values:
 async def _is_public(view: View, bucket: str) -> bool | None:
     """Returns whether the bucket is public once its public access block is applied, or None if unknown."""
     try:
-        access = await view.look("BucketAccess/ShowAccess", bucket=bucket)
+        access = await view.read("BucketAccess/ShowAccess", bucket=bucket)
     except DwError:
         return None
     if "RestrictPublicBuckets" not in access.blocked:
@@ -68,7 +68,7 @@ async def load_bucket_heading(view: View) -> Values:
     Other problems with the bucket are reported by the part of the page that lists its objects.
     """
     name, prefix = view.arguments["bucket"], view.arguments["prefix"]
-    listing = await view.look("Admin/ListBuckets", after=_make_cursor_before(name), limit=1, without_usage=True)
+    listing = await view.read("Admin/ListBuckets", after=_make_cursor_before(name), limit=1, without_usage=True)
     if not listing.buckets or listing.buckets[0].name != name:
         raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl bucket list`")
     return {"bucket": listing.buckets[0], "folder": _get_folder(prefix), "public": await _is_public(view, name)}
@@ -79,13 +79,13 @@ async def _load_keys(view: View) -> Values:
     query = {"bucket": arguments["bucket"], "prefix": arguments["prefix"], "delimiter": "/", "limit": KEYS_PER_PAGE}
     if arguments["show"] == "versions":
         after = {"after_key": arguments["after"], "after_version": arguments["after_version"]}
-        page = await view.look("Browsing/ListObjectVersions", **query, **after)
+        page = await view.read("Browsing/ListObjectVersions", **query, **after)
         objects, last, last_version = page.versions, page.next_key, page.next_version
     else:
-        page = await view.look("Admin/ListObjects", **query, after=arguments["after"])
+        page = await view.read("Admin/ListObjects", **query, after=arguments["after"])
         objects, last, last_version = page.objects, page.next_after if page.truncated else "", ""
     first = {"prefix": arguments["prefix"], "show": arguments["show"]}
-    configuration = await view.look("BucketConfiguration/GetBucketConfiguration", bucket=arguments["bucket"])
+    configuration = await view.read("BucketConfiguration/GetBucketConfiguration", bucket=arguments["bucket"])
     return {
         "versioning": configuration.versioning,
         "encode_selection": encode_selection,

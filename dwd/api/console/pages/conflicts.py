@@ -23,13 +23,13 @@ _KEPT = {
 
 
 async def _load_inbox(view: View) -> Values:
-    counts = await ignore_not_found(view.look("Conflicts/CountConflicts"))
+    counts = await ignore_not_found(view.read("Conflicts/CountConflicts"))
     fullest = sorted(counts.buckets if counts else (), key=lambda count: (-count.open, count.bucket))
     values = {"federated": counts is not None, "buckets": fullest[:ROWS], "page": None, "decisions": (), "later": ""}
     bucket = view.arguments["bucket"] or next((count.bucket for count in fullest), "")
     if counts is not None and bucket:
-        page = await view.look("Conflicts/ListConflicts", bucket=bucket, after=view.arguments["after"])
-        decided = await view.look("Conflicts/ListConflictDecisions", bucket=bucket)
+        page = await view.read("Conflicts/ListConflicts", bucket=bucket, after=view.arguments["after"])
+        decided = await view.read("Conflicts/ListConflictDecisions", bucket=bucket)
         later = with_query(view.path, bucket=bucket, after=page.next_after) if page.next_after else ""
         values |= {"page": page, "decisions": decided.decisions[:DECISIONS], "later": later}
     return {**values, "bucket": bucket}
@@ -41,8 +41,8 @@ def _get_conflict_fields(view: View) -> dict[str, str]:
 
 async def _load_conflict(view: View) -> Values:
     """Loads a conflict once, without polling. A decision applies to the versions shown, and fails if they change."""
-    conflict = await view.look("Conflicts/ShowConflict", **_get_conflict_fields(view))
-    strategy = await view.look("Conflicts/GetConflictStrategy", bucket=view.arguments["bucket"])
+    conflict = await view.read("Conflicts/ShowConflict", **_get_conflict_fields(view))
+    strategy = await view.read("Conflicts/GetConflictStrategy", bucket=view.arguments["bucket"])
     return {"found": conflict, "hook": strategy.hook, "lines": diff_previews(conflict.current, conflict.loser)}
 
 

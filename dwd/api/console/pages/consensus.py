@@ -22,7 +22,7 @@ def _map_node_names(raft: Any) -> dict[str, str]:
 
 
 async def _load_groups(view: View) -> Values:
-    raft = await view.look("Consensus/RaftStatus")
+    raft = await view.read("Consensus/RaftStatus")
     troubled = {group.group for group in raft.groups if _is_troubled(group)}
     ordered = sorted(raft.groups, key=lambda group: (bool(group.leader), group.group not in troubled, group.group))
     nodes = sorted(
@@ -41,7 +41,7 @@ async def _load_groups(view: View) -> Values:
 
 async def _load_members(view: View) -> Values:
     number = view.arguments.number("group")
-    raft = await view.look("Consensus/RaftStatus", groups=[number])
+    raft = await view.read("Consensus/RaftStatus", groups=[number])
     if not raft.groups:
         raise NotFound(
             "raft.no_group", f"group {number} not found on any reachable node", hint="see `dwctl raft status`"

@@ -12,7 +12,7 @@ FILTERS = (*SUBJECTS, "shard", "kind", "warnings")
 
 async def _load_events(view: View) -> Values:
     arguments = view.arguments
-    listing = await view.look(
+    listing = await view.read(
         "Events/ListEvents",
         **{name: arguments[name] for name in SUBJECTS},
         shard=arguments.number("shard") if arguments["shard"] else None,
@@ -33,7 +33,7 @@ async def _load_events(view: View) -> Values:
 
 
 async def _load_event(view: View) -> Values:
-    return {"found": await view.look("Events/GetEvent", id=view.arguments["event"])}
+    return {"found": await view.read("Events/GetEvent", id=view.arguments["event"])}
 
 
 PAGES = (

@@ -11,11 +11,11 @@ REPAIRS = 20
 
 
 async def _load_status(view: View) -> Values:
-    return {"heal": await view.look("Healing/HealStatus")}
+    return {"heal": await view.read("Healing/HealStatus")}
 
 
-async def _load_work(view: View) -> Values:
-    heal = await view.look("Healing/HealStatus")
+async def _load_repair_queues(view: View) -> Values:
+    heal = await view.read("Healing/HealStatus")
     nodes = sorted(heal.nodes, key=lambda node: (node.state == "up", -node.queued, natural_sort_key(node.name)))
     devices = sorted(heal.devices, key=lambda device: (-device.in_bytes - device.out_bytes, device.device))
     return {
@@ -27,7 +27,7 @@ async def _load_work(view: View) -> Values:
 
 
 async def _load_repairs(view: View) -> Values:
-    return {"found": await view.look("Healing/ListRepairs", limit=REPAIRS)}
+    return {"found": await view.read("Healing/ListRepairs", limit=REPAIRS)}
 
 
 async def _retry(view: View, form: Arguments) -> Done:
@@ -46,7 +46,7 @@ PAGES = (
         parts=(
             Part(name="standing", load=_load_status),
             build_trend_part("dwd.blocks.heal.todo", by="urgency", combine="sum", unit="B"),
-            Part(name="work", load=_load_work),
+            Part(name="work", load=_load_repair_queues),
             Part(name="repairs", load=_load_repairs, seconds=10),
         ),
         actions={"retry": _retry},

@@ -17,7 +17,7 @@ async def _load_jobs(view: View) -> Values:
     arguments = view.arguments
     first = {"show": arguments["show"], "kind": arguments["kind"]}
     query = {"over": arguments["show"] != "live", "kind": arguments["kind"], "before": arguments["before"]}
-    listing = await view.look("Jobs/ListJobs", **query, limit=ROWS)
+    listing = await view.read("Jobs/ListJobs", **query, limit=ROWS)
     return {
         "rows": sorted(listing.jobs, key=lambda job: job.over),
         "first": with_query(view.path, **first) if arguments["before"] else "",
@@ -26,11 +26,11 @@ async def _load_jobs(view: View) -> Values:
 
 
 async def _load_job(view: View) -> Values:
-    return {"job": await view.look("Jobs/GetJob", job=view.arguments["job"])}
+    return {"job": await view.read("Jobs/GetJob", job=view.arguments["job"])}
 
 
 async def _load_history(view: View) -> Values:
-    listing = await view.look("Events/ListEvents", job=view.arguments["job"], latest=True, limit=EVENTS)
+    listing = await view.read("Events/ListEvents", job=view.arguments["job"], latest=True, limit=EVENTS)
     return {"rows": listing.events[::-1]}
 
 

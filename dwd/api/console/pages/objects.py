@@ -29,17 +29,17 @@ async def _load_page(view: View) -> Values:
     return _get_bucket_and_key(view)
 
 
-async def _facts(view: View) -> Values:
+async def _load_metadata(view: View) -> Values:
     """Loads the object's metadata for the template. The value is None if the object does not exist."""
-    return {"found": await ignore_not_found(view.look("Admin/StatObject", **_get_bucket_and_key(view)))}
+    return {"found": await ignore_not_found(view.read("Admin/StatObject", **_get_bucket_and_key(view)))}
 
 
 async def _load_versions(view: View) -> Values:
     bucket, key = _get_bucket_and_key(view).values()
     query, after = {"bucket": bucket, "prefix": key, "exact": True}, view.arguments["after"]
-    page = newest = await view.look("Browsing/ListObjectVersions", **query, limit=ROWS)
+    page = newest = await view.read("Browsing/ListObjectVersions", **query, limit=ROWS)
     if after:
-        page = await view.look("Browsing/ListObjectVersions", **query, limit=ROWS, after_key=key, after_version=after)
+        page = await view.read("Browsing/ListObjectVersions", **query, limit=ROWS, after_key=key, after_version=after)
     return {
         "found": page,
         "seen": next((version.etag for version in newest.versions if version.latest and not version.marker), ""),
@@ -80,7 +80,7 @@ PAGES = (
         query=("key", "after"),
         load=_load_page,
         parts=(
-            Part(name="facts", load=_facts, seconds=None, personal=True),
+            Part(name="facts", load=_load_metadata, seconds=None, personal=True),
             Part(name="versions", load=_load_versions, seconds=None, personal=True),
         ),
         actions={"restore": _restore_version},

@@ -43,7 +43,7 @@ async def _load_problems(view: View) -> Values:
 
     That explanation is available before any alert fires, and even while the cluster has no quorum.
     """
-    status, listed = await asyncio.gather(view.look("Admin/ClusterStatus"), _try_read(view, "Alerts/ListAlerts"))
+    status, listed = await asyncio.gather(view.read("Admin/ClusterStatus"), _try_read(view, "Alerts/ListAlerts"))
     why = await _try_read(view, "Jobs/Explain", id="cluster") if status.health != "healthy" else None
     alerts = [alert for alert in listed.alerts if alert.state != "pending"] if listed else []
     alerts.sort(key=lambda alert: bool(alert.muted_by) or alert.state != "firing")
@@ -59,14 +59,14 @@ async def _load_problems(view: View) -> Values:
 
 async def _try_read(view: View, method: str, **fields: object) -> Any:
     try:
-        return await view.look(method, **fields)
+        return await view.read(method, **fields)
     except DwError:
         return None
 
 
 async def _load_figures(view: View) -> Values:
     status, now = await asyncio.gather(
-        view.look("Admin/ClusterStatus"), query_history(view, (_REQUESTS, _FAILED, _P99), 0)
+        view.read("Admin/ClusterStatus"), query_history(view, (_REQUESTS, _FAILED, _P99), 0)
     )
     requests, failed, p99 = (now.values(query)[-1] for query in range(3))
     return {
@@ -105,7 +105,7 @@ def _fill_zeros(errors: Sequence[float | None], totals: Sequence[float | None]) 
 async def _load_capacity(view: View) -> Values:
     """Loads the capacity and its forecast. Trends are computed per node, so an outage does not distort them."""
     status, past = await asyncio.gather(
-        view.look("Admin/ClusterStatus"), query_history(view, (_AVAILABLE,), TREND_SECONDS, HOUR_SECONDS)
+        view.read("Admin/ClusterStatus"), query_history(view, (_AVAILABLE,), TREND_SECONDS, HOUR_SECONDS)
     )
     serving = [device for device in status.devices if device.state not in {"lost", "retired"}]
     devices = [device for device in serving if device.total_bytes]
@@ -129,18 +129,18 @@ async def _load_capacity(view: View) -> Values:
     }
 
 
-async def _load_exposure(view: View) -> Values:
-    return {"heal": await view.look("Healing/HealStatus")}
+async def _load_heal_status(view: View) -> Values:
+    return {"heal": await view.read("Healing/HealStatus")}
 
 
 async def _load_budgets(view: View) -> Values:
-    status = await view.look("Slos/GetSloStatus")
+    status = await view.read("Slos/GetSloStatus")
     known = sorted((slo for slo in status.objectives if slo.HasField("budget_left")), key=lambda slo: slo.budget_left)
     return {"objectives": known[:LISTED_MAX]}
 
 
 async def _load_events(view: View) -> Values:
-    return {"events": (await view.look("Events/ListEvents", latest=True, limit=EVENTS_MAX)).events[::-1]}
+    return {"events": (await view.read("Events/ListEvents", latest=True, limit=EVENTS_MAX)).events[::-1]}
 
 
 async def acknowledge(view: View, form: Arguments) -> Done:
@@ -161,7 +161,7 @@ PAGES = (
             Part(name="figures", load=_load_figures, seconds=10),
             Part(name="traffic", load=_load_traffic, seconds=30),
             Part(name="capacity", load=_load_capacity, seconds=60),
-            Part(name="exposure", load=_load_exposure, seconds=10),
+            Part(name="exposure", load=_load_heal_status, seconds=10),
             Part(name="budgets", load=_load_budgets, seconds=10),
             Part(name="events", load=_load_events, seconds=10),
         ),

@@ -11,7 +11,7 @@ async def _load_blocks(view: View) -> Values:
     if not (arguments["bucket"] and arguments["key"]):
         return {"found": None, "nodes": ()}
     place = {name: arguments[name] for name in ("bucket", "key", "version")}
-    placement = await view.look("Placement/LocateObject", **place, offset=arguments.number("offset"))
+    placement = await view.read("Placement/LocateObject", **place, offset=arguments.number("offset"))
     holders = {(fragment.zone, fragment.node) for block in placement.blocks for fragment in block.fragments}
     # Missing fragments have no node, and come last.
     return {

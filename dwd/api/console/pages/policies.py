@@ -11,11 +11,11 @@ _HOLDERS = {"user": "users", "group": "groups", "role": "roles"}
 
 
 async def _load_policies(view: View) -> Values:
-    return {"shown": paginate(view, (await view.look("Iam/ListIamPolicies")).policies)}
+    return {"shown": paginate(view, (await view.read("Iam/ListIamPolicies")).policies)}
 
 
 async def _load_policy(view: View) -> Values:
-    return {"policy": await view.look("Iam/GetIamPolicy", name=view.arguments["policy"])}
+    return {"policy": await view.read("Iam/GetIamPolicy", name=view.arguments["policy"])}
 
 
 async def _create_policy(view: View, form: Arguments) -> Done:

@@ -9,19 +9,19 @@ from dwd.base.quantities import parse_duration
 
 
 async def _load_roles(view: View) -> Values:
-    return {"shown": paginate(view, (await view.look("Iam/ListIamRoles")).roles)}
+    return {"shown": paginate(view, (await view.read("Iam/ListIamRoles")).roles)}
 
 
 async def _load_providers(view: View) -> Values:
-    return {"rows": (await view.look("Iam/ListOidcProviders")).providers}
+    return {"rows": (await view.read("Iam/ListOidcProviders")).providers}
 
 
 async def _create_role(view: View, form: Arguments) -> Done:
     role = await view.call(
         "Iam/CreateIamRole",
         name=form["name"].strip(),
-        policies=form.words("policies"),
-        users=form.words("users"),
+        policies=form.parse_names("policies"),
+        users=form.parse_names("users"),
         provider=form["provider"].strip(),
         claims=[line.strip() for line in form["claims"].splitlines() if line.strip()],
         seconds_max=min(int(parse_duration(form["duration"])), 2**31 - 1) if form["duration"].strip() else 0,

@@ -11,7 +11,7 @@ SCOPES = ("node", "bucket", "region")
 
 
 async def _load_values(view: View) -> Values:
-    listing, word = await view.look("ClusterSettings/ListClusterSettings"), view.arguments["find"].lower()
+    listing, word = await view.read("ClusterSettings/ListClusterSettings"), view.arguments["find"].lower()
     rows = [setting for setting in listing.settings if word in f"{setting.name} {setting.scope}".lower()]
     rows.sort(key=lambda setting: setting.source in {"default", "tier"})
     return {"version": listing.version, "shown": paginate(view, rows, "find")}
@@ -19,13 +19,13 @@ async def _load_values(view: View) -> Values:
 
 async def _load_history(view: View) -> Values:
     return {
-        "found": await view.look("ClusterSettings/ListSettingVersions", name=view.arguments["name"], limit=VERSIONS)
+        "found": await view.read("ClusterSettings/ListSettingVersions", name=view.arguments["name"], limit=VERSIONS)
     }
 
 
 async def _load_explanation(view: View) -> Values:
     arguments = view.arguments
-    explanation = await view.look(
+    explanation = await view.read(
         "ClusterSettings/ExplainSetting", **{name: arguments[name] for name in ("name", *SCOPES)}
     )
     nodes = sorted(explanation.nodes, key=lambda status: (status.state == "current", natural_sort_key(status.node)))

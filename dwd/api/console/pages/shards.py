@@ -26,31 +26,31 @@ def _select_tiles(shards: Sequence[Any]) -> list[Any]:
 
 
 async def _load_heat_map(view: View) -> Values:
-    listing = await view.look("Shards/ListShards")
+    listing = await view.read("Shards/ListShards")
     hottest = sorted(listing.shards, key=lambda shard: (bool(shard.leader), -round(shard.pressure, 2)))
     return {"found": listing, "tiles": _select_tiles(listing.shards), "shown": paginate(view, hottest)}
 
 
 async def _load_forecasts(view: View) -> Values:
-    reply = await view.look("Shards/ForecastShards")
+    reply = await view.read("Shards/ForecastShards")
     return {"found": reply, "rows": sorted(reply.shards, key=lambda shard: -max(shard.ahead, default=0))[:LISTED]}
 
 
 async def _load_hot_keys(view: View) -> Values:
-    return {"found": await view.look("Shards/ListHotKeys", shard=view.arguments.number("shard"), limit=LISTED)}
+    return {"found": await view.read("Shards/ListHotKeys", shard=view.arguments.number("shard"), limit=LISTED)}
 
 
 async def _load_decisions(view: View) -> Values:
-    reply = await view.look("Shards/ListShardDecisions", shard=view.arguments.number("shard"), limit=LISTED)
+    reply = await view.read("Shards/ListShardDecisions", shard=view.arguments.number("shard"), limit=LISTED)
     return {"rows": reply.decisions[::-1]}
 
 
 async def _load_shard(view: View) -> Values:
-    return {"found": await view.look("Shards/ShowShard", shard=view.arguments.number("shard"))}
+    return {"found": await view.read("Shards/ShowShard", shard=view.arguments.number("shard"))}
 
 
 async def _load_forecast(view: View) -> Values:
-    reply = await view.look("Shards/ForecastShards", shard=view.arguments.number("shard"))
+    reply = await view.read("Shards/ForecastShards", shard=view.arguments.number("shard"))
     shard = next(iter(reply.shards), None)
     graph = forecast_graph(shard, reply.window_seconds, view.clock.unix_ms()) if shard else Graph(unix_ms=(), lines=())
     return {"found": reply, "own": shard, "graph": graph}

@@ -69,8 +69,8 @@ def build_domain_tree(domains: Iterable[Any]) -> list[Domain]:
 
 
 async def _load_domains(view: View) -> Values:
-    status = await view.look("Admin/ClusterStatus")
-    tree = await view.look("Topology/ShowTree", down_to="device" if len(status.devices) <= DEVICES_MAX else "node")
+    status = await view.read("Admin/ClusterStatus")
+    tree = await view.read("Topology/ShowTree", down_to="device" if len(status.devices) <= DEVICES_MAX else "node")
     domains = build_domain_tree(tree.domains)
     worst = {}
     for level in LEVELS:
@@ -92,11 +92,11 @@ async def _load_domains(view: View) -> Values:
 
 
 async def _load_regions(view: View) -> Values:
-    return {"regions": (await view.look("Regions/ListRegions")).regions}
+    return {"regions": (await view.read("Regions/ListRegions")).regions}
 
 
 async def _load_goals(view: View) -> Values:
-    listing = await view.look("Topology/ListGoals")
+    listing = await view.read("Topology/ListGoals")
     return {"goals": sorted(listing.goals, key=lambda goal: goal.state == "kept"), "more": listing.more}
 
 

@@ -15,7 +15,7 @@ from dwd.meta.core.control.iam.entities import STS_USER
 
 async def _list_users(view: View) -> list[Any]:
     """Lists the users, except the internal one whose keys encrypt session tokens."""
-    return [user for user in (await view.look("Admin/ListUsers")).users if user.name != STS_USER]
+    return [user for user in (await view.read("Admin/ListUsers")).users if user.name != STS_USER]
 
 
 async def _load_users(view: View) -> Values:
@@ -37,7 +37,7 @@ async def _load_keys(view: View) -> Values:
 
 
 async def _load_groups(view: View) -> Values:
-    return {"shown": paginate(view, (await view.look("Iam/ListIamGroups")).groups)}
+    return {"shown": paginate(view, (await view.read("Iam/ListIamGroups")).groups)}
 
 
 async def _create_user(view: View, form: Arguments) -> Done:
@@ -74,7 +74,7 @@ async def _delete_key(view: View, form: Arguments) -> Done:
 
 
 async def _create_group(view: View, form: Arguments) -> Done:
-    group = await view.call("Iam/CreateIamGroup", name=form["name"].strip(), policies=form.words("policies"))
+    group = await view.call("Iam/CreateIamGroup", name=form["name"].strip(), policies=form.parse_names("policies"))
     return Done(message=f"Created group {group.name}.")
 
 

@@ -31,7 +31,7 @@ _EXAMPLE = {
 }
 
 
-def describe(operations: Iterable[Operation], version: str, tags: Mapping[str, str]) -> dict[str, object]:
+def build_openapi_document(operations: Iterable[Operation], version: str, tags: Mapping[str, str]) -> dict[str, object]:
     """Returns the OpenAPI document. `tags` maps each tag to its description."""
     paths: dict[str, dict[str, object]] = {}
     schemas: dict[str, Schema] = schemas_of(Problem)

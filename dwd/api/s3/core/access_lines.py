@@ -129,15 +129,15 @@ def format_access_line(one: Access) -> bytes:
         one.request_id,
         one.operation,
         _percent_encode(one.key, "/"),
-        _quoted(one.request) if one.request else "",
+        _quote_field(one.request) if one.request else "",
         str(one.status),
         one.error,
         str(one.sent) if one.sent else "",
         "" if one.size is None else str(one.size),
         str(one.milliseconds),
         "",  # turn-around time
-        _quoted(one.referer) if one.referer else "",
-        _quoted(one.agent) if one.agent else "",
+        _quote_field(one.referer) if one.referer else "",
+        _quote_field(one.agent) if one.agent else "",
         _percent_encode(one.version, ""),
         "",  # host id
         _SIGNATURES.get(one.signature_version, ""),
@@ -151,7 +151,7 @@ def format_access_line(one: Access) -> bytes:
     return (" ".join(mask_card_numbers(field or _NOTHING) for field in fields) + "\n").encode()
 
 
-def _quoted(text: str) -> str:
+def _quote_field(text: str) -> str:
     """Quotes and escapes a field so that client input cannot end the field or the line.
 
     Signatures are removed, because they allow replaying the request until they expire.

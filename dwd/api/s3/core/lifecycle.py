@@ -247,15 +247,16 @@ def _render_rule(rule: Rule) -> Iterator[str]:
     for move in rule.moves:
         yield f"<Transition>{_render_time(move.when)}{element('StorageClass', move.storage_class)}</Transition>"
     if rule.noncurrent_days is not None:
-        retained = _render_newer(rule.noncurrent_kept)
+        retained = _render_newer_versions(rule.noncurrent_kept)
         yield (
             f"<NoncurrentVersionExpiration>{element('NoncurrentDays', rule.noncurrent_days)}{retained}"
             "</NoncurrentVersionExpiration>"
         )
     for move in rule.noncurrent_moves:
         yield (
-            f"<NoncurrentVersionTransition>{element('NoncurrentDays', move.when.days or 0)}{_render_newer(move.kept)}"
-            f"{element('StorageClass', move.storage_class)}</NoncurrentVersionTransition>"
+            f"<NoncurrentVersionTransition>{element('NoncurrentDays', move.when.days or 0)}"
+            f"{_render_newer_versions(move.kept)}{element('StorageClass', move.storage_class)}"
+            "</NoncurrentVersionTransition>"
         )
     if rule.abort_days is not None:
         days = element("DaysAfterInitiation", rule.abort_days)
@@ -276,5 +277,5 @@ def _render_time(when: When) -> str:
     return element("Days", when.days) if when.days is not None else element("Date", iso_date(when.unix_ms or 0))
 
 
-def _render_newer(count: int) -> str:
+def _render_newer_versions(count: int) -> str:
     return element("NewerNoncurrentVersions", count) if count else ""

@@ -62,7 +62,7 @@ def _parse_period(unit: str, text: str) -> int:
     return count
 
 
-def rule_document(rule: LockRule) -> bytes:
+def render_lock_configuration(rule: LockRule) -> bytes:
     content = [element("ObjectLockEnabled", "Enabled")]
     if rule.mode is not LockMode.NONE:
         period = element(rule.unit.capitalize(), rule.count)

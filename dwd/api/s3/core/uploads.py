@@ -72,7 +72,7 @@ def parse_upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | No
             raise InvalidArgument("s3.invalid_request", "x-amz-checksum-type requires x-amz-checksum-algorithm.")
         return _NO_CHECKSUM
     kind = parse_checksum_kind(algorithm, "x-amz-checksum-algorithm")
-    composite = bool(claims_composite(headers)) if checksum_type else kind not in FULL_OBJECT_ONLY
+    composite = bool(parse_is_composite(headers)) if checksum_type else kind not in FULL_OBJECT_ONLY
     if (composite and kind in FULL_OBJECT_ONLY) or (not composite and kind in COMPOSITE_ONLY):
         raise InvalidArgument(
             "s3.invalid_request",
@@ -81,7 +81,7 @@ def parse_upload_checksum(headers: Mapping[str, str]) -> tuple[ChecksumKind | No
     return kind, composite
 
 
-def claims_composite(headers: Mapping[str, str]) -> bool | None:
+def parse_is_composite(headers: Mapping[str, str]) -> bool | None:
     """Returns whether x-amz-checksum-type is COMPOSITE, or None if the header is absent.
 
     Raises InvalidArgument s3.invalid_request.
@@ -110,7 +110,7 @@ def parse_completion_checksum(headers: Mapping[str, str]) -> Checksum | None:
     return None
 
 
-def initiation_document(info: UploadInfo) -> bytes:
+def render_create_upload_result(info: UploadInfo) -> bytes:
     """Renders an InitiateMultipartUploadResult."""
     return document(
         "InitiateMultipartUploadResult",

@@ -128,7 +128,7 @@ async def handle(exchange: Exchange) -> Reply:
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
     body = exchange.body_from(file, plan)
     info = await exchange.objects.put(
-        _with_headers(caller, headers),
+        _attach_form_headers(caller, headers),
         head.bucket,
         key,
         body,
@@ -154,7 +154,7 @@ async def _convert_fields(form: Form) -> dict[str, str]:
     return headers
 
 
-def _with_headers(caller: Caller, headers: Mapping[str, str]) -> Caller:
+def _attach_form_headers(caller: Caller, headers: Mapping[str, str]) -> Caller:
     """Returns the caller with the form's headers, so that policy conditions apply to what will be stored."""
     sent = caller.facts.headers
     overrides = {name: sent[name] for name in _REQUEST_HEADERS if name in sent}

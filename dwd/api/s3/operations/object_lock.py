@@ -7,8 +7,8 @@ from dwd.api.s3.core.object_lock import (
     read_hold,
     read_retention,
     read_rule,
+    render_lock_configuration,
     retention_document,
-    rule_document,
 )
 from dwd.api.s3.core.versions import bypasses_governance, version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
@@ -29,7 +29,7 @@ async def handle_get_configuration(exchange: Exchange) -> Reply:
         raise NotFound(
             "s3.no_object_lock", "Object Lock configuration does not exist for this bucket", bucket=exchange.head.bucket
         )
-    return xml_reply(rule_document(rule))
+    return xml_reply(render_lock_configuration(rule))
 
 
 async def handle_put_configuration(exchange: Exchange) -> Reply:

@@ -14,12 +14,12 @@ from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.api.s3.core.ranges import parse_copy_range
 from dwd.api.s3.core.uploads import (
     DOCUMENT_BYTES_MAX,
-    claims_composite,
-    initiation_document,
     parse_completion_checksum,
+    parse_is_composite,
     parse_upload_checksum,
     parts_document,
     read_completion,
+    render_create_upload_result,
 )
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
@@ -51,7 +51,7 @@ async def handle_create(exchange: Exchange) -> Reply:
     if kind is not None:
         headers["x-amz-checksum-algorithm"] = kind.value
         headers["x-amz-checksum-type"] = "COMPOSITE" if composite else "FULL_OBJECT"
-    return xml_reply(initiation_document(info), headers)
+    return xml_reply(render_create_upload_result(info), headers)
 
 
 async def handle_put_part(exchange: Exchange) -> Reply:
@@ -133,7 +133,7 @@ async def handle_complete(exchange: Exchange) -> Reply:
         parts,
         claim=Claim(
             checksum=parse_completion_checksum(head.headers),
-            checksum_composite=claims_composite(head.headers),
+            checksum_composite=parse_is_composite(head.headers),
             size=parse_object_size(head.headers),
             customer_key=parse_customer_key(head.headers, secure=exchange.allows_customer_keys),
         ),

@@ -6,8 +6,8 @@ KEY is the cluster's public key: 64 hex digits, or a file that holds them. Get t
 forger could replace both. An anchor is the number and digest of a root, as saved outside the cluster.
 
 An export is JSON Lines: a header, the records, and a closing line. A root line follows each range of records.
-* A record's hash is the SHA-256 of its fields in their canonical encoding, which `Verifier._records` spells out. One
-  field is the hash of the record before.
+* A record's hash is the SHA-256 of its fields in the canonical encoding that `Verifier._check_records` spells out.
+  One field is the hash of the record before.
 * A root is a checkpoint, signed with Ed25519. It holds its records' Merkle tree hash and the previous root's digest.
 * The closing line signs the SHA-256 of all bytes before it. So truncation is detected, even right after a root.
 
@@ -52,7 +52,7 @@ _ROOT_PREFIX = b"dwd audit root 1\n"
 _RECORD_HEAD = struct.Struct(f">xBQ48sBQ{len(TEXTS)}H")
 
 
-def _line(*fields: str) -> re.Pattern[bytes]:
+def _compile_line(*fields: str) -> re.Pattern[bytes]:
     """Compiles a pattern for one JSON line. Matching instead of parsing rejects extra and duplicate fields."""
     return re.compile((r"\{" + ",".join(fields) + r"\}").encode())
 
@@ -65,23 +65,23 @@ def _hex(name: str, digits: int = 64) -> str:
     return f'"{name}":"([0-9a-f]{{{digits}}})"'
 
 
-def _record(text: str) -> re.Pattern[bytes]:
+def _compile_record(text: str) -> re.Pattern[bytes]:
     texts = (f'"{name}":"({text})"' for name in TEXTS)
     chain = (_hex("stamp", 16), _hex("node", 16), _hex("previous"), _hex("hash"))
-    return _line(_number("sequence"), _number("unix_ms"), *texts, *chain)
+    return _compile_line(_number("sequence"), _number("unix_ms"), *texts, *chain)
 
 
 _ESCAPED = r'[^"\\]*(?:\\.[^"\\]*)*'
-_PLAIN_RECORD, _ESCAPED_RECORD = _record('[^"]*'), _record(_ESCAPED)
-_HEADER = _line(
+_PLAIN_RECORD, _ESCAPED_RECORD = _compile_record('[^"]*'), _compile_record(_ESCAPED)
+_HEADER = _compile_line(
     f'"export":"{FORMAT}"', _hex("cluster", 32), _number("first"), _number("last"), f'"selection":"({_ESCAPED})"'
 )
-_ROOT = _line(
+_ROOT = _compile_line(
     *(_number("root"), _hex("cluster", 32), _number("first"), _number("last"), _hex("stamp", 16)),
     *(_hex("tree"), _hex("head"), _hex("previous"), _hex("signature", 128)),
 )
-_CLOSING = _line(_hex("sha256"), _hex("signature", 128))
-_PROOF = _line(f'"proof":"{FORMAT}"', r'"path":"((?:[0-9a-f]{64}){0,64})"')
+_CLOSING = _compile_line(_hex("sha256"), _hex("signature", 128))
+_PROOF = _compile_line(f'"proof":"{FORMAT}"', r'"path":"((?:[0-9a-f]{64}){0,64})"')
 
 
 class Fault(Enum):
@@ -172,7 +172,7 @@ class Verifier:
         *lines, self._rest = (self._rest + data).split(b"\n")
         index = 0
         while index < len(lines):
-            end = self._records(lines, index) if self._line and not self._closed else index
+            end = self._check_records(lines, index) if self._line and not self._closed else index
             if end == index:
                 self._line += 1
                 self._check_non_record_line(lines[index])
@@ -193,7 +193,7 @@ class Verifier:
         summary.unchecked = len(self._anchors) - (summary.anchors or 0)
         return summary
 
-    def _records(self, lines: list[bytes], start: int) -> int:
+    def _check_records(self, lines: list[bytes], start: int) -> int:
         """Checks the records from `start` on. Returns the index of the first line that is not a record."""
         plain, pack, peaks, kept = _PLAIN_RECORD.fullmatch, _RECORD_HEAD.pack, self._peaks, self._kept
         for index in range(start, len(lines)):
@@ -225,7 +225,7 @@ class Verifier:
             carry = self._leaves
             self._leaves += 1
             while carry & 1:
-                leaf = _parent(peaks.pop(), leaf)
+                leaf = _hash_children(peaks.pop(), leaf)
                 carry >>= 1
             peaks.append(leaf)
         return len(lines)
@@ -256,7 +256,7 @@ class Verifier:
         elif match := _ROOT.fullmatch(line):
             self._check_root(match)
         elif not summary.proof and (match := _CLOSING.fullmatch(line)):
-            self._close(a2b_hex(match[1]), a2b_hex(match[2]))
+            self._check_closing(a2b_hex(match[1]), a2b_hex(match[2]))
         else:
             raise self._error(Fault.MALFORMED, "the line is neither a record nor a root")
 
@@ -294,18 +294,18 @@ class Verifier:
         index, end, node = self._sequence - first, last - first, self._hash
         for sibling in self._path:
             if index & 1 or index == end:
-                node = _parent(sibling, node)
+                node = _hash_children(sibling, node)
                 while index and not index & 1:
                     index, end = index >> 1, end >> 1
             else:
-                node = _parent(node, sibling)
+                node = _hash_children(node, sibling)
             index, end = index >> 1, end >> 1
         if end or node != tree:
             raise self._error(Fault.MERKLE_ROOT_MISMATCH, f"the path does not lead from {self._sequence} to the root")
         self._summary.first = self._summary.last = self._sequence
         self._closed = True
 
-    def _close(self, digest: bytes, signature: bytes) -> None:
+    def _check_closing(self, digest: bytes, signature: bytes) -> None:
         self._require_signed(signature, CLOSING_PREFIX + digest, "the last line")
         if not self._summary.selection and self._sequence < self._summary.last:
             raise self._error(Fault.TRUNCATED, f"records {self._sequence + 1} to {self._summary.last} are missing")
@@ -384,14 +384,14 @@ def _unescape(text: bytes) -> bytes:
     return str(json.loads(b'"' + text + b'"')).encode() if b"\\" in text else text
 
 
-def _parent(left: bytes, right: bytes) -> bytes:
+def _hash_children(left: bytes, right: bytes) -> bytes:
     return sha256(b"\x01" + left + right).digest()
 
 
 def _tree_root(peaks: list[bytes]) -> bytes:
     root = b""
     for peak in reversed(peaks):
-        root = _parent(peak, root) if root else peak
+        root = _hash_children(peak, root) if root else peak
     return root
 
 

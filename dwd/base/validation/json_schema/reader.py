@@ -56,14 +56,14 @@ class Reader:
 
     def read(self) -> Work[Node]:
         """Compiles the document and returns its root node. Raises InvalidArgument validation.schema."""
-        root = self._node(self._document, "#")
+        root = self._get_or_queue_node(self._document, "#")
         while self._unread:
             self._compile_node(*self._unread.pop())
             yield
         self._reject_cycles()
         return root
 
-    def _node(self, spec: Json, place: str) -> Node:
+    def _get_or_queue_node(self, spec: Json, place: str) -> Node:
         """Returns the node for a subschema, and queues it for compilation if it is new."""
         if isinstance(spec, bool):
             return Node() if spec else Node(checks=[Check("false", "nothing", object, lambda _: False)])
@@ -110,17 +110,20 @@ class Reader:
         for holder in ("$defs", "definitions"):
             self._read_map(spec, holder, place)
         if "$ref" in spec:
-            node.apply(object, applicators.all_of, [self._resolve_ref(spec["$ref"], place)])
+            node.add_applicator(object, applicators.all_of, [self._resolve_ref(spec["$ref"], place)])
         for keyword, part in _LISTS.items():
             if keyword in spec:
-                node.apply(object, part, self._read_list(spec, keyword, place))
+                node.add_applicator(object, part, self._read_list(spec, keyword, place))
         if "not" in spec:
-            node.apply(object, applicators.none_of, [self._node(spec["not"], f"{place}/not")])
+            node.add_applicator(object, applicators.none_of, [self._get_or_queue_node(spec["not"], f"{place}/not")])
         if "if" in spec:
-            branches = [self._node(spec.get(keyword, True), f"{place}/{keyword}") for keyword in ("if", "then", "else")]
-            node.apply(object, applicators.if_then_else, branches)
+            branches = [
+                self._get_or_queue_node(spec.get(keyword, True), f"{place}/{keyword}")
+                for keyword in ("if", "then", "else")
+            ]
+            node.add_applicator(object, applicators.if_then_else, branches)
         for name, schema in self._read_map(spec, "dependentSchemas", place).items():
-            node.apply(dict, applicators.dependent_schema(name), [schema])
+            node.add_applicator(dict, applicators.dependent_schema(name), [schema])
 
     def _compile_members(self, node: Node, spec: Given, place: str) -> None:
         if _MEMBER_KEYWORDS.isdisjoint(spec):
@@ -129,8 +132,8 @@ class Reader:
         members = applicators.Members(
             named=self._read_map(spec, "properties", place),
             like=[(_compile_pattern(text, f"{place}/patternProperties"), schema) for text, schema in patterns.items()],
-            others=self._node(spec.get("additionalProperties", True), f"{place}/additionalProperties"),
-            names=self._node(spec.get("propertyNames", True), f"{place}/propertyNames"),
+            others=self._get_or_queue_node(spec.get("additionalProperties", True), f"{place}/additionalProperties"),
+            names=self._get_or_queue_node(spec.get("propertyNames", True), f"{place}/propertyNames"),
         )
         node.parts.append((dict, members.hold))
 
@@ -139,10 +142,10 @@ class Reader:
             raise invalid_schema_error(f"{place}/items", "use prefixItems for a list of schemas")
         if "prefixItems" in spec or "items" in spec:
             first = self._read_list(spec, "prefixItems", place) if "prefixItems" in spec else []
-            others = self._node(spec.get("items", True), f"{place}/items")
+            others = self._get_or_queue_node(spec.get("items", True), f"{place}/items")
             node.parts.append((list, applicators.Items(first=first, others=others).hold))
         if "contains" in spec:
-            wanted = self._node(spec["contains"], f"{place}/contains")
+            wanted = self._get_or_queue_node(spec["contains"], f"{place}/contains")
             try:
                 at_least = require_count(spec.get("minContains", 1))
                 at_most = require_count(spec["maxContains"]) if "maxContains" in spec else None
@@ -160,13 +163,13 @@ class Reader:
         schemas = spec[keyword]
         if not isinstance(schemas, list) or not schemas:
             raise invalid_schema_error(f"{place}/{keyword}", "expected a list of schemas")
-        return [self._node(schema, f"{place}/{keyword}/{index}") for index, schema in enumerate(schemas)]
+        return [self._get_or_queue_node(schema, f"{place}/{keyword}/{index}") for index, schema in enumerate(schemas)]
 
     def _read_map(self, spec: Given, keyword: str, place: str) -> dict[str, Node]:
         schemas = spec.get(keyword, {})
         if not isinstance(schemas, dict):
             raise invalid_schema_error(f"{place}/{keyword}", "expected an object of schemas")
-        return {name: self._node(schema, f"{place}/{keyword}/{name}") for name, schema in schemas.items()}
+        return {name: self._get_or_queue_node(schema, f"{place}/{keyword}/{name}") for name, schema in schemas.items()}
 
     def _resolve_ref(self, reference: Json, place: str) -> Node:
         """Resolves a `$ref`, which must be a JSON pointer into this document."""
@@ -184,7 +187,7 @@ class Reader:
                 target = target[index]
             else:
                 raise invalid_schema_error(place, f"$ref target not found: {path[:100]}")
-        return self._node(target, path)
+        return self._get_or_queue_node(target, path)
 
     def _reject_cycles(self) -> None:
         """Rejects reference cycles that never descend into the value, because validation would not terminate."""

@@ -71,7 +71,7 @@ class Node:
         self.checks.append(check)
         self.steps += check.steps
 
-    def apply(self, kind: type, part: Callable[[Sequence[Node]], Part], nodes: Sequence[Node]) -> None:
+    def add_applicator(self, kind: type, part: Callable[[Sequence[Node]], Part], nodes: Sequence[Node]) -> None:
         """Adds the applicator `part`, which applies `nodes` to values of `kind`."""
         self.same_value.extend(nodes)
         self.parts.append((kind, part(nodes)))

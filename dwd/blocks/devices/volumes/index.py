@@ -256,7 +256,7 @@ class FragmentIndex:
         with self._lock_database():
             return dict(self._load_usage())
 
-    def holds_anything(self) -> bool:
+    def has_fragments(self) -> bool:
         with self._lock_database():
             return bool(self._load_usage())
 

@@ -36,7 +36,7 @@ def read_range(
     return head, content[offset - start : offset - start + length]
 
 
-def check(key: FragmentKey, place: Place, content: Buffer) -> FragmentHead:
+def verify_content(key: FragmentKey, place: Place, content: Buffer) -> FragmentHead:
     """Verifies that `content` is the expected fragment and intact, and returns its header. Raises Corrupt."""
     head = decode_head(content)
     if head.key != key or head.size != place.head or head.length != place.length or len(content) != place.bytes:

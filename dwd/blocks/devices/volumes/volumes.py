@@ -29,7 +29,7 @@ from dwd.blocks.devices.volumes.open_files import OpenFiles
 from dwd.blocks.devices.volumes.policy import Note, VolumePolicy
 from dwd.blocks.devices.volumes.recovery import Recovered, list_volumes, recover
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
-from dwd.blocks.devices.volumes.verified_read import check, read_range
+from dwd.blocks.devices.volumes.verified_read import read_range, verify_content
 from dwd.runtime.files import Buffer, Files
 from dwd.runtime.journal.appender import Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
@@ -122,7 +122,7 @@ class Volumes:
         return self._tail
 
     @property
-    def overlay_rows(self) -> int:
+    def unflushed_count(self) -> int:
         return len(self._overlay)
 
     def put(self, fragments: Sequence[tuple[FragmentKey, Buffer, Buffer]]) -> asyncio.Future[Sequence[Position]]:
@@ -363,7 +363,7 @@ class Volumes:
         """Returns the verified header and data as stored. Runs on a worker thread. Raises Corrupt or StorageFailed."""
         with self.open_files.open_for_read(place.segment) as file:
             content = file.read_at(place.offset, place.bytes)
-        check(key, place, content)
+        verify_content(key, place, content)
         return content
 
     def _read(

@@ -265,12 +265,12 @@ def _count_tolerated(choices: Sequence[set[Hashable]], parity: int, limit: int) 
             covers[domain] = covers.get(domain, 0) | 1 << fragment
     sets = sorted(covers.values(), key=int.bit_count, reverse=True)
     survived = limit
-    while survived and sum(map(int.bit_count, sets[:survived])) > parity and _can_cover(sets, survived, parity):
+    while survived and sum(map(int.bit_count, sets[:survived])) > parity and _can_exceed_parity(sets, survived, parity):
         survived -= 1
     return survived
 
 
-def _can_cover(sets: Sequence[int], count: int, parity: int, union: int = 0, start: int = 0) -> bool:
+def _can_exceed_parity(sets: Sequence[int], count: int, parity: int, union: int = 0, start: int = 0) -> bool:
     """Returns whether `count` more domain failures could bring the number of lost fragments above `parity`.
 
     Each element of `sets` is a bit set of one domain's fragments, and they must be sorted largest first. `union` holds
@@ -282,6 +282,6 @@ def _can_cover(sets: Sequence[int], count: int, parity: int, union: int = 0, sta
     for index in range(start, len(sets)):
         if covered + sum(map(int.bit_count, sets[index : index + count])) <= parity:
             return False
-        if _can_cover(sets, count - 1, parity, union | sets[index], index + 1):
+        if _can_exceed_parity(sets, count - 1, parity, union | sets[index], index + 1):
             return True
     return False

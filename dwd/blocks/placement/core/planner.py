@@ -140,7 +140,7 @@ class Planner:
                     for device in self._domains.members[node]
                     if used[device] < upper[device] and inside.get(self._domains.paths[device][3], 0) < level
                 ]
-                yield from members if len(members) < 2 else self._preference.sorted(partition, members)
+                yield from members if len(members) < 2 else self._preference.sort_devices(partition, members)
 
     def _choose_least_full(self, partition: int, rank: int) -> int:
         """Returns the least overfull device that the failure domains allow. This is the fallback if all are full."""
@@ -186,7 +186,7 @@ class Planner:
                 if used[giver] <= floors[giver] or giver == taker:
                     continue
                 if self._can_transfer(partition, rank, giver, taker, harmless=harmless):
-                    self._replace(partition, rank, giver, taker)
+                    self._reassign_slot(partition, rank, giver, taker)
                     spare -= 1
                     misses = 0
                     if used[taker] >= enough[taker] or not spare:
@@ -248,7 +248,7 @@ class Planner:
         device, (parent, partition) = end, parents[end]
         while parent != NONE:
             giver, taker = (parent, device) if gives else (device, parent)
-            self._replace(partition, rank, giver, taker)
+            self._reassign_slot(partition, rank, giver, taker)
             holders[giver].discard(partition)
             holders[taker].add(partition)
             device, (parent, partition) = parent, parents[parent]
@@ -302,7 +302,7 @@ class Planner:
             parent, held = domain, count
         return True
 
-    def _replace(self, partition: int, rank: int, giver: int, taker: int) -> None:
+    def _reassign_slot(self, partition: int, rank: int, giver: int, taker: int) -> None:
         self._decrement_usage(partition, giver)
         self._assign_device(partition, rank, taker)
 
@@ -340,7 +340,7 @@ class _Preference:
         self._weights = [sum(table[d].weight for d in members) for members in domains.members]
         self._orders: dict[int, array[int]] = {}
 
-    def sorted(self, partition: int, devices: list[int]) -> list[int]:
+    def sort_devices(self, partition: int, devices: list[int]) -> list[int]:
         """Sorts the devices of one node by preference."""
         return sorted(devices, key=lambda device: self._score(partition, device))
 

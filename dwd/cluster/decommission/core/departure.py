@@ -220,8 +220,8 @@ def _list_warnings(
             yield from risk.describe_stall_risks(survival.profile.name, survival.during, survival.at_worst)
     if successor is not None and successor.domain != node.domain:
         yield (
-            f"{successor.name} is in {_domain(successor)}, {node.name} in {_domain(node)}: data will be spread "
-            "over different failure domains"
+            f"{successor.name} is in {_format_domain(successor)}, {node.name} in {_format_domain(node)}: "
+            "data will be spread over different failure domains"
         )
     unknown = sum(
         1 for view in facts.devices if view.is_placeable and view.node != node.node and view.device not in facts.spaces
@@ -230,7 +230,7 @@ def _list_warnings(
         yield f"{unknown} devices did not report their free space"
 
 
-def _domain(row: NodeRow) -> str:
+def _format_domain(row: NodeRow) -> str:
     zone = f"zone {row.domain.zone}" if row.domain.zone else "no zone"
     return f"{zone}, rack {row.domain.rack}" if row.domain.rack else zone
 
@@ -283,9 +283,9 @@ def _describe_plan(
     devices = len([view for view in facts.devices_of(node.node) if view.health is not DeviceHealth.LOST])
     verb = "will be marked as lost" if dead else "will be drained"
     groups = counted(len(changes), "group", commas=True)
-    yield f"{node.name} ({_domain(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
+    yield f"{node.name} ({_format_domain(node)}) {verb}: {counted(devices, 'device', commas=True)}, member of {groups}"
     if successor is not None:
-        yield f"{successor.name} ({_domain(successor)}) replaces it"
+        yield f"{successor.name} ({_format_domain(successor)}) replaces it"
     voting = [change for change in changes if change.votes]
     for change in voting[:LISTED_MAX]:
         new_voters = ", ".join(facts.name_of(voter) for voter in change.takes_over)

@@ -35,8 +35,8 @@ class GroupChange:
 
 def predict_group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]:
     """Returns how each group of which `node` is a member would change if the node were drained."""
-    present = _with_standing(facts.topology, node, NodeStanding.ACTIVE)
-    drained = _with_standing(facts.topology, node, NodeStanding.DRAINING)
+    present = _with_node_state(facts.topology, node, NodeStanding.ACTIVE)
+    drained = _with_node_state(facts.topology, node, NodeStanding.DRAINING)
     return tuple(
         _predict_change(facts, present, drained, group, node)
         for group in facts.groups
@@ -44,7 +44,7 @@ def predict_group_changes(facts: Facts, node: NodeId) -> tuple[GroupChange, ...]
     )
 
 
-def _with_standing(topology: Topology, node: NodeId, standing: NodeStanding) -> Topology:
+def _with_node_state(topology: Topology, node: NodeId, standing: NodeStanding) -> Topology:
     rows = tuple(replace(row, standing=standing) if row.node == node else row for row in topology.nodes)
     return replace(topology, nodes=rows)
 

@@ -103,7 +103,9 @@ class ShardBalancer:
         overloaded = [
             shard for shard in self._list_eligible(seen) if needs_split(shard, self.watches[shard.group], criteria)
         ]
-        return tuple(sorted(overloaded, key=lambda shard: -seen.rules.highest_pressure(shard).share)[:SPLITS_LOOKED_AT])
+        return tuple(
+            sorted(overloaded, key=lambda shard: -seen.rules.compute_highest_pressure(shard).share)[:SPLITS_LOOKED_AT]
+        )
 
     def decide(self, seen: Situation, keys: Mapping[GroupId, KeyLoad]) -> tuple[Decision, ...]:
         """Returns the newly deferred decisions, followed by the one action to take, if any."""
@@ -153,8 +155,8 @@ class ShardBalancer:
                 shard=left.group,
                 action=Action.MERGE,
                 seen=(
-                    f"combined with shard {right.group}, at most {seen.rules.highest_pressure(left, right)}; cold for "
-                    f"{watches[0].cold} windows"
+                    f"combined with shard {right.group}, at most {seen.rules.compute_highest_pressure(left, right)}; "
+                    f"cold for {watches[0].cold} windows"
                 ),
                 considered=("the seasonal forecast predicts low load for the next day",),
                 arguments={"shard": str(left.group)},

@@ -154,7 +154,7 @@ class Rules:
         """Returns the shards' combined size relative to the split limits."""
         return self._compute_pressure(_SIZE, shards)
 
-    def highest_pressure(self, *shards: ShardFacts) -> Pressure:
+    def compute_highest_pressure(self, *shards: ShardFacts) -> Pressure:
         return self._compute_pressure(range(len(THRESHOLDS)), shards)
 
     def describe_limits(self) -> tuple[str, ...]:

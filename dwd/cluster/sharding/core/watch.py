@@ -43,7 +43,9 @@ class Watch:
         crosses = criteria.forecasts and self.forecaster.predict_windows_to_limit(rules.operations_limit) is not None
         self.foreseen = self.foreseen + 1 if crosses else 0
         together = (
-            rules.highest_pressure(shard, right).share * criteria.split_at if right and right.leader else math.inf
+            rules.compute_highest_pressure(shard, right).share * criteria.split_at
+            if right and right.leader
+            else math.inf
         )
         self.cold = self.cold + 1 if together < criteria.merge_below else 0
         if not (self.busy or self.large or self.foreseen):

@@ -54,7 +54,7 @@ class Windows:
             return Load(reads=reads, processor=reading)
         return Load(reads=reads, writes=writes, log_bytes=log_bytes, processor=reading + writing)
 
-    def load_by_key(self, now: float, *, with_writes: bool) -> KeyLoad:
+    def compute_load_by_key(self, now: float, *, with_writes: bool) -> KeyLoad:
         """Returns the load by key over the previous and the current window."""
         seconds = max(self._last.seconds + now - self._began, SECONDS_MIN)
         windows = (self._running, self._last.traffic, self._earlier.traffic)

@@ -67,10 +67,10 @@ class GoalChecker:
         """Returns a status that explains why this cluster cannot meet the goal for new objects, or None if it can."""
         layout, goal = self._snapshot.layout, aim.policy.goal
         if layout is None:
-            return _unmet_status("the cluster has no devices yet", "add a device")
+            return _build_unmet_status("the cluster has no devices yet", "add a device")
         more = f"add {goal}s" if goal in {Goal.DEVICE, Goal.NODE} else f"add nodes in more {goal}s"
         if reason := self._check_quorum(self._mended, aim):
-            return _unmet_status(reason, f"{more}: a quorum needs three")
+            return _build_unmet_status(reason, f"{more}: a quorum needs three")
         if aim.policy not in self._written:
             choice = choose_for_layout(aim.policy, layout, self._snapshot.topology)
             self._written[aim.policy] = choice.meanwhile or choice.profile
@@ -83,7 +83,7 @@ class GoalChecker:
             if aim.policy.profile in {"", AUTO} or not aim.bucket
             else f", or run `dwctl bucket set-profile {aim.bucket} auto`"
         )
-        return _unmet_status(
+        return _build_unmet_status(
             f"profile {written.scheme} does not survive the loss of {self._now.format_domain(goal, domain)}",
             more + alternative,
         )
@@ -92,7 +92,7 @@ class GoalChecker:
         goal, layouts = aim.policy.goal, (self._snapshot.layout,) if self._snapshot.layout else ()
         for scheme, blocks in aim.stock.blocks.items():
             if (domain := self._mended.find_fatal_domain(goal, scheme, layouts)) is not None:
-                return _unmet_status(
+                return _build_unmet_status(
                     f"{counted(blocks, 'block')} of {scheme.scheme} would not survive the loss of "
                     f"{self._now.format_domain(goal, domain)}",
                     f"rewrite them: `dwctl bucket set-profile {aim.bucket} {aim.policy.profile or AUTO}`",
@@ -103,17 +103,19 @@ class GoalChecker:
         goal, now = aim.policy.goal, self._now.compute_current_margin()
         down = "bring the failed nodes or devices back online; see `dwctl topology tree`"
         if not {CONTROL_GROUP, *aim.shards}.isdisjoint(now.stopped):
-            return _risk_status("its metadata has no quorum", down)
+            return _build_risk_status("its metadata has no quorum", down)
         if reason := self._check_quorum(self._now, aim):
-            return _risk_status(reason, down)
+            return _build_risk_status(reason, down)
         for scheme in aim.stock.blocks:
             if (domain := self._now.find_fatal_domain(goal, scheme, self._snapshot.list_layouts(scheme))) is not None:
                 lost = self._now.format_domain(goal, domain)
                 reason = f"blocks with profile {scheme.scheme} would be unreadable without {lost}"
                 moving = len(self._now.devices) == len(self._mended.devices)
-                return _risk_status(reason, "wait until blocks have moved: `dwctl heal status`" if moving else down)
+                return _build_risk_status(
+                    reason, "wait until blocks have moved: `dwctl heal status`" if moving else down
+                )
         doubts = aim.stock.list_caveats()
-        return _risk_status("; ".join(doubts), "see `dwctl heal status`") if doubts else None
+        return _build_risk_status("; ".join(doubts), "see `dwctl heal status`") if doubts else None
 
     def _check_quorum(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
         goal = aim.policy.goal
@@ -126,9 +128,9 @@ class GoalChecker:
         return ""
 
 
-def _unmet_status(reason: str, remedy: str) -> GoalStatus:
+def _build_unmet_status(reason: str, remedy: str) -> GoalStatus:
     return GoalStatus(state=GoalState.NOT_KEPT, reason=reason, remedy=remedy)
 
 
-def _risk_status(reason: str, remedy: str) -> GoalStatus:
+def _build_risk_status(reason: str, remedy: str) -> GoalStatus:
     return GoalStatus(state=GoalState.AT_RISK, reason=reason, remedy=remedy)

@@ -60,7 +60,9 @@ def build_domain_tree(picture: SurvivalSnapshot) -> Branch:
     )
 
 
-def _notes(row: NodeRow, maintenance: Absence | None, failover: Absence | None, now_ms: int) -> tuple[str, ...]:
+def _list_admin_states(
+    row: NodeRow, maintenance: Absence | None, failover: Absence | None, now_ms: int
+) -> tuple[str, ...]:
     return (
         *(() if row.standing is NodeStanding.ACTIVE else (row.standing.name.lower(),)),
         *(("failed over",) if failover else ()),
@@ -92,9 +94,9 @@ class _TreeBuilder:
         return _build_parent("zone", name, children, self._analysis.compute_loss_cost(Goal.ZONE, name))
 
     def _build_nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
-        return [self._node(row) for row in sorted(rows, key=lambda row: natural_sort_key(row.name))]
+        return [self._build_node(row) for row in sorted(rows, key=lambda row: natural_sort_key(row.name))]
 
-    def _node(self, row: NodeRow) -> Branch:
+    def _build_node(self, row: NodeRow) -> Branch:
         devices = [self._build_device(device, row) for device in self._devices.get(row.node, ())]
         healths = {device.health for device in devices}
         alive = UP if healths <= {UP} else UNREACHABLE if healths == {UNREACHABLE} else DEGRADED
@@ -102,7 +104,9 @@ class _TreeBuilder:
             level="node",
             name=row.name,
             health=DOWN if row.liveness is Liveness.DOWN else alive,
-            notes=_notes(row, self._maintenance.get(row.node), self._failovers.get(row.node), self._snapshot.now_ms),
+            notes=_list_admin_states(
+                row, self._maintenance.get(row.node), self._failovers.get(row.node), self._snapshot.now_ms
+            ),
             used_bytes=sum(device.used_bytes for device in devices),
             total_bytes=sum(device.total_bytes for device in devices),
             cost=self._analysis.compute_loss_cost(Goal.NODE, row.node),

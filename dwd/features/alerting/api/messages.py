@@ -24,7 +24,7 @@ def alert_infos(snapshot: AlertSnapshot, alerts: Iterable[Alert]) -> Work[list[p
         for alert in alerts:
             is_outage = alert.state is State.FIRING and not alert.number
             key = outbox.dedup_key(snapshot.config.cluster_id, alert.rule) if is_outage else keys.get(alert.number, "")
-            yield _alert_info(snapshot, alert, key)
+            yield _build_alert_info(snapshot, alert, key)
 
     return collect(convert_alerts(), PIECE)
 
@@ -99,7 +99,7 @@ def response_times_info(rule: str, times: ResponseTimes) -> pb.ResponseTimes:
     )
 
 
-def _alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.AlertInfo:
+def _build_alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.AlertInfo:
     rule = snapshot.config.rules.get(alert.rule)
     return pb.AlertInfo(
         id=alert.name,
@@ -118,6 +118,6 @@ def _alert_info(snapshot: AlertSnapshot, alert: Alert, dedup_key: str) -> pb.Ale
         acknowledged_by=alert.acknowledged_by,
         resolved_by=alert.resolved_by,
         comment=alert.comment,
-        muted_by="" if alert.state is State.RESOLVED else snapshot.muting.why_muted(alert),
+        muted_by="" if alert.state is State.RESOLVED else snapshot.muting.find_mute_reason(alert),
         dedup_key=dedup_key,
     )

@@ -42,11 +42,11 @@ class ChannelStore:
 
         Raises NotFound, Corrupt or VersionRefused.
         """
-        return self._opened(name, self._read_local().get(name))
+        return self._decrypt(name, self._read_local().get(name))
 
     async def open(self, name: str) -> tuple[Channel, Secrets]:
         """Returns the newest revision of a channel and its secrets. Raises the same errors as `decrypt_cached`."""
-        return self._opened(name, await self._records.find(name))
+        return self._decrypt(name, await self._records.find(name))
 
     async def all(self) -> tuple[Channel, ...]:
         """Returns the channels sorted by name."""
@@ -89,7 +89,7 @@ class ChannelStore:
             self._rows, self._known = rows, {record.name: record for record in self._records.read_local(self._view)}
         return self._known
 
-    def _opened(self, name: str, kept: Kept[Channel] | None) -> tuple[Channel, Secrets]:
+    def _decrypt(self, name: str, kept: Kept[Channel] | None) -> tuple[Channel, Secrets]:
         if kept is None:
             raise _make_not_found(name)
         return kept.value, from_json(Secrets, self._records.decrypt_secret(kept))

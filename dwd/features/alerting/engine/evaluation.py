@@ -70,15 +70,17 @@ class Evaluation:
     def idle_seconds(self) -> float:
         return FOLLOWER_SECONDS if self._tenure is None else ROUND_SECONDS
 
-    def tenure(self) -> Tenure | None:
+    def get_fencing_token(self) -> Tenure | None:
         """Returns this node's fencing token as rule evaluator, or None if the node is not the evaluating leader."""
         return self._tenure if self._leads() else None
 
     def is_evaluating(self) -> bool:
         """Returns whether this node has recently evaluated the rules and stored the results."""
-        return self.tenure() is not None and self._clock.monotonic() - self._last_round_at <= WATCHING_SECONDS
+        return (
+            self.get_fencing_token() is not None and self._clock.monotonic() - self._last_round_at <= WATCHING_SECONDS
+        )
 
-    def why_unwritable(self) -> str:
+    def get_write_error(self) -> str:
         """Returns the last write error if this node leads an unwritable control group, or else an empty string."""
         return self._write_error if self._write_error and self._leads() else ""
 

@@ -186,7 +186,7 @@ class QuorumLossNotifier:
         self, current: Outage, config: AlertContext, stored: EngineState, waited_ms: int
     ) -> Sequence[str]:
         alert, sending, now = current.alert, self._sending, self._clock.monotonic()
-        if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).why_muted(alert):
+        if Muter((), stored.silences.values(), config.rules, self._clock.unix_ms()).find_mute_reason(alert):
             return ()
         policy = policies.policy_for(alert, policies.sort_policies(stored.policies))
         routed = policies.choose_channels(policy, alert, config.channels, waited_ms)

@@ -40,7 +40,7 @@ class AlertSnapshot:
     def incident_of(self, alert: Alert) -> Incident | None:
         return next((incident for incident in self.stored.incidents.values() if alert.number in incident.alerts), None)
 
-    def unrouted_rules(self) -> tuple[str, ...]:
+    def list_unrouted_rules(self) -> tuple[str, ...]:
         """Returns the critical rules whose alerts would reach no channel.
 
         Each rule is tested with an alert that has no labels of its own, so routes that require such a label do not
@@ -87,7 +87,7 @@ class AlertService:
             config=config,
             unix_ms=unix_ms,
             stale=stale,
-            alerts=(*([outage.alert] if outage and (stale or self.evaluation.why_unwritable()) else ()), *alerts),
+            alerts=(*([outage.alert] if outage and (stale or self.evaluation.get_write_error()) else ()), *alerts),
             muting=Muter(alerts, (*stored.silences.values(), *config.maintenance), config.rules, unix_ms),
         )
 
@@ -109,7 +109,7 @@ class AlertService:
                     return alert
         raise NotFound("alert.not_found", f"alert {name} not found", hint="see `dwctl alert list`")
 
-    async def send(self, key: str, report: Notification) -> int:
+    async def queue_report(self, key: str, report: Notification) -> int:
         """Queues a report for each channel that accepts reports, and returns the number of those channels.
 
         Repeating a key within 40 days does nothing, and returns 0. Raises InvalidArgument if the report is too large.

@@ -204,8 +204,8 @@ def _diff_records(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
         new: Mapping[object, object] = getattr(draft, name)
         for key, value in new.items():
             if old.get(key) is not value:
-                yield SetRecord(path=_path(name, key), body=to_json(value))
-        yield from (SetRecord(path=_path(name, key), body=b"") for key in old if key not in new)
+                yield SetRecord(path=_make_record_path(name, key), body=to_json(value))
+        yield from (SetRecord(path=_make_record_path(name, key), body=b"") for key in old if key not in new)
     needed = {delivery.message for delivery in draft.deliveries.values()}
     for number in sorted(needed & draft.messages.keys()):
         yield SetRecord(path=MESSAGES + zero_padded_name(number), body=to_json(draft.messages[number]))
@@ -217,7 +217,7 @@ def _diff_records(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
             yield SetRecord(path=HISTORY + zero_padded_name(number - HISTORY_MAX), body=b"")
 
 
-def _path(table: str, key: object) -> str:
+def _make_record_path(table: str, key: object) -> str:
     """Returns a record's path. Numbers keep their order. Other keys are hashed, because they may be any text."""
     name = zero_padded_name(key) if isinstance(key, int) else hashlib.sha256(json.dumps(key).encode()).hexdigest()[:32]
     return f"{OPEN}{table}/{name}"

@@ -6,10 +6,10 @@ from dwd.features.alerting.core.conditions.composite import Incomplete
 from dwd.features.alerting.core.conditions.limits import Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Signal
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, increase, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, increase
 from dwd.runtime.observability.query import NODE, Combine
 
-_UNCOUNTED = Threshold(level("dwd.blocks.uncounted"))
+_UNCOUNTED = Threshold(build_gauge_signal("dwd.blocks.uncounted"))
 
 
 def _make_count_condition(signal: Signal, says: str) -> Incomplete:
@@ -21,7 +21,7 @@ def _make_count_condition(signal: Signal, says: str) -> Incomplete:
 
 
 def _make_block_count_signal(state: str) -> Signal:
-    return level("dwd.blocks.short", combine=Combine.SUM, state=state)
+    return build_gauge_signal("dwd.blocks.short", combine=Combine.SUM, state=state)
 
 
 RULES = (
@@ -80,7 +80,7 @@ RULES = (
     Rule(
         name="BlocksUnderprotected",
         condition=_make_count_condition(
-            level("dwd.blocks.underprotected", combine=Combine.SUM), "Blocks to convert: {value}"
+            build_gauge_signal("dwd.blocks.underprotected", combine=Combine.SUM), "Blocks to convert: {value}"
         ),
         severity=Severity.WARNING,
         for_seconds=HOUR,
@@ -96,7 +96,7 @@ RULES = (
     Rule(
         name="RepairsFailing",
         condition=_make_count_condition(
-            level("dwd.blocks.heal.parked", combine=Combine.SUM), "Blocks whose repair failed: {value}"
+            build_gauge_signal("dwd.blocks.heal.parked", combine=Combine.SUM), "Blocks whose repair failed: {value}"
         ),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,

@@ -2,7 +2,7 @@
 
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, flag, increase, level
+from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, build_gauge_signal, flag, increase
 from dwd.runtime.observability.query import NODE, Combine
 
 RULES = (
@@ -51,7 +51,7 @@ RULES = (
     Rule(
         name="QuorumAtRisk",
         condition=Threshold(
-            level("dwd.raft.at_risk", combine=Combine.SUM),
+            build_gauge_signal("dwd.raft.at_risk", combine=Combine.SUM),
             says="Groups that lose quorum if one more voter fails: {value}",
         ),
         severity=Severity.WARNING,
@@ -89,7 +89,10 @@ RULES = (
     Rule(
         name="FollowerLagging",
         condition=Threshold(
-            level("dwd.raft.follower.lag", NODE), Is.ABOVE, 10_000, "The slowest follower is {value} entries behind"
+            build_gauge_signal("dwd.raft.follower.lag", NODE),
+            Is.ABOVE,
+            10_000,
+            "The slowest follower is {value} entries behind",
         ),
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
@@ -120,7 +123,9 @@ RULES = (
     ),
     Rule(
         name="ReplicaBroken",
-        condition=Threshold(level("dwd.raft.broken", NODE), says="Failed or quarantined replicas: {value}"),
+        condition=Threshold(
+            build_gauge_signal("dwd.raft.broken", NODE), says="Failed or quarantined replicas: {value}"
+        ),
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
         clear_seconds=MINUTE,

@@ -2,13 +2,14 @@
 
 from dwd.features.alerting.core.conditions.limits import Threshold
 from dwd.features.alerting.core.rule import Rule, Severity
-from dwd.features.alerting.rules.signals import level
+from dwd.features.alerting.rules.signals import build_gauge_signal
 
 RULES = (
     Rule(
         name="AlertDeliveryFailed",
         condition=Threshold(
-            level("dwd.alerting.dead_letters", "channel", of_leader=True), says="Undeliverable notifications: {value}"
+            build_gauge_signal("dwd.alerting.dead_letters", "channel", of_leader=True),
+            says="Undeliverable notifications: {value}",
         ),
         severity=Severity.CRITICAL,
         for_seconds=0,

@@ -6,10 +6,10 @@ from dwd.features.alerting.core.conditions.forecast import Forecast
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, flag, increase, level
+from dwd.features.alerting.rules.signals import DAY, HOUR, MINUTE, build_gauge_signal, flag, increase
 from dwd.runtime.observability.query import NODE, Span
 
-_AVAILABLE = level("dwd.devices.available", NODE, "device", unit=Unit.BYTES)
+_AVAILABLE = build_gauge_signal("dwd.devices.available", NODE, "device", unit=Unit.BYTES)
 
 
 def _make_state_condition(state: str, says: str) -> Threshold:
@@ -121,7 +121,7 @@ RULES = (
         name="DeviceFilling",
         condition=Ratio(
             part=_AVAILABLE,
-            whole=level("dwd.devices.capacity", NODE, "device", unit=Unit.BYTES),
+            whole=build_gauge_signal("dwd.devices.capacity", NODE, "device", unit=Unit.BYTES),
             comparison=Is.BELOW,
             bound=0.1,
             says="{value} of the capacity is free",

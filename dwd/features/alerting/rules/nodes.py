@@ -4,7 +4,16 @@ from dwd.features.alerting.core.conditions.composite import Absence, Both
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Ratio, Threshold
 from dwd.features.alerting.core.conditions.signal import MEMBER, Signal, Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MEMBER_DOWN, MINUTE, STARTS, flag, increase, level
+from dwd.features.alerting.rules.signals import (
+    HOUR,
+    LEADERLESS,
+    MEMBER_DOWN,
+    MINUTE,
+    STARTS,
+    build_gauge_signal,
+    flag,
+    increase,
+)
 from dwd.runtime.observability.query import NODE, Combine, Query, Read
 
 _UP = Threshold(MEMBER_DOWN, Is.BELOW, 1)
@@ -96,8 +105,8 @@ RULES = (
     Rule(
         name="NodeFilling",
         condition=Ratio(
-            part=level("dwd.node.disk.available", NODE, unit=Unit.BYTES),
-            whole=level("dwd.node.disk.capacity", NODE, unit=Unit.BYTES),
+            part=build_gauge_signal("dwd.node.disk.available", NODE, unit=Unit.BYTES),
+            whole=build_gauge_signal("dwd.node.disk.capacity", NODE, unit=Unit.BYTES),
             comparison=Is.BELOW,
             bound=0.15,
             says="{value} of the capacity is available",
@@ -196,7 +205,10 @@ RULES = (
     Rule(
         name="VersionMix",
         condition=Threshold(
-            level("dwd.cluster.versions", of_leader=True), Is.ABOVE, 1, "Nodes are running {value} versions"
+            build_gauge_signal("dwd.cluster.versions", of_leader=True),
+            Is.ABOVE,
+            1,
+            "Nodes are running {value} versions",
         ),
         severity=Severity.WARNING,
         for_seconds=6 * HOUR,
@@ -212,8 +224,8 @@ RULES = (
     Rule(
         name="DescriptorsRunningOut",
         condition=Ratio(
-            part=level("dwd.process.descriptors.open", NODE),
-            whole=level("dwd.process.descriptors.limit", NODE, combine=Combine.MIN),
+            part=build_gauge_signal("dwd.process.descriptors.open", NODE),
+            whole=build_gauge_signal("dwd.process.descriptors.limit", NODE, combine=Combine.MIN),
             comparison=Is.ABOVE,
             bound=0.9,
             says="{value} of the file descriptor limit is in use",
@@ -250,7 +262,10 @@ RULES = (
     Rule(
         name="ChildProcessSlow",
         condition=Threshold(
-            level("dwd.process.children.lag", NODE, unit=Unit.SECONDS), Is.ABOVE, 0.5, "Its heartbeats take {value}"
+            build_gauge_signal("dwd.process.children.lag", NODE, unit=Unit.SECONDS),
+            Is.ABOVE,
+            0.5,
+            "Its heartbeats take {value}",
         ),
         severity=Severity.WARNING,
         for_seconds=10 * MINUTE,
@@ -317,7 +332,7 @@ RULES = (
     Rule(
         name="WorkerFailing",
         condition=Threshold(
-            level("dwd.runtime.worker.failures", NODE, "worker"),
+            build_gauge_signal("dwd.runtime.worker.failures", NODE, "worker"),
             Is.AT_LEAST,
             5,
             "The worker failed {value} times in a row",

@@ -3,7 +3,7 @@
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import HOUR, MINUTE, flag, increase, level
+from dwd.features.alerting.rules.signals import HOUR, MINUTE, build_gauge_signal, flag, increase
 from dwd.runtime.observability.query import Combine
 
 RULES = (
@@ -27,7 +27,7 @@ RULES = (
     Rule(
         name="ReplicationLagging",
         condition=Threshold(
-            level("dwd.geo.lag.age", "region", unit=Unit.SECONDS),
+            build_gauge_signal("dwd.geo.lag.age", "region", unit=Unit.SECONDS),
             Is.ABOVE,
             5 * MINUTE,
             "The oldest unreplicated change is {value} old",
@@ -64,7 +64,7 @@ RULES = (
     ),
     Rule(
         name="ReplicationRefused",
-        condition=Threshold(level("dwd.geo.lag.dead_letters", "region"), says="Rejected changes: {value}"),
+        condition=Threshold(build_gauge_signal("dwd.geo.lag.dead_letters", "region"), says="Rejected changes: {value}"),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
@@ -79,7 +79,7 @@ RULES = (
     Rule(
         name="FailoverNotReady",
         condition=Threshold(
-            level("dwd.failover.readiness.warnings", "region", of_leader=True), says="Warnings: {value}"
+            build_gauge_signal("dwd.failover.readiness.warnings", "region", of_leader=True), says="Warnings: {value}"
         ),
         severity=Severity.WARNING,
         for_seconds=15 * MINUTE,
@@ -94,7 +94,9 @@ RULES = (
     ),
     Rule(
         name="ConflictsWaiting",
-        condition=Threshold(level("dwd.conflicts.open", combine=Combine.SUM), says="Open conflicts: {value}"),
+        condition=Threshold(
+            build_gauge_signal("dwd.conflicts.open", combine=Combine.SUM), says="Open conflicts: {value}"
+        ),
         severity=Severity.INFO,
         for_seconds=HOUR,
         clear_seconds=5 * MINUTE,
@@ -123,7 +125,7 @@ RULES = (
     Rule(
         name="NotificationOutboxFilling",
         condition=Threshold(
-            level("dwd.notifying.fullness", unit=Unit.SHARE), Is.ABOVE, 0.5, "The outbox is {value} full"
+            build_gauge_signal("dwd.notifying.fullness", unit=Unit.SHARE), Is.ABOVE, 0.5, "The outbox is {value} full"
         ),
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,

@@ -6,13 +6,13 @@ from dwd.features.alerting.core.conditions.composite import Both
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.conditions.signal import Unit
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
-from dwd.features.alerting.rules.signals import DAY, MINUTE, flag, increase, level
+from dwd.features.alerting.rules.signals import DAY, MINUTE, build_gauge_signal, flag, increase
 from dwd.net.pki.renewal import URGENT, WARN
 from dwd.runtime.observability.query import NODE, Combine
 
-_NODE_LEFT = level("dwd.node.certificate.left", NODE, unit=Unit.SECONDS, combine=Combine.MIN)
-_OPERATOR_LEFT = level("dwd.operators.certificate.left", "operator", unit=Unit.SECONDS)
-_AUTHORITY_LEFT = level("dwd.node.authority.left", "authority", unit=Unit.SECONDS, combine=Combine.MIN)
+_NODE_LEFT = build_gauge_signal("dwd.node.certificate.left", NODE, unit=Unit.SECONDS, combine=Combine.MIN)
+_OPERATOR_LEFT = build_gauge_signal("dwd.operators.certificate.left", "operator", unit=Unit.SECONDS)
+_AUTHORITY_LEFT = build_gauge_signal("dwd.node.authority.left", "authority", unit=Unit.SECONDS, combine=Combine.MIN)
 _LEFT = "Expires in {value}"
 # A certificate that is made to last a week always has under 21 days left. The flags say that renewing is overdue.
 _NODE_OVERDUE = Threshold(flag("dwd.node.certificate.overdue", NODE, urgency="soon"))
@@ -92,7 +92,9 @@ RULES = (
     ),
     Rule(
         name="VaultUnavailable",
-        condition=Threshold(level("dwd.keys.vault.unavailable", NODE), Is.AT_LEAST, 1, "Named keys: {value}"),
+        condition=Threshold(
+            build_gauge_signal("dwd.keys.vault.unavailable", NODE), Is.AT_LEAST, 1, "Named keys: {value}"
+        ),
         severity=Severity.CRITICAL,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
@@ -106,7 +108,7 @@ RULES = (
     ),
     Rule(
         name="VaultTokenExpiring",
-        condition=Threshold(level("dwd.keys.vault.expiring"), Is.AT_LEAST, 1, "Named keys: {value}"),
+        condition=Threshold(build_gauge_signal("dwd.keys.vault.expiring"), Is.AT_LEAST, 1, "Named keys: {value}"),
         severity=Severity.WARNING,
         for_seconds=MINUTE,
         clear_seconds=MINUTE,
@@ -195,7 +197,7 @@ RULES = (
     Rule(
         name="SiemBehind",
         condition=Threshold(
-            level("dwd.siem.lag", "sink", unit=Unit.SECONDS),
+            build_gauge_signal("dwd.siem.lag", "sink", unit=Unit.SECONDS),
             Is.ABOVE,
             15 * MINUTE,
             "The oldest undelivered record is {value} old",

@@ -13,7 +13,7 @@ MINUTE, HOUR, DAY = MINUTE_SECONDS, HOUR_SECONDS, DAY_SECONDS
 WEEK = 7 * DAY
 
 
-def level(
+def build_gauge_signal(
     metric: str,
     *by: str,
     unit: Unit = Unit.COUNT,
@@ -45,9 +45,9 @@ def _make_matchers(where: dict[str, str]) -> tuple[Matcher, ...]:
     return tuple(Matcher(name, value, Match.PATTERN if "|" in value else Match.EQUAL) for name, value in where.items())
 
 
-UPTIME = level("dwd.process.uptime", NODE, unit=Unit.SECONDS)
+UPTIME = build_gauge_signal("dwd.process.uptime", NODE, unit=Unit.SECONDS)
 STARTS = increase("dwd.process.starts", NODE, seconds=15 * MINUTE)
-LEADERLESS = level("dwd.raft.leaderless", NODE)
+LEADERLESS = build_gauge_signal("dwd.raft.leaderless", NODE)
 """The number of leaderless Raft groups on each node.
 
 Every node that reports its state has this series, so its absence shows that a node's metrics are missing.

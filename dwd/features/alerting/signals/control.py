@@ -75,8 +75,8 @@ class Stalls:
         self._records = Records("job.stalls", SavedStalls, meta=meta, clock=clock)
         self._since: dict[str, int] = {}
 
-    def job_gauges(self, live: Iterable[JobRow], now_ms: int) -> Values:
-        before, self._since = self._since | self._saved(), {}
+    def compute_job_gauges(self, live: Iterable[JobRow], now_ms: int) -> Values:
+        before, self._since = self._since | self._read_saved_stalls(), {}
         for row in live:
             since_ms = now_ms
             if key := self._make_progress_key(row, before):
@@ -86,7 +86,7 @@ class Stalls:
     async def save(self, now_ms: int) -> None:
         """Stores the long stalls in the control group for the next leader. Raises whatever a proposal raises."""
         long_stalls = {key: since for key, since in self._since.items() if now_ms - since >= SAVED_AFTER_MS}
-        if long_stalls != self._saved() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
+        if long_stalls != self._read_saved_stalls() and self._meta.version(CONTROL_GROUP) >= STALLS_VERSION:
             await self._records.put("all", SavedStalls(since=long_stalls))
 
     def _make_progress_key(self, row: JobRow, stalled: Collection[str]) -> str:
@@ -109,5 +109,5 @@ class Stalls:
                     return last_sync
         return key if is_retrying(row.blocker) or key in stalled else ""
 
-    def _saved(self) -> dict[str, int]:
+    def _read_saved_stalls(self) -> dict[str, int]:
         return next((record.value.since for record in self._records.read_local(self._meta.view)), {})

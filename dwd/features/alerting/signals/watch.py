@@ -112,7 +112,7 @@ class StateWatch:
             yield from control.operator_gauges(context.meta.view.operators().operators, now_ms)
             for signals in self._added:
                 yield from signals(context)
-            yield from self._stalls.job_gauges(context.jobs.live(), now_ms)
+            yield from self._stalls.compute_job_gauges(context.jobs.live(), now_ms)
 
     def _get_last_sample(self, instrument: Gauge) -> Reading:
         deposed = instrument in gauges.OF_THE_LEADER and not self._context.host.leads(CONTROL_GROUP)

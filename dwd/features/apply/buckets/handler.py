@@ -59,7 +59,7 @@ class BucketHandler(Handler[Bucket]):
         """The buckets whose entries have `block_public_access`."""
 
     async def read(self) -> dict[str, Bucket]:
-        system = await SYSTEM_BUCKETS.in_use(self.context)
+        system = await SYSTEM_BUCKETS.load_active(self.context)
         rows = (
             row
             for page in self.view.bucket_pages()
@@ -162,7 +162,8 @@ class BucketHandler(Handler[Bucket]):
             "named_key": row.at_rest.named_key,
             "versioning": row.versioning.name.lower(),
             "ownership": ownership.value if ownership else "none",
-            "block_public_access": bool(block) and _shorten_block(tuple(key for key in BLOCKS if getattr(block, key))),
+            "block_public_access": bool(block)
+            and _shorten_access_block(tuple(key for key in BLOCKS if getattr(block, key))),
         }
         for key, codec in CODECS.items():
             if codec.kind in documents:
@@ -172,19 +173,19 @@ class BucketHandler(Handler[Bucket]):
         for key, read_quota in (("quota", self.view.quota), ("quota_all_regions", self.view.federal_quota)):
             if (quota := read_quota(Holder.BUCKET, row.name)).bytes or quota.objects:
                 fields[key] = BucketQuota(bytes=quota.bytes, objects=quota.objects)
-        if REPLICATION in documents or self.view.pact(row.name):
+        if REPLICATION in documents or self.view.get_strong_config(row.name):
             fields["replication"] = self._read_replication(row.name)
         return Bucket(**fields)
 
     def _read_replication(self, name: str) -> BucketReplication:
         stored = asdict(self.view.replication(name))
         stored["rules"] = [rule | {"tags": dict(rule["tags"])} for rule in stored["rules"]]
-        if self.view.pact(name):
+        if self.view.get_strong_config(name):
             stored["consistency"] = Consistency.STRONG
         return BucketReplication(**{key: stored[key] for key in BucketReplication.model_fields})
 
 
-def _shorten_block(settings: tuple[str, ...]) -> bool | tuple[str, ...]:
+def _shorten_access_block(settings: tuple[str, ...]) -> bool | tuple[str, ...]:
     return settings == BLOCKS or settings
 
 
@@ -215,7 +216,7 @@ def _normalize_spellings(wanted: Bucket, given: set[str]) -> dict[str, Any]:
     elif wanted.compression and wanted.compression not in COMPRESSIONS:
         raise InvalidField("compression", "invalid value", hint=f"use off, zstd, or zstd:1 to {COMPRESSIONS[-1]}")
     if isinstance(wanted.block_public_access, tuple):
-        fields["block_public_access"] = _shorten_block(tuple(filter(wanted.has_access_block, BLOCKS)))
+        fields["block_public_access"] = _shorten_access_block(tuple(filter(wanted.has_access_block, BLOCKS)))
     for key in ("quota", "quota_all_regions"):
         if (quota := getattr(wanted, key)) and not (quota.bytes or quota.objects):
             fields[key] = None

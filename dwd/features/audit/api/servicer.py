@@ -77,7 +77,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         self._filters = AuditFilters(self._history, _list_audited_operations())
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
-        query = await self._filters.normalize(query_of(request.filter, newest_first=request.newest_first))
+        query = await self._filters.normalize(parse_audit_filter(request.filter, newest_first=request.newest_first))
         limit = min(_require_non_negative(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
         page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
@@ -86,7 +86,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return reply
 
     async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
-        query = await self._filters.normalize(query_of(request.filter))
+        query = await self._filters.normalize(parse_audit_filter(request.filter))
         cursor, peer = _require_non_negative(request.cursor, "cursor") or 1, peer_of(context)
         while True:
             _ = self._context.role_of(peer)
@@ -101,7 +101,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
         form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
-        query = await self._filters.normalize(query_of(request.filter))
+        query = await self._filters.normalize(parse_audit_filter(request.filter))
         async with aclosing(export(self._history, query, form)) as pieces:
             async for piece in pieces:
                 _ = self._context.role_of(peer)
@@ -208,7 +208,7 @@ def _list_audited_operations() -> list[str]:
     return [*(f"s3:{entry.value}" for entry in Operation), *(f"rest:{entry.operation.name}" for entry in ENDPOINTS)]
 
 
-def query_of(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
+def parse_audit_filter(wanted: pb.AuditFilter, *, newest_first: bool = False) -> Query:
     """Converts an API filter to a query.
 
     Raises InvalidArgument for an invalid value, so that a typo does not look like an empty result.

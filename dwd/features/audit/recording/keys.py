@@ -81,14 +81,14 @@ class Keys:
         """Returns the newest key that this node knows. It needs no quorum."""
         for record in self._records.read_local(self._meta.view):
             if self._key is None or record.revision > self._key.revision:
-                self._key = self._opened(record)
+                self._key = self._decrypt_key(record)
         if self._key is None:
             raise unavailable_error(exists=False)
         return self._key
 
     async def fetch_current(self) -> SigningKey:
         """Reads the current key from the control group's quorum."""
-        self._key = self._opened(await self._find())
+        self._key = self._decrypt_key(await self._find())
         return self._key
 
     async def rotate(self) -> None:
@@ -96,7 +96,7 @@ class Keys:
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             raise version_needed_error("rotating the audit log key", RENEWAL_VERSION)
         record = await self._find()
-        old = self._opened(record)
+        old = self._decrypt_key(record)
         if len(old.former) >= FORMER_KEYS_MAX:
             raise InvalidArgument("audit.keys", f"the audit log key can be rotated at most {FORMER_KEYS_MAX} times")
         former = (*old.former, FormerKey(public=old.public, retired_ms=self._clock.unix_ms()))
@@ -119,7 +119,7 @@ class Keys:
             raise unavailable_error(exists=False)
         return record
 
-    def _opened(self, kept: Kept[BootstrapState]) -> SigningKey:
+    def _decrypt_key(self, kept: Kept[BootstrapState]) -> SigningKey:
         secret = self._records.decrypt_secret(kept)
         private = Ed25519PrivateKey.from_private_bytes(secret[:_KEY_BYTES])
         return SigningKey(

@@ -44,7 +44,7 @@ class Reader:
         if first < head.first:
             raise NotFound("audit.trimmed", f"the audit log starts at record {head.first}", first=head.first)
         last = min(head.last, first + min(limit, SELECTED_MAX) - 1)
-        return await self._run(head, first, last) if first <= last else ()
+        return await self._read_consecutive(head, first, last) if first <= last else ()
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = 1000) -> Page:
         if limit < 1 or not all(0 <= number <= INTEGER_MAX for number in (cursor, query.since_ms, query.until_ms)):
@@ -53,7 +53,7 @@ class Reader:
                 "the query has an invalid time, cursor or limit",
                 hint="specify times in or after 1970",
             )
-        head = await self._replicas.longest_head()
+        head = await self._replicas.read_longest_head()
         while True:
             question = _build_selection(query, head, cursor, limit)
             if question.last < question.first:
@@ -124,13 +124,13 @@ class Reader:
 
     async def _read_confirmed_head(self) -> TrailHead:
         await self._flush()
-        head = await self._replicas.longest_head(fresh=True)
+        head = await self._replicas.read_longest_head(fresh=True)
         with suppress(NotFound):  # the last record is trimmed, so a signed root names its hash
             if head.last:
-                return replace(head, hash=(await self._run(head, head.last, head.last))[0].hash)
+                return replace(head, hash=(await self._read_consecutive(head, head.last, head.last))[0].hash)
         return head
 
-    async def _run(self, head: TrailHead, first: int, last: int) -> tuple[Record, ...]:
+    async def _read_consecutive(self, head: TrailHead, first: int, last: int) -> tuple[Record, ...]:
         """Returns consecutive records from `first` on, at least one."""
         page = await self._select(SelectRecords(index_min=head.index, first=first, last=last, limit=SELECTED_MAX))
         if len(page.records) != (page.cursor or last + 1) - first:

@@ -318,10 +318,10 @@ class Recorder:
             with suppress(TimeoutError):
                 async with asyncio.timeout(SAVE_SECONDS):
                     await self._stopping.wait()
-            await self._save(write=len(batches) > BATCHES_UNSAVED_MAX or oldest in batches)
-        await self._save(write=True)
+            await self._sync_spool(write=len(batches) > BATCHES_UNSAVED_MAX or oldest in batches)
+        await self._sync_spool(write=True)
 
-    async def _save(self, *, write: bool) -> None:
+    async def _sync_spool(self, *, write: bool) -> None:
         """Removes the spool files of delivered batches. With `write`, also spools the batches that still wait.
 
         Disk errors are logged, and do not stop recording.

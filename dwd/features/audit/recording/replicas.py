@@ -73,7 +73,7 @@ class Replicas:
         """
         return (await self._read_nearest_head(fresh=fresh))[1]
 
-    async def longest_head(self, *, fresh: bool = False) -> TrailHead:
+    async def read_longest_head(self, *, fresh: bool = False) -> TrailHead:
         """Reads the log head from two replicas, and returns the head with more records.
 
         A truncated replica therefore cannot hide records.
@@ -83,7 +83,7 @@ class Replicas:
         for node in self._list_holders():
             if node != nearest:
                 with suppress(DwError):
-                    second_head = await self._ask(node, GetTrailHead(index_min=head.index), deadline)
+                    second_head = await self._query_replica(node, GetTrailHead(index_min=head.index), deadline)
                     self._index = max(self._index, second_head.index)
                     return second_head if second_head.last > head.last else head
         return head
@@ -104,7 +104,7 @@ class Replicas:
 
         async def collect_answer(node: NodeId, asked: StaleQuery[A]) -> None:
             try:
-                answers[node] = await self._ask(node, asked, deadline)
+                answers[node] = await self._query_replica(node, asked, deadline)
             except DwError as error:
                 failures[node] = error
 
@@ -150,7 +150,7 @@ class Replicas:
         failures: dict[NodeId, DwError] = {}
         for node in self._list_candidates():
             try:
-                head = await self._ask(node, GetTrailHead(index_min=None if fresh else floor), deadline)
+                head = await self._query_replica(node, GetTrailHead(index_min=None if fresh else floor), deadline)
             except DwError as error:
                 failures[node] = error
                 if self._clock.monotonic() >= deadline:
@@ -171,7 +171,7 @@ class Replicas:
         if wrong or differ:
             await self.report_corruption(wrong[0] if wrong else "replicas returned different results")
 
-    async def _ask(self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
+    async def _query_replica(self, node: NodeId, question: StaleQuery[A], deadline: float) -> A:
         until = min(deadline, self._clock.monotonic() + ASK_SECONDS)
         if node == self._node:
             return await self._local.answer(AUDIT_GROUP, question, deadline=until)

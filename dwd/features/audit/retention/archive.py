@@ -121,7 +121,7 @@ class Archive:
         bucket = old.bucket or f"{BUCKET_PREFIX}{self._meta.random_id():016x}"
         new = replace(old, bucket=bucket, years=max(old.years, self.retention_years()))
         if record is None or new != old:
-            record = await self._change(record, replace(new, relock_after="" if old.bucket else None))
+            record = await self._replace_state(record, replace(new, relock_after="" if old.bucket else None))
         if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
             await self._create_bucket(bucket)
         return record
@@ -142,14 +142,14 @@ class Archive:
         """Starts a new folder for the records from `first` on. Raises Conflict if the state has changed."""
         old, branch = kept.value, Branch(name=f"{self._meta.random_id():016x}", first=first)
         new = replace(old, sealed=first - 1, expired=min(old.expired, first - 1), recoveries=recoveries)
-        await self._change(kept, replace(new, branches=(*old.branches, branch)))
+        await self._replace_state(kept, replace(new, branches=(*old.branches, branch)))
 
     async def delete(self, entry: ObjectInfo, expired: int) -> None:
         """Deletes an object whose lock has ended, and marks the records up to `expired` as deleted. Raises Conflict."""
         record = await self.open()
         if record.value.hold or record.value.relock_after is not None:
             raise Conflict("audit.locks_changed", "the locks on the audit archive were changed concurrently")
-        await self._change(record, replace(record.value, expired=max(expired, record.value.expired)))
+        await self._replace_state(record, replace(record.value, expired=max(expired, record.value.expired)))
         await self._objects.delete_version(TRANSFER, entry.bucket, entry.key, entry.version, deadline=self._deadline())
 
     async def set_hold(self, reason: str) -> ArchiveState:
@@ -214,9 +214,9 @@ class Archive:
                 if not (count := count - 1):
                     after = entry.key
                     break
-        await self._change(record, replace(state, relock_after=after))
+        await self._replace_state(record, replace(state, relock_after=after))
 
-    async def _change(self, old: Kept[ArchiveState] | None, new: ArchiveState) -> Kept[ArchiveState]:
+    async def _replace_state(self, old: Kept[ArchiveState] | None, new: ArchiveState) -> Kept[ArchiveState]:
         """Replaces the state. Raises Conflict meta.record_changed after a concurrent write."""
         revision = await self._records.put(_NAME, new, expected=old.revision if old else ABSENT)
         return Kept(name=_NAME, value=new, revision=revision, sealed=b"")

@@ -63,7 +63,7 @@ class Archiver:
         self._view, self._clock, self._reconciler, self._expiry = view, clock, reconciler, expiry
 
     async def work(self) -> Progress:
-        if not self._reader.leads() or self._stores_nothing():
+        if not self._reader.leads() or self._cannot_store_objects():
             return Progress.IDLE
         head, state = await self._reader.head(), self._archive.state()
         if state.bucket and (state.relock_after is not None or state.years < self._archive.retention_years()):
@@ -100,7 +100,7 @@ class Archiver:
         await segments.read_segment_records(self._archive, segment, self._reader)
         return await self._archive.record_archived(state, last)
 
-    def _stores_nothing(self) -> bool:
+    def _cannot_store_objects(self) -> bool:
         return self._view.topology_or_none() is None or bool(
             (federation := self._view.federation()) and federation.own.witness
         )

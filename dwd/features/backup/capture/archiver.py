@@ -38,7 +38,7 @@ from dwd.features.backup.capture.policy_cursors import (
     update_cursor,
 )
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
-from dwd.features.backup.capture.target_faults import is_blocked, start_prune
+from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named_repo
@@ -98,7 +98,11 @@ class Archiver:
 
     async def work(self) -> Progress:
         meta = self._dr.meta
-        wanted = await self._wanted() if meta.leads(CONTROL_GROUP) and meta.view.has_records(TRACK_KIND) else {}
+        wanted = (
+            await self._list_continuous_policies()
+            if meta.leads(CONTROL_GROUP) and meta.view.has_records(TRACK_KIND)
+            else {}
+        )
         for name in self._tasks.keys() - wanted:
             if task := self._tasks.pop(name).task:
                 _ = task.cancel()
@@ -110,7 +114,7 @@ class Archiver:
                 )
         return Progress.IDLE
 
-    async def _wanted(self) -> dict[str, tuple[Policy, PolicyCursor]]:
+    async def _list_continuous_policies(self) -> dict[str, tuple[Policy, PolicyCursor]]:
         """Returns the continuous policies that have a backup, each with its cursor."""
         revision = self._dr.meta.view.revision({Part.RECORDS})
         if self._known[0] != revision:
@@ -133,7 +137,7 @@ class Archiver:
         except DwError as error:
             failure, state.not_before = error.message, self._dr.deadline(RETRY_SECONDS)
             full = is_target_full(error)
-            blocked = is_blocked(error) or (track.archiver_blocked and error.code == "backup.pruning")
+            blocked = is_target_unwritable(error) or (track.archiver_blocked and error.code == "backup.pruning")
         if (failure, blocked) != (track.trouble, track.archiver_blocked):
             if failure:
                 _log.warning("archiver cannot write to the repository", policy=name, reason=failure)

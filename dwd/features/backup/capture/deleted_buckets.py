@@ -71,11 +71,13 @@ async def _find_unshipped_holds(
     for shard in shards:
         if shard not in known:
             holds = (await dr.meta.read_group(shard, GetHolds(), deadline=deadline)).holds
-            known[shard] = [hold for hold in holds if hold.newest and not hold.broken and await _is_archived(dr, hold)]
+            known[shard] = [
+                hold for hold in holds if hold.newest and not hold.broken and await _is_needed_by_archive(dr, hold)
+            ]
     return [hold for shard in shards for hold in known[shard] if hold.bucket in {"", bucket}]
 
 
-async def _is_archived(dr: DrContext, hold: HoldRow) -> bool:
+async def _is_needed_by_archive(dr: DrContext, hold: HoldRow) -> bool:
     """Returns whether an archive needs the changes that this changelog hold retains.
 
     That can also be true for a policy that is no longer continuous. Until its next backup, the policy can be made

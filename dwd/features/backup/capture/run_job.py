@@ -41,7 +41,7 @@ from dwd.features.backup.capture.policy_cursors import (
     source_of,
     summarize_loss,
 )
-from dwd.features.backup.capture.target_faults import is_blocked, start_prune
+from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
 from dwd.features.backup.capture.tree_builder import Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
@@ -95,7 +95,7 @@ class RunKind:
             try:
                 await self._run(job)
             except DwError as error:
-                if is_blocked(error):
+                if is_target_unwritable(error):
                     await self._handle_blocked_target(job, error)
                 raise
             done.set()
@@ -134,7 +134,7 @@ class RunKind:
         while True:
             await job.report(cursor=to_json(cursor), flush=True)
             try:
-                return await self._take(job, policy, writer, cursor)
+                return await self._take_backup(job, policy, writer, cursor)
             except (Conflict, Corrupt) as error:
                 inherited = cursor.previous and error.code.startswith("repository.")
                 if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
@@ -180,7 +180,7 @@ class RunKind:
             raise Corrupt(
                 "backup.not_kept", "the manifest is missing from the target", hint="run `dwctl backup verify`"
             )
-        caveat = self._of_strong_buckets(manifest.scope.bucket)
+        caveat = self._warn_of_strong_buckets(manifest.scope.bucket)
         if manifest.unsaved:
             loss = record.value.loss
             names = f", such as {loss.names}" if loss else ""
@@ -197,7 +197,7 @@ class RunKind:
             f"Backup {manifest.id} contains {counted(manifest.versions, 'version')} ({held}); {added} written.{caveat}"
         )
 
-    def _of_strong_buckets(self, bucket: str) -> str:
+    def _warn_of_strong_buckets(self, bucket: str) -> str:
         """Returns a warning that names the strongly consistent buckets in the backup, or an empty string.
 
         A write to such a bucket can commit in other regions before it reaches this one, so the backup may lack it.
@@ -265,7 +265,7 @@ class RunKind:
             bases=failed.bases + 1 if failed else 1,
         )
 
-    async def _take(self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor) -> None:
+    async def _take_backup(self, job: RunningJob, policy: Policy, writer: Writer, cursor: Cursor) -> None:
         """Builds the backup's list of object versions, writes its manifest, and saves the policy's progress."""
         dr, name = self._dr, job.arguments["policy"]
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)

@@ -15,7 +15,7 @@ _log = structlog.get_logger("dwd.dr")
 _ABSENT = frozenset({"repository.none", "repository.unmounted"})
 
 
-def is_blocked(error: DwError) -> bool:
+def is_target_unwritable(error: DwError) -> bool:
     """Returns whether the error says that the target is full or not mounted."""
     return is_target_full(error) or error.code in _ABSENT
 

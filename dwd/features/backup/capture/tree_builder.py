@@ -147,7 +147,7 @@ class TreeBuilder:
         Changes that the archiver has already trimmed are read from the archive. The rest are read from the shards.
         """
         await self._replay_archive(stream)
-        while self._reached < self._cursor.cut:
+        while self._applied_until < self._cursor.cut:
             try:
                 await self._replay_history(stream, buckets)
             except Conflict as error:
@@ -155,12 +155,12 @@ class TreeBuilder:
                     raise
 
     @property
-    def _reached(self) -> Stamp:
+    def _applied_until(self) -> Stamp:
         return max(self._cursor.since, self._cursor.reached)
 
     async def _replay_history(self, stream: int, buckets: set[str]) -> None:
         images, reached = await self.hold.read_changes(
-            self.streams[stream], self._reached, self._cursor.cut, CHANGES_BYTES
+            self.streams[stream], self._applied_until, self._cursor.cut, CHANGES_BYTES
         )
         # A bucket that is gone at the cut has lost its key, and all its versions.
         last = {
@@ -174,7 +174,7 @@ class TreeBuilder:
 
     async def _replay_archive(self, stream: int) -> bool:
         """Replays archived changes, and returns whether the run advanced."""
-        repository, before, cut = self._writer.repository, self._reached, self._cursor.cut
+        repository, before, cut = self._writer.repository, self._applied_until, self._cursor.cut
         previous = (
             (await read_manifest_or_stub(repository, self._cursor.previous))[0] if self._cursor.previous else None
         )
@@ -182,11 +182,13 @@ class TreeBuilder:
             start = ShardPosition(shard=stream, position=before)
             async for segment in SegmentWalk(repository, previous, start).segments(cut):
                 _, changes = await read_segment(repository, segment)
-                rows = [(stamp, row) for stamp, row in changes if self._reached < stamp <= cut]
+                rows = [(stamp, row) for stamp, row in changes if self._applied_until < stamp <= cut]
                 await self._draft.apply_rows(rows)
                 await self._pace.throttle(0)
-                await self._advance(replace(self._cursor, reached=max(self._reached, segment.watermark)), len(rows))
-        return self._reached > before
+                await self._advance(
+                    replace(self._cursor, reached=max(self._applied_until, segment.watermark)), len(rows)
+                )
+        return self._applied_until > before
 
     async def _advance(self, cursor: Cursor, rows: int) -> None:
         self._cursor = replace(cursor, rows=cursor.rows + rows)

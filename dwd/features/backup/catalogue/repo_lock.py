@@ -135,7 +135,7 @@ async def acquire_shared(dr: DrContext, repo: str, job: RunningJob) -> None:
         return replace(lock, jobs=tuple(sorted({*lock.jobs, job.id})), waiting=waiting)
 
     if job.id not in (await read_claims(dr, repo)).jobs:
-        await _change(dr, repo, add_claim, fence=job.fence)
+        await _update_lock(dr, repo, add_claim, fence=job.fence)
 
 
 async def release_shared(dr: DrContext, repo: str, job: RunningJob, files: tuple[str, ...]) -> None:
@@ -148,7 +148,7 @@ async def release_shared(dr: DrContext, repo: str, job: RunningJob, files: tuple
         others = tuple(job_id for job_id in lock.jobs if job_id != job.id)
         return replace(lock, jobs=others, waiting={**lock.waiting, job.id: files})
 
-    await _change(dr, repo, drop_claim, fence=job.fence)
+    await _update_lock(dr, repo, drop_claim, fence=job.fence)
 
 
 @asynccontextmanager
@@ -179,7 +179,7 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
             release(lock), shipped={folder: stamp for folder, stamp in highest.items() if evicted.get(folder) != stamp}
         )
 
-    entered = await _change(dr, repo, acquire)
+    entered = await _update_lock(dr, repo, acquire)
     lease = RepoLease(entered.generation, visitor)
     renewing = dr.objects.tasks.spawn(_keep_renewing_lease(dr, repo, visitor), name="backup.visit")
     try:
@@ -189,9 +189,9 @@ async def repo_lease(dr: DrContext, repo: str, visitor: str) -> AsyncIterator[Re
         finally:
             _ = renewing.cancel()
     except Exception:
-        await _change(dr, repo, release)
+        await _update_lock(dr, repo, release)
         raise
-    _require_unpruned(await _change(dr, repo, commit), repo, lease)
+    _require_unpruned(await _update_lock(dr, repo, commit), repo, lease)
 
 
 async def protect_segment(dr: DrContext, repo: str, stay: RepoLease, path: str, files: tuple[str, ...]) -> None:
@@ -202,14 +202,14 @@ async def protect_segment(dr: DrContext, repo: str, stay: RepoLease, path: str, 
         _require_unpruned(lock, repo, stay)
         return replace(lock, pending=(*_drop_pending(lock, [stay.pending, new]).pending, new)[-PENDING_MAX:])
 
-    await _change(dr, repo, add_pending)
+    await _update_lock(dr, repo, add_pending)
     stay.pending = new
 
 
 async def forget_pending(dr: DrContext, repo: str, job: RunningJob, segments: Collection[PendingSegment]) -> None:
     """Stops protecting pending segments that no backup would need."""
     if segments:
-        await _change(dr, repo, lambda lock: _drop_pending(lock, segments), fence=job.fence)
+        await _update_lock(dr, repo, lambda lock: _drop_pending(lock, segments), fence=job.fence)
 
 
 async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
@@ -227,7 +227,7 @@ async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
             )
         return replace(lock, closed_by=job.id, generation=lock.generation + (not lock.visitors))
 
-    while (await _change(dr, repo, lock_exclusively, fence=job.fence)).visitors:
+    while (await _update_lock(dr, repo, lock_exclusively, fence=job.fence)).visitors:
         await job.report(blocker="the archiver to finish an upload")
         await job.wait(0.5)
 
@@ -247,7 +247,7 @@ async def release_exclusive(dr: DrContext, repo: str, job: RunningJob) -> bool:
         held = lock.closed_by == job.id
         return replace(lock, closed_by=None) if held else lock
 
-    await _change(dr, repo, unlock, fence=job.fence)
+    await _update_lock(dr, repo, unlock, fence=job.fence)
     return held
 
 
@@ -263,12 +263,12 @@ async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: With
             )
         return replace(lock, owed=owed)
 
-    await _change(dr, repo, set_withdrawal, fence=job.fence)
+    await _update_lock(dr, repo, set_withdrawal, fence=job.fence)
 
 
 async def clear_deferred_markers(dr: DrContext, repo: str, generation: int) -> None:
     """Clears the record of a prune's unwritten removal markers, if the lock still has that generation."""
-    await _change(dr, repo, lambda lock: replace(lock, owed=None) if lock.generation == generation else lock)
+    await _update_lock(dr, repo, lambda lock: replace(lock, owed=None) if lock.generation == generation else lock)
 
 
 def _merge_highest(some: Mapping[str, int], others: Mapping[str, int]) -> dict[str, int]:
@@ -299,11 +299,11 @@ async def _keep_renewing_lease(dr: DrContext, repo: str, visitor: str) -> None:
     while True:
         await asyncio.sleep(RENEW_SECONDS)
         with suppress(DwError):  # releasing the lease shows whether the claim was lost
-            if visitor not in (await _change(dr, repo, extend)).visitors:
+            if visitor not in (await _update_lock(dr, repo, extend)).visitors:
                 return
 
 
-async def _change(
+async def _update_lock(
     dr: DrContext, repo: str, change: Callable[[RepoLock], RepoLock], *, fence: Fence | None = None
 ) -> RepoLock:
     record = await repo_locks(dr).find(repo)

@@ -40,6 +40,6 @@ class Timetable:
             hint = f"specify {', '.join(_NICKNAMES)}, or a five-field cron expression such as '30 2 * * *'"
             raise InvalidArgument("dr.schedule", f"{self.cron[:64]!r} is not a valid schedule", hint=hint) from None
 
-    def is_open(self, unix_ms: int) -> bool:
+    def is_in_start_window(self, unix_ms: int) -> bool:
         """Returns whether work may begin at this time."""
         return not self.window_seconds or self.next_after(unix_ms - self.window_seconds * 1000) <= unix_ms

@@ -95,11 +95,11 @@ class PruneKind:
         await repo_lock.release_exclusive(dr, name, job)
         repository = await open_named_repo(dr, name, writable=True)
         scan = RepoScan(repository, job.report)
-        await self._mark(job, repository, scan)  # most is read here, while the archiver goes on
+        await self._mark_files_to_keep(job, repository, scan)  # most is read here, while the archiver goes on
         await scan.list_archive()
         await self._wait_for_exclusive_lock(job)
         try:
-            pruning = await self._mark(job, repository, scan)
+            pruning = await self._mark_files_to_keep(job, repository, scan)
             await scan.list_target()
             await scan.recheck_damaged_files()
             claims = await repo_lock.read_claims(dr, name)
@@ -107,7 +107,7 @@ class PruneKind:
             unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
-            await _require_held_readable(repository)
+            await _check_held_backups(repository)
             await self._retire_backups(job, repository, scan, pruning)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
@@ -170,7 +170,7 @@ class PruneKind:
         )
         await verification_records(self._dr, job.arguments["repo"]).put(PRUNE, verdict, fence=job.fence)
 
-    async def _mark(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
+    async def _mark_files_to_keep(self, job: RunningJob, repository: Repository, scan: RepoScan) -> PrunePlan:
         """Marks the files to keep, and returns the part of the plan that still applies.
 
         Backups are spared if a legal hold or a longer retention was set after the plan was made.
@@ -219,7 +219,7 @@ class PruneKind:
             await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=owed.packs if owed else ()))
             await _retire_by_deleting(job, repository, scan, what)
         await _delete(job, repository, owed.packs if owed else ())
-        async for files in batches(scan.unused_files()):
+        async for files in batches(scan.iter_unused_files()):
             if swept := [file.path for file in files if _is_prunable(file.path)]:
                 await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=tuple(filter(_is_pack, swept))))
                 await _delete(job, repository, swept)
@@ -248,7 +248,7 @@ class PruneKind:
 
         await write_removal_markers(repository, what, lambda: job.report(flush=True))
         doomed = deleted
-        async for files in batches(scan.unused_files()):
+        async for files in batches(scan.iter_unused_files()):
             swept = [file.path for file in files if _is_prunable(file.path)]
             doomed |= bool(swept)
             await process_in_batches(list(filter(_is_pack, swept)), mark_for_deletion, job.report)
@@ -279,7 +279,7 @@ async def _retire_by_deleting(job: RunningJob, repository: Repository, scan: Rep
                     "backup.target_full", message, hint="add space to the target, or allow deletions"
                 ) from error
     if not await _try_write_markers(job, repository, what):
-        async for files in batches(scan.unused_files()):
+        async for files in batches(scan.iter_unused_files()):
             await _delete(
                 job, repository, [file.path for file in files if isinstance(parse_archive_path(file.path), Segment)]
             )
@@ -316,7 +316,7 @@ async def _delete_unused_files(job: RunningJob, repository: Repository, scan: Re
             with suppress(PermissionDenied):
                 await target.delete(mark)
 
-    async for files in batches(scan.unused_files()):
+    async for files in batches(scan.iter_unused_files()):
         await process_in_batches(files, delete, lambda: job.report(done=freed))
     async for marks in batches(target.files(CONDEMNED)):
         await process_in_batches([mark.path for mark in marks], delete_mark, job.report)
@@ -324,7 +324,7 @@ async def _delete_unused_files(job: RunningJob, repository: Repository, scan: Re
     return f"deleted {counted(deleted, 'file')} ({format_bytes(freed)}){left}"
 
 
-async def _require_held_readable(repository: Repository) -> None:
+async def _check_held_backups(repository: Repository) -> None:
     """Checks that each backup under legal hold has a readable file list. Raises Corrupt, even with --force."""
     reader = Reader(repository)
     async for hold in repository.target.files("holds/"):

@@ -159,7 +159,7 @@ class RepoScan:
                 del bases[0]
             for base, until in zip(bases, [*(backup.cut for backup in bases[1:]), FOR_EVER], strict=True):
                 await self._mark_segments(base, until, min(until, promised.get(folder, 0)))
-            await self._mark_rest(bases)
+            await self._mark_other_archive_files(bases)
 
     def would_need_segment(self, path: str) -> bool:
         """Returns whether a segment at `path` would belong to an archive that the last `mark` call kept."""
@@ -181,7 +181,7 @@ class RepoScan:
                 with suppress(Corrupt):
                     paths += read_segment_packs(await self._repository.load(path))
             statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
-            await self._run(statement, ((needed, "an unfinished backup") for needed in paths))
+            await self._execute_sql(statement, ((needed, "an unfinished backup") for needed in paths))
 
     async def list_archive(self) -> None:
         """Lists the `archive/` folder in advance, because it is the slowest part of `list_target`.
@@ -202,7 +202,7 @@ class RepoScan:
 
     async def recheck_damaged_files(self) -> None:
         """Rereads the needed files that were marked as unusable, and reports those that are still damaged."""
-        async for file in self.unusable_files():
+        async for file in self.iter_unusable_files():
             await self.check(file)
 
     async def check(self, file: ScannedFile) -> None:
@@ -213,21 +213,23 @@ class RepoScan:
         except (Corrupt, VersionRefused) as error:
             self._record_finding(error, file.describe_damage(error))
 
-    def needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
+    def iter_needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
         return self._select_files("first NOT NULL AND size NOT NULL", after)
 
-    def unusable_files(self) -> AsyncIterator[ScannedFile]:
+    def iter_unusable_files(self) -> AsyncIterator[ScannedFile]:
         """Yields the needed files that are marked as damaged or due for deletion."""
         return self._select_files(f"first NOT NULL AND '{CONDEMNED}' || path IN (SELECT path FROM files)")
 
-    def unused_files(self) -> AsyncIterator[ScannedFile]:
+    def iter_unused_files(self) -> AsyncIterator[ScannedFile]:
         """Yields in order the files that nothing needs."""
         return self._select_files("first IS NULL")
 
     async def count_files(self, *, needed: bool) -> tuple[int, int]:
         """Returns the count and total bytes of the needed files, or of the unused files if `needed` is false."""
-        rows = await self._run("SELECT count(size), total(size) FROM files WHERE (first NOT NULL) = ?", [(needed,)])
+        rows = await self._execute_sql(
+            "SELECT count(size), total(size) FROM files WHERE (first NOT NULL) = ?", [(needed,)]
+        )
         return rows[0][0], int(rows[0][1])
 
     async def _list_folder(self, folder: str) -> None:
@@ -239,7 +241,7 @@ class RepoScan:
                     "the repository" if file.path.startswith(_ALWAYS_NEEDED) and parse_path_number(file.path) else None
                 )
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
-            await self._run(statement, rows)
+            await self._execute_sql(statement, rows)
 
     async def _is_ended(self, manifest: Manifest) -> bool:
         """Returns whether a prune has ended the archive that follows this backup.
@@ -267,7 +269,7 @@ class RepoScan:
         if whole:
             self._walked.add(base.number)
 
-    async def _mark_rest(self, bases: Sequence[Manifest]) -> None:
+    async def _mark_other_archive_files(self, bases: Sequence[Manifest]) -> None:
         """Marks the remaining files of an archive as needed.
 
         These are the snapshots of cluster-wide metadata (the control state), and segments that overlap others or follow
@@ -292,7 +294,10 @@ class RepoScan:
     async def _mark(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
         repository, parameters = self._repository, [(source.path,) for source in needers]
         known = {
-            path for (path,) in await self._run("SELECT path FROM files WHERE path = ? AND first NOT NULL", parameters)
+            path
+            for (path,) in await self._execute_sql(
+                "SELECT path FROM files WHERE path = ? AND first NOT NULL", parameters
+            )
         }
         paths: set[str] = set()
 
@@ -312,7 +317,7 @@ class RepoScan:
         await process_in_batches([source for source in needers if source.path not in known], read, self._tick)
         update = "first = coalesce(first, ?2), last = ?2"
         statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"
-        await self._run(statement, ((path, user) for path in paths))
+        await self._execute_sql(statement, ((path, user) for path in paths))
 
     async def _list_segment_files(self, segment: Segment) -> list[str]:
         """Returns the files that a segment needs, and remembers which control state snapshot it references."""
@@ -322,14 +327,14 @@ class RepoScan:
 
     async def _select_files(self, condition: LiteralString, after: str = "") -> AsyncIterator[ScannedFile]:
         statement = f"SELECT * FROM files WHERE path > ? AND {condition} ORDER BY path LIMIT ?"
-        while rows := await self._run(statement, [(after, BATCH)]):
+        while rows := await self._execute_sql(statement, [(after, BATCH)]):
             after = rows[-1][0]
             for path, first, last, size in rows:
                 yield ScannedFile(
                     path=path, size=size or 0, users=(first or "") if first == last else f"{first} to {last}"
                 )
 
-    async def _run(self, statement: LiteralString, values: Iterable[Any]) -> list[Any]:
+    async def _execute_sql(self, statement: LiteralString, values: Iterable[Any]) -> list[Any]:
         await self._tick()
         return await self._database.run(lambda db: db.executemany(statement, values).fetchall())
 

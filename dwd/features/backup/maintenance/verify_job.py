@@ -147,7 +147,7 @@ class _Verification:
         (files, size), (spare, spare_size) = await scan.count_files(needed=True), await scan.count_files(needed=False)
         if deep:
             await self._job.report(total=size)
-            await self._read(repository, scan)
+            await self._verify_contents(repository, scan)
         summary = (
             f"{counted(len(chain.manifests), 'backup')} in {counted(files, 'file')} ({format_bytes(size)})"
             + ", all read" * deep
@@ -160,11 +160,11 @@ class _Verification:
             summary += f"; if a prune was interrupted, run `dwctl backup prune {self._repo}{forget}` to finish it"
         return summary + (f"; unreferenced files: {spare} ({format_bytes(spare_size)})" if spare else "")
 
-    async def _read(self, repository: Repository, scan: RepoScan) -> None:
+    async def _verify_contents(self, repository: Repository, scan: RepoScan) -> None:
         repo = (await require_repo(self._dr, self._repo)).value
         owned = not repo.read_only and repository.config.owner == self._dr.cluster
-        condemned = {file.path async for file in scan.unusable_files()}
-        async for file in scan.needed_files(self._cursor.after):
+        condemned = {file.path async for file in scan.iter_unusable_files()}
+        async for file in scan.iter_needed_files(self._cursor.after):
             await self._heartbeat_or_time_out()
             cursor = self._cursor
             try:

@@ -136,7 +136,7 @@ async def require_empty(target: Target) -> None:
 async def _split_into_volumes(scan: RepoScan, volume_bytes: int) -> AsyncIterator[list[str]]:
     paths: list[str] = []
     used = VOLUME_OVERHEAD_BYTES
-    async for file in scan.needed_files():
+    async for file in scan.iter_needed_files():
         size = file.size + FILE_OVERHEAD_BYTES
         if VOLUME_OVERHEAD_BYTES + size > volume_bytes:
             message = f"{file.path} requires a volume size of at least {format_bytes(VOLUME_OVERHEAD_BYTES + size)}"

@@ -112,12 +112,12 @@ class View:
             if place.pack not in failed:
                 try:
                     box = await self._repository.target.get(place.pack, place.offset, place.length)
-                    return await asyncio.to_thread(self._opened, place, box, block)
+                    return await asyncio.to_thread(self._decrypt_block, place, box, block)
                 except Corrupt as error:
                     failed[place.pack] = error
         return None
 
-    def _opened(self, place: BlobPlace, box: bytes, block: SavedBlock) -> bytes:
+    def _decrypt_block(self, place: BlobPlace, box: bytes, block: SavedBlock) -> bytes:
         """Decrypts a block, and checks its length and checksum. Raises Corrupt."""
         data = self._repository.key.decrypt(place.pack, box, context=BLOB_CONTEXT + block.blob)
         if (len(data), crc32c(data)) != (block.length, block.crc32c):

@@ -283,19 +283,19 @@ class Draft:
                 changed = await self._changes.next_key(last)
             after = last
         pages = sorted(pages + await self._write_pages(waiting), key=lambda page: page.first)
-        return [*pages, await self._written(rest, closed=False)] if rest else pages
+        return [*pages, await self._write_page(rest, closed=False)] if rest else pages
 
     async def _write_pages(self, waiting: list[Sequence[Row]]) -> list[Page]:
         """Writes complete pages concurrently, to hide the target's latency."""
         pages = []
 
         async def write(rows: Sequence[Row]) -> None:
-            pages.append(await self._written(rows, closed=True))
+            pages.append(await self._write_page(rows, closed=True))
 
         await for_each_concurrent(waiting, write, at_once=CALLS_AT_ONCE)
         return pages
 
-    async def _written(self, rows: Sequence[Row], *, closed: bool) -> Page:
+    async def _write_page(self, rows: Sequence[Row], *, closed: bool) -> Page:
         """Writes the rows as one page, and returns the page's description."""
         page, blobs, plain = await asyncio.to_thread(_build_page, rows, closed=closed)
         held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)

@@ -79,7 +79,9 @@ async def list_ended_attempts(dr: DrContext, spec: RestoreSpec, *, before: JobId
         return []
     earlier = [record.value async for record in _attempts(dr).each() if not before or record.value.job < before]
     return [
-        attempt for attempt in earlier if _is_over(dr, attempt) and parse_spec(attempt.arguments).is_same_restore(spec)
+        attempt
+        for attempt in earlier
+        if _has_job_ended(dr, attempt) and parse_spec(attempt.arguments).is_same_restore(spec)
     ]
 
 
@@ -122,7 +124,7 @@ async def end_attempt(dr: DrContext, job: JobId) -> None:
     known = {record.value.job: record.value async for record in _attempts(dr).each()}
     if attempt := known.pop(job, None):
         for tracker in sorted({job, attempt.tracker} - {remaining.tracker for remaining in known.values()}):
-            await _close(dr, attempt, tracker)
+            await _close_tracker(dr, attempt, tracker)
         await _attempts(dr).remove(zero_padded_name(job))
 
 
@@ -150,8 +152,8 @@ class AttemptSweeper:
             return Progress.IDLE
         restores: dict[JobId, list[Attempt]] = {}
         for record in [record async for record in _attempts(dr).each()]:
-            if not (attempt := record.value).swept and _is_over(dr, attempt):
-                await _close(dr, attempt, attempt.job)
+            if not (attempt := record.value).swept and _has_job_ended(dr, attempt):
+                await _close_tracker(dr, attempt, attempt.job)
                 await _attempts(dr).put(record.name, attempt := replace(attempt, swept=True), expected=record.revision)
             restores.setdefault(attempt.tracker, []).append(attempt)
         idle = [attempts for attempts in restores.values() if all(member.swept for member in attempts)]
@@ -166,14 +168,14 @@ class AttemptSweeper:
         if not first.untracked:
             if newer >= RESTORES_MAX:
                 why = f"only the last {RESTORES_MAX} unfinished restores are tracked"
-            elif await self._is_full(first):
+            elif await self._is_tracker_full(first):
                 why = f"clients deleted more than {DELETIONS_MAX:,} versions in one shard"
             else:
                 return
             await _attempts(dr).put(zero_padded_name(first.job), replace(first, untracked=why))
-        await _close(dr, first, first.tracker)
+        await _close_tracker(dr, first, first.tracker)
 
-    async def _is_full(self, attempt: Attempt) -> bool:
+    async def _is_tracker_full(self, attempt: Attempt) -> bool:
         dr, spec = self._dr, parse_spec(attempt.arguments)
         query = InspectVersions(job=attempt.tracker, bucket="", sought=(), count_up_to=DELETIONS_MAX + 1)
         for group in shards_of(dr, spec):
@@ -192,13 +194,13 @@ class AttemptSweeper:
             await end_attempt(dr, attempt.job)
 
 
-async def _close(dr: DrContext, attempt: Attempt, tracker: JobId) -> None:
+async def _close_tracker(dr: DrContext, attempt: Attempt, tracker: JobId) -> None:
     for group in shards_of(dr, parse_spec(attempt.arguments)):
         while (await dr.meta.shard(group, CloseVigil(job=tracker), deadline=dr.deadline())).more:
             pass
 
 
-def _is_over(dr: DrContext, attempt: Attempt) -> bool:
+def _has_job_ended(dr: DrContext, attempt: Attempt) -> bool:
     row = dr.meta.view.job(attempt.job)
     return row is None or row.is_finished
 

@@ -24,7 +24,7 @@ from dwd.base.versions import CURRENT, DISPLACED, LATEST, Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.restore.attempts import Attempt, list_open_restores
-from dwd.features.backup.restore.core.items import Item, fitted
+from dwd.features.backup.restore.core.items import Item, fit_to_bucket
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, parse_spec
 from dwd.features.backup.restore.planner import BEGIN, OBJECTS, SETTINGS
 from dwd.features.backup.restore.source import Source
@@ -188,7 +188,7 @@ class _BackupSource:
         async with _as_retryable(self._source.dr, self._deadline):
             writer = VersionWriter(self._source, self._row, self._propose, self._budget)
             async for first in iter_latest_pending(self._source, [self._item]):
-                await writer.fill([fitted(first, self._row, self._source.spec.versions)])
+                await writer.fill([fit_to_bucket(first, self._row, self._source.spec.versions)])
             await writer.fill([self._item])
 
     async def _propose(self, group: GroupId, command: ShardCommand) -> Receipt:
@@ -210,7 +210,7 @@ async def _find_pending_item(source: Source, row: BucketRow, key: str, version: 
                 raise _make_still_restoring_error()
             if row.created > source.started and row.owner != await source.owner_of(bucket):
                 return
-            yield [fitted(item, row, source.spec.versions) for item in batch if not item.is_conflict_record]
+            yield [fit_to_bucket(item, row, source.spec.versions) for item in batch if not item.is_conflict_record]
 
     item = await find_pending_version(source, iter_servable_items(), version)
     if item and item.saved.lacks_data:

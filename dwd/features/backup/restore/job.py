@@ -23,7 +23,7 @@ from dwd.features.backup.repository.archive import FOR_EVER
 from dwd.features.backup.repository.reader import read_named_key_states
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore import attempts, history, records
-from dwd.features.backup.restore.core.items import Item, check_destination_key, fitted
+from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
 from dwd.features.backup.restore.history import Proof, Restoration, restorations
 from dwd.features.backup.restore.planner import (
@@ -87,7 +87,7 @@ class RestoreKind:
         del force
         spec, view = parse_spec(arguments), None
         try:
-            view = await self._view(spec)
+            view = await self._open_view(spec)
             return await self._plan(spec, view)
         except DwError as error:
             is_of_cluster = error.code.startswith(("meta.", "raft.", "rpc."))
@@ -110,7 +110,7 @@ class RestoreKind:
         pending = not spec.scope.bucket and await pending_restores(self._dr).find(spec.repo) is not None
         return pending or bool(await attempts.list_ended_attempts(self._dr, spec))
 
-    async def _view(self, spec: RestoreSpec) -> View:
+    async def _open_view(self, spec: RestoreSpec) -> View:
         """Opens the requested backup state. If continuous backup is not that far yet, waits for it and tries again."""
         reader = await self._sources.reader(spec.repo)
         try:
@@ -135,14 +135,14 @@ class RestoreKind:
 
     async def run(self, job: RunningJob) -> None:
         if job.step_name == GIVE_UP:
-            await self._give_up(job)
+            await self._abandon(job)
             return
         if job.step_name == BEGIN:
             await self._begin(job)
             return
         source = await self._sources.get_source(job.id, job.arguments)
         if job.step_name == SETTINGS:
-            await self._settle(job, source)
+            await self._restore_control_state(job, source)
         else:
             await self._process_items(job, source)
 
@@ -206,7 +206,7 @@ class RestoreKind:
             while (await job.shard(group, CloseVigil(job=job.id))).more:
                 await job.report()
 
-    async def _give_up(self, job: RunningJob) -> None:
+    async def _abandon(self, job: RunningJob) -> None:
         dr, spec = self._dr, parse_spec(job.arguments)
         await clear_pending_state(dr, job, spec)
         await self.cancelled(job)
@@ -245,7 +245,7 @@ class RestoreKind:
         )
         await self._save_record(job, record)
 
-    async def _settle(self, job: RunningJob, source: Source) -> None:
+    async def _restore_control_state(self, job: RunningJob, source: Source) -> None:
         """Restores the saved cluster-wide metadata, such as buckets, users and settings."""
         dr, spec, settings = self._dr, source.spec, Settings(source)
         await dr.meta.refresh_view(deadline=dr.deadline())
@@ -303,7 +303,7 @@ class RestoreKind:
         async for batch in source.batches(cursor.after):
             items, deleted = [item for item in batch if item.is_restorable], list[Item]()
             if items and (row := await self._prepare_bucket(job, source, items)):
-                items = [fitted(item, row, source.spec.versions) for item in items]
+                items = [fit_to_bucket(item, row, source.spec.versions) for item in items]
                 if job.step_name == OBJECTS:
                     await self._write_items(job, source, row, items)
                 else:
@@ -328,7 +328,7 @@ class RestoreKind:
         async for first in iter_latest_pending(source, items):
             row = await self._prepare_bucket(job, source, [first]) or row
             await VersionWriter(source, row, job.shard, self._sources.budget).fill(
-                [fitted(first, row, source.spec.versions)]
+                [fit_to_bucket(first, row, source.spec.versions)]
             )
         writer = VersionWriter(source, row, job.shard, self._sources.budget)
         await writer.fill(items)

@@ -18,7 +18,7 @@ from dwd.base.ids import Stamp, job_name
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.base.versions import Versioning
 from dwd.features.backup.core.saved import SavedBlock, Scope
-from dwd.features.backup.restore.core.items import Item, check_destination_key, fitted, look_alike
+from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket, look_alike
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source
@@ -105,7 +105,7 @@ async def plan_restore(source: Source) -> JobPlan:
 
 def require_restorable(view: ControlView, bucket: str) -> None:
     """Raises if the bucket is strongly consistent, or if this region does not hold all of its data."""
-    if view.pact(bucket):
+    if view.get_strong_config(bucket):
         message = f"bucket {bucket} is `strong`: its regions vote on every write, and a restore would bypass that vote"
         raise SafetyRefused(
             "restore.strong", message, hint="restore to another bucket with --to-bucket, or turn `strong` off"
@@ -140,7 +140,9 @@ async def _survey_backup(source: Source) -> _Survey:
         if row := dr.meta.view.bucket(batch[0].bucket):
             if not row.object_lock:
                 survey.unlocked += sum(item.content.lock.forbids_deletion(dr.clock.unix_ms()) for item in items)
-            items = await _compare(source, row, [fitted(item, row, source.spec.versions) for item in items], survey)
+            items = await _compare(
+                source, row, [fit_to_bucket(item, row, source.spec.versions) for item in items], survey
+            )
         survey.missing += len(items)
         for item in items:
             survey.missing_bytes += item.content.size

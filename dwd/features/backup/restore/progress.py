@@ -74,7 +74,7 @@ def why_not_ready(dr: DrContext) -> str:
     An instant restore serves reads from the backup for objects that are not restored yet. The cluster counts as ready
     once those reads work, because the operator who chose that mode accepts incomplete listings.
     """
-    if (why := why_pending(dr)) and any(_is_reading_through(row) for row in _list_running(dr)):
+    if (why := why_pending(dr)) and any(_serves_reads_from_backup(row) for row in _list_running(dr)):
         return ""
     return why
 
@@ -97,7 +97,7 @@ def status_lines(dr: DrContext) -> Iterator[str]:
 async def clear_pending_state(dr: DrContext, job: RunningJob, spec: RestoreSpec) -> None:
     """Ends the pending state after a restore of all buckets. With `--versions none`, the cluster is accepted as is."""
     alone = all(row.job == job.id for row in _list_running(dr))
-    if _is_whole(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
+    if _restores_all_buckets(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
         async for record in pending_restores(dr).each():
             await pending_restores(dr).remove(record.name, fence=job.fence)
 
@@ -110,13 +110,13 @@ def _describe_progress(row: JobRow) -> str:
     return f"{job_name(row.job)} is {row.state.name.lower()} at step '{row.step_name}'"
 
 
-def _is_whole(spec: RestoreSpec) -> bool:
+def _restores_all_buckets(spec: RestoreSpec) -> bool:
     return not spec.scope.bucket and spec.versions in {VersionChoice.ALL, VersionChoice.LATEST}
 
 
-def _is_reading_through(row: JobRow) -> bool:
+def _serves_reads_from_backup(row: JobRow) -> bool:
     spec = parse_spec({argument.name: argument.value for argument in row.arguments})
-    return spec.instant and _is_whole(spec) and row.step_name == OBJECTS
+    return spec.instant and _restores_all_buckets(spec) and row.step_name == OBJECTS
 
 
 def manual_steps(source: Source, control: SavedControl) -> tuple[str, ...]:

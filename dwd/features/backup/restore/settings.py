@@ -242,11 +242,11 @@ class Settings:
                 edits.append(SettingEdit(key=name, value=self._fit_profile(Policy(profile=value), name)))
             else:
                 edits.append(SettingEdit(key=name, value=value))
-        yield from self._change(edits)
+        yield from self._plan_settings_change(edits)
 
     def _restore_overrides(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
-        yield from self._change(
+        yield from self._plan_settings_change(
             [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings)]
         )
 
@@ -259,7 +259,7 @@ class Settings:
             if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value
 
-    def _change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
+    def _plan_settings_change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:
         change = ChangeSettings(edits=tuple(edits), by="restore", reason=f"restored from repository {self._spec.repo}")
         yield from build_setting_commands(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
 

@@ -90,7 +90,7 @@ class Source:
         batch: list[Item] = []
         place, weight, size = None, 0, 0
         async for item in self._iter_items(after):
-            here, more = (item.bucket, self.dr.meta.view.group_of(item.bucket, item.slot.key)), item.weight
+            here, more = (item.bucket, self.dr.meta.view.group_of(item.bucket, item.slot.key)), item.command_bytes
             full = len(batch) == PLACEMENTS_MAX or weight + more > COMMAND_BYTES or size >= BATCH_OBJECT_BYTES
             # Ending early with a key keeps its versions in one command, and lets the cursor move.
             enough = max(len(batch) / PLACEMENTS_MAX, weight / COMMAND_BYTES, size / BATCH_OBJECT_BYTES) > 3 / 4

@@ -32,7 +32,7 @@ from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved, Vers
 from dwd.meta.jobs.kinds import LeaseLost
 from dwd.objects.at_rest import encryption_context
 from dwd.objects.core.headers import decode_if_extended
-from dwd.objects.upload import Target, may_have_happened
+from dwd.objects.upload import Target, may_take_effect
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Piece
 from dwd.runtime.budget import ByteBudget
@@ -121,7 +121,7 @@ class VersionWriter:
         job, row = self._source.job, self._row
         dot = make_staging_id(job, over=over)
         query = GetArrived(bucket=row.name, slot=item.slot, dot=dot, list_sizes=item.content.list_sizes)
-        arrived = await self._dr.meta.read_group(self._group(item), query, deadline=self._dr.deadline())
+        arrived = await self._dr.meta.read_group(self._find_shard(item), query, deadline=self._dr.deadline())
         left = (entry for entry in iter_block_offsets(item.saved) if entry[0] >= arrived.offset)
         last_staged: asyncio.Event | None = None
 
@@ -161,15 +161,15 @@ class VersionWriter:
         """Proposes a command. Releases its blocks only if the command certainly had no effect."""
         self._uncommitted -= blocks
         try:
-            await self._propose(self._group(item), command)
+            await self._propose(self._find_shard(item), command)
         except DwError as error:
-            if not may_have_happened(error) and not isinstance(error, LeaseLost):
+            if not may_take_effect(error) and not isinstance(error, LeaseLost):
                 self._uncommitted |= blocks
             if isinstance(error, Conflict) and error.code in _TRANSIENT_CODES:
                 raise Unavailable(error.code, error.message) from error
             raise
 
-    def _group(self, item: Item) -> GroupId:
+    def _find_shard(self, item: Item) -> GroupId:
         return self._dr.meta.view.group_of(item.bucket, item.slot.key)
 
 

@@ -123,7 +123,7 @@ class Classifier:
         """
 
         def edit(old: Classification) -> Classification:
-            if changes.shortens(old, retention) and not shorten:
+            if changes.shortens_retention(old, retention) and not shorten:
                 message = f"this would shorten the retention of {retention.data_class}"
                 raise SafetyRefused("classification.shortening", message, hint="pass --shorten and --reason")
             return changes.with_retention(old, retention)
@@ -197,7 +197,7 @@ class Classifier:
     async def _plan_change(self, bucket: str, edit: Edit) -> tuple[Change, _Stored]:
         old = await self._read_stored(bucket)
         after = edit(old.value)
-        if after.has_retention_or_hold and self._context.meta.view.pact(bucket):
+        if after.has_retention_or_hold and self._context.meta.view.get_strong_config(bucket):
             raise strong_unsupported_error(bucket, "retention and legal holds")
         gains_lock = after.has_retention_or_hold and old.row is not None and not old.row.object_lock
         return Change(bucket=bucket, before=old.value, after=after, gains_lock=gains_lock), old

@@ -39,7 +39,7 @@ class Age:
     days: int
 
     @property
-    def too_old(self) -> bool:
+    def is_too_old(self) -> bool:
         return self.days > AGE_DAYS_MAX[self.kind]
 
 

@@ -147,7 +147,7 @@ class WriteScreen:
         return True
 
     def _classes(self, bucket: str, key: str, headers: ObjectHeaders) -> Classes:
-        return self._view.classification(bucket).classes_of(key, headers.tags)
+        return self._view.classification(bucket).classify_object(key, headers.tags)
 
     def _rules_of(self, bucket: str) -> WriteRules:
         stored = self._view.topology()

@@ -82,7 +82,7 @@ class Assessor:
             is_recent = old is not None and self._clock.unix_ms() - old.value.looked_ms <= OUTAGE_MS
             before = {status.check: status for status in old.value.standings} if old and is_recent else {}
             statuses = [
-                await self._check_status(check, scope, before.get(check), test=test)
+                await self._assess_check(check, scope, before.get(check), test=test)
                 for check in checks_of(scope.framework)
             ]
             if (
@@ -122,7 +122,7 @@ class Assessor:
         self, scope: Scope, old: Kept[ScopeStatus] | None, results: list[CheckStatus]
     ) -> ScopeStatus:
         now = self._clock.unix_ms()
-        before = _by_check(old, now)
+        before = _index_by_check(old, now)
         standings = tuple(_with_since(result, before, now) for result in results)
         status = ScopeStatus(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
         written_ms, confirmed_ms = self._logged.get(scope, (0, now))
@@ -154,7 +154,7 @@ class Assessor:
                         )
                     )
 
-    async def _check_status(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
+    async def _assess_check(self, check: CheckId, scope: Scope, old: CheckStatus | None, *, test: bool) -> CheckStatus:
         for floor in find_unmet_floors(scope, self._meta.view.topology()):
             if floor.check is check:
                 hint = "set it with `dwctl settings set`"
@@ -199,7 +199,7 @@ def _status_from_finding(check: CheckId, scope: Scope, finding: CheckFinding) ->
     return CheckStatus(check=check, scope=scope, state=finding.state, since_ms=0, why=finding.why, hint=finding.hint)
 
 
-def _by_check(record: Kept[ScopeStatus] | None, now_ms: int) -> dict[CheckId, CheckStatus]:
+def _index_by_check(record: Kept[ScopeStatus] | None, now_ms: int) -> dict[CheckId, CheckStatus]:
     return {status.check: status for status in record.value.statuses_at(now_ms)} if record else {}
 
 

@@ -72,7 +72,7 @@ class Enforcer:
         waiting = None if request.door is Interface.S3 else self._check_session(request, guard, switches)
         writes = request.effect is Effect.WRITE and request.who  # anonymous callers are refused anyway
         if waiting is None and guard and writes and self._view.bucket(request.bucket) is None:
-            waiting = self._learn_of_new_buckets()
+            waiting = self._refresh_buckets()
         if waiting is not None:
             return self._wait_and_enforce(waiting, request, guard, switches)
         self._enforce(request, guard, switches)
@@ -84,7 +84,7 @@ class Enforcer:
         await waiting
         self._enforce(request, guard, switches)
 
-    async def _learn_of_new_buckets(self) -> None:
+    async def _refresh_buckets(self) -> None:
         """Refreshes the cached cluster state, because another node may have just created the bucket unencrypted."""
         await self._meta.refresh_view(deadline=self._clock.monotonic() + CALL_SECONDS)
 

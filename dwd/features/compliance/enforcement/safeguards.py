@@ -74,7 +74,7 @@ class Safeguards:
                     CheckId.EGRESS, scope.framework, f"the framework protects {source}, but not the target", hint=hint
                 )
 
-    def backup_policies_covering(self, bucket: str) -> Iterator[tuple[str, str]]:
+    def iter_backup_policies(self, bucket: str) -> Iterator[tuple[str, str]]:
         """Yields (name, repository) for each backup policy that covers the whole bucket.
 
         If `bucket` is empty, it yields the policies that cover the whole cluster.
@@ -165,7 +165,7 @@ class Safeguards:
     def _protect_last_policy(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         for scope in switches.scopes_requiring(CheckId.BACKUPS):
-            if _is_last(request, message.name, [name for name, _ in self.backup_policies_covering(scope.bucket)]):
+            if _is_last(request, message.name, [name for name, _ in self.iter_backup_policies(scope.bucket)]):
                 what = f"{message.name} is the last backup policy that covers {describe_scope(scope)}"
                 raise refusal(CheckId.BACKUPS, scope.framework, what, hint="create another policy first")
 
@@ -181,10 +181,10 @@ def require_encrypted(row: BucketRow | None, guard: Guard) -> None:
     """Raises PermissionDenied if a framework requires encryption and the bucket has it turned off."""
     if row is not None and row.at_rest.encryption is Encryption.OFF and CheckId.ENCRYPTION in guard:
         what = f"writes to {row.name} are not allowed because its encryption is off"
-        raise refusal(CheckId.ENCRYPTION, guard[CheckId.ENCRYPTION], what, hint=how_to_encrypt(row.name))
+        raise refusal(CheckId.ENCRYPTION, guard[CheckId.ENCRYPTION], what, hint=format_encryption_hint(row.name))
 
 
-def how_to_encrypt(bucket: str) -> str:
+def format_encryption_hint(bucket: str) -> str:
     return f"run `dwctl bucket set {bucket} --encryption on`"
 
 

@@ -70,7 +70,7 @@ class Sessions:
         if self._is_active(subject):
             self._mark_active(subject)
             return None
-        return self._ask(subject, framework)
+        return self._recheck_session(subject, framework)
 
     async def sign_in(self, subject: str, framework: Framework | None = None) -> None:
         """Starts a session on all nodes.
@@ -79,7 +79,7 @@ class Sessions:
         `framework` is given, an expired single sign-on session cannot be restarted, and PermissionDenied is raised.
         """
         if framework and self._signed_on_ms(subject) and not self._is_active(subject):
-            await self._ask(subject, framework)
+            await self._recheck_session(subject, framework)
         self._mark_active(subject)
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
@@ -87,7 +87,7 @@ class Sessions:
 
     async def work(self) -> Progress:
         for subject in list(self._unsaved):
-            if self._clock.unix_ms() - self._saved(subject) >= self.limit_ms // WRITES_PER_LIMIT:
+            if self._clock.unix_ms() - self._saved_use_ms(subject) >= self.limit_ms // WRITES_PER_LIMIT:
                 await self._save(subject)
         return Progress.IDLE
 
@@ -97,14 +97,14 @@ class Sessions:
             if self._meta.view.api_token(record.name.split("/")[1]) is None:
                 await self._records.remove(record.name)
 
-    async def _ask(self, subject: str, framework: Framework) -> None:
+    async def _recheck_session(self, subject: str, framework: Framework) -> None:
         """Rechecks a session with the control group, since another node may have just accepted a sign-in."""
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
                 await self._records.find(f"{subject}/")
         if self._is_active(subject):
             self._mark_active(subject)
-        elif self._local_use_ms(subject) or self._saved(subject):
+        elif self._local_use_ms(subject) or self._saved_use_ms(subject):
             what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
             hint = "sign in again: run `dwctl login`" if self._signed_on_ms(subject) else _AGAIN
             raise refusal(CheckId.LOGOFF, framework, what, hint=hint)
@@ -124,7 +124,7 @@ class Sessions:
 
     def _is_active(self, subject: str) -> bool:
         ended_ms = self._clock.unix_ms() - self.limit_ms
-        return self._local_use_ms(subject) > ended_ms or self._saved(subject) > ended_ms
+        return self._local_use_ms(subject) > ended_ms or self._saved_use_ms(subject) > ended_ms
 
     def _local_use_ms(self, subject: str) -> int:
         return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._signed_on_ms(subject)
@@ -135,5 +135,5 @@ class Sessions:
         row = self._meta.view.api_token(name) if kind == "token" else None
         return stamp_ms(row.created) if row is not None and row.created_by.startswith(SINGLE_SIGN_ON) else 0
 
-    def _saved(self, subject: str) -> int:
+    def _saved_use_ms(self, subject: str) -> int:
         return max((use.value.at_ms for use in self._records.read_local(self._meta.view, f"{subject}/")), default=0)

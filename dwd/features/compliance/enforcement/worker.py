@@ -59,10 +59,10 @@ class ComplianceWorker:
             self._left = list(dict.fromkeys((*get_enabled_frameworks(view).scopes, *self.violations)))
             await self._sweep()
         if self._left:
-            await self._settle(self._left.pop())
+            await self._assess_or_close(self._left.pop())
         return Progress.BUSY if self._left else Progress.IDLE
 
-    async def _settle(self, scope: Scope) -> None:
+    async def _assess_or_close(self, scope: Scope) -> None:
         """Assesses a scope, or ends its history if the framework was disabled through the API.
 
         A framework that was disabled by a direct database edit is recorded as violated instead.

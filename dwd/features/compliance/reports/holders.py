@@ -74,7 +74,7 @@ class Holders:
         owners = {key: holder.person async for key, holder in self._access.holders.each()}
         entries = []
         for account in accounts:
-            keys = await self._keys(account.name) if account.kind == "user" else []
+            keys = await self._list_enabled_keys(account.name) if account.kind == "user" else []
             credentials = [account.name] if account.kind == "token" else keys
             persons = (
                 [account.name] if account.kind == "operator" else [owners[key] for key in credentials if key in owners]
@@ -121,7 +121,7 @@ class Holders:
                 granted[f"person/{grant.person}"].append(right)
         return granted
 
-    async def _keys(self, user: str) -> list[str]:
+    async def _list_enabled_keys(self, user: str) -> list[str]:
         keys = (await self._meta.read(ListAccessKeys(user=user), deadline=self._deadline())).keys
         return [row.access_key for row in keys if row.standing is Standing.ENABLED]
 

@@ -38,7 +38,7 @@ from dwd.features.compliance.reports.core.reviews import (
     Stage,
     check_review_schedule,
     decide_overdue_entries,
-    reason_to_spare,
+    find_reason_to_keep,
 )
 from dwd.features.compliance.reports.holders import CANARY, Holders
 from dwd.features.compliance.settings import REVIEW_INTERVAL
@@ -137,7 +137,7 @@ class Reviews:
         pages = await self._record_decisions(
             pages, {entry.holder: (Decision.ATTESTED, note) for entry in chosen}, by=by
         )
-        return await self._settle(head, pages, {*holders, *(entry.holder for entry in chosen)})
+        return await self._revoke_expiring(head, pages, {*holders, *(entry.holder for entry in chosen)})
 
     async def expire(self, holders: frozenset[str], *, note: str, by: str) -> tuple[Review, list[Entry]]:
         """Revokes the holders' access immediately. Raises SafetyRefused, or the errors of `attest`."""
@@ -149,13 +149,13 @@ class Reviews:
         chosen = _select_undecided(_flatten_pages(pages), holders, Decision.EXPIRING, Decision.EXPIRED, Decision.GONE)
         staying = [account for account in await self.holders.list_accounts() if account.holder not in holders]
         for entry in chosen:
-            if why := reason_to_spare(entry, staying):
+            if why := find_reason_to_keep(entry, staying):
                 hint = "attest the access, or resolve this first"
                 raise SafetyRefused("review.spared", f"cannot expire the access of {entry.holder}: {why}", hint=hint)
         pages = await self._record_decisions(
             pages, {selected.holder: (Decision.EXPIRING, note) for selected in chosen}, by=by
         )
-        return await self._settle(head, pages, holders)
+        return await self._revoke_expiring(head, pages, holders)
 
     async def cancel(self, *, by: str) -> Review:
         """Cancels the open review, so that it revokes no more access. Raises NotFound.
@@ -171,7 +171,7 @@ class Reviews:
             return
         pages = await self._read_pages(head)
         decisions = decide_overdue_entries(_flatten_pages(pages), await self.holders.list_accounts())
-        await self._settle(head, await self._record_decisions(pages, decisions, by=CLUSTER), ())
+        await self._revoke_expiring(head, await self._record_decisions(pages, decisions, by=CLUSTER), ())
 
     async def _record_decisions(self, pages: _Pages, decisions: dict[str, tuple[Decision, str]], *, by: str) -> _Pages:
         """Records the decisions and returns the updated pages."""
@@ -185,7 +185,9 @@ class Reviews:
             written[name] = await self._update_page(name, page, decided, while_in=UNDECIDED)
         return written
 
-    async def _settle(self, head: Kept[_Head], pages: _Pages, shown: Collection[str]) -> tuple[Review, list[Entry]]:
+    async def _revoke_expiring(
+        self, head: Kept[_Head], pages: _Pages, shown: Collection[str]
+    ) -> tuple[Review, list[Entry]]:
         """Revokes the expiring access, and finishes the review if nothing is left to decide."""
         in_force = {(entry.holder, entry.created) for entry in await self.holders.list_accounts()}
         for name, page in pages.items():

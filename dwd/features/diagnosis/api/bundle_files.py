@@ -62,7 +62,7 @@ async def _dump_machine(context: FeatureContext) -> bytes:
         name_of(context, node): "" if route.via is None else name_of(context, route.via)
         for node, route in context.routes.detours().items()
     }
-    for add in await MACHINE_FACTS.in_use(context):
+    for add in await MACHINE_FACTS.load_active(context):
         machine = add(context, machine)
     return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
 

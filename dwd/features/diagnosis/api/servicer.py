@@ -31,7 +31,7 @@ from dwd.features.diagnosis.core.doctor import Result, all_checks, evaluate_chec
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.points import DOCTOR_CHECKS
 from dwd.meta.core.control.events.commands import ListEvents
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.pb.admin.v1 import diagnosis_pb2_grpc
@@ -71,10 +71,10 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return await read_local_traffic(self._context)
 
     async def GetPiece(self, request: pb.GetPieceRequest, context: Context) -> pb.Piece:
-        return await bundle_files.fetch_bundle_file(self._context, self._node(request.node), request.name)
+        return await bundle_files.fetch_bundle_file(self._context, self._resolve_node(request.node), request.name)
 
     async def MeasurePart(self, request: pb.MeasurePartRequest, context: Context) -> pb.MeasurePartReply:
-        return await self._measurer.measure(self._node(request.node), request.part)
+        return await self._measurer.measure(self._resolve_node(request.node), request.part)
 
     async def ShowLinks(self, request: pb.ShowLinksRequest, context: Context) -> pb.ShowLinksReply:
         return await links.collect_links(self._context)
@@ -85,7 +85,7 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:
         return pb.PingReply()
 
-    def _node(self, name: str) -> NodeId:
+    def _resolve_node(self, name: str) -> NodeId:
         """Returns the ID of the named node. Raises NotFound.
 
         An empty name means this node. An empty name and this node's own ID work even if the node has no copy of the
@@ -93,7 +93,7 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         """
         if name in {"", hex_id(self._context.node)}:
             return self._context.node
-        return node_named(self._context.meta.view.topology(), name).node
+        return resolve_node(self._context.meta.view.topology(), name).node
 
 
 async def gather_overview(context: FeatureContext) -> pb.Overview:
@@ -164,7 +164,7 @@ async def run_checks(context: FeatureContext, skip: frozenset[str]) -> pb.RunChe
 
     Raises InvalidArgument for an unknown check, or Unavailable if this node has no copy of the cluster topology.
     """
-    added = await DOCTOR_CHECKS.in_use(context)
+    added = await DOCTOR_CHECKS.load_active(context)
     checks = all_checks(added)
     if unknown := skip - {check.name for check in checks}:
         hint = "run `dwctl doctor --all` to list the checks"

@@ -30,7 +30,7 @@ class Figure:
     basis: str = ""
 
     @property
-    def met(self) -> bool:
+    def is_met(self) -> bool:
         return self.seconds is not None and self.seconds <= self.objective_seconds
 
     def __str__(self) -> str:
@@ -116,7 +116,7 @@ def with_verdict(report: Report) -> Report:
     """
     failures = (
         *_list_failed_checks(report),
-        *(f"{name} is {figure}" for name, figure in report.figures() if not figure.met),
+        *(f"{name} is {figure}" for name, figure in report.figures() if not figure.is_met),
     )
     return replace(report, result=Result.FAILED if failures else Result.PASSED, failures=failures)
 

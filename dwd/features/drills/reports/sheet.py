@@ -79,7 +79,7 @@ def _build_bars(report: Report) -> list[Bar]:
 
 
 def _format_figure(name: str, figure: Figure) -> tuple[str, ...]:
-    verdict = "" if figure.seconds is None else "met" if figure.met else "missed"
+    verdict = "" if figure.seconds is None else "met" if figure.is_met else "missed"
     return (
         name,
         format_recovery_time(figure.seconds),

@@ -54,7 +54,7 @@ class Corruption:
         drill.check("the repair history lists exactly the damaged objects", keys == set(map(str, victims)), evidence)
         await drill.note(f"the repair history lists {len(keys)} repairs", then="a verification")
         check_redundancy(drill, await scratch.dwctl("cluster", "verify", "--pages"))
-        probes.record_rpo(await probes.prove(bucket, "every object is served"), newest=OBJECTS - 1)
+        probes.record_rpo(await probes.verify_objects(bucket, "every object is served"), newest=OBJECTS - 1)
         drill.record_rto("from the corruption until every page was verified again; the scrub was started immediately")
         await drill.note("every page was verified and every object was read")
 

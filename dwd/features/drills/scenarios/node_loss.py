@@ -15,7 +15,7 @@ from dwd.features.drills.injections import Injection, injections, run_child
 from dwd.features.drills.scenarios.probes import BUCKET, Probes, check_redundancy, is_fully_redundant
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
-from dwd.meta.core.control.lookup import node_named
+from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.rows import NodeStanding
 
 OBJECTS = 16
@@ -39,7 +39,7 @@ class KilledNode:
         drill.start_rto_clock()
         await scratch.run_dev_command("kill", "n3")
         await drill.note("scratch node n3 was killed with SIGKILL")
-        await probes.prove(bucket, "every object is served without the node")
+        await probes.verify_objects(bucket, "every object is served without the node")
         await drill.note("the objects were read from the remaining nodes")
         await drill.poll_until("the rebuild", partial(scratch.dwctl, "node", "remove", "n3", "--force", "--yes"))
         await drill.note("n3 was removed with `node remove --force`, and its data was rebuilt")
@@ -53,7 +53,7 @@ class KilledNode:
         )
         await probes.write(bucket)
         probes.record_rpo(
-            await probes.prove(bucket, "old and new objects are served after the rebuild"), newest=OBJECTS - 1
+            await probes.verify_objects(bucket, "old and new objects are served after the rebuild"), newest=OBJECTS - 1
         )
         drill.record_rto("from the node failure until redundancy was verified, and reads and a write succeeded")
 
@@ -83,7 +83,7 @@ class DrainedNode:
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
         del scratch
         dr, job = self._dr, drill.job
-        node = node_named(dr.meta.view.topology(), drill.spec.node)
+        node = resolve_node(dr.meta.view.topology(), drill.spec.node)
         injection = Injection(job=job.id, what=f"node {node.name} is out of service", node=node.node)
         await injections(dr).put(drill.report.job, injection, fence=job.fence)
         await drill.note(f"a drain of node {node.name} in this cluster was requested")

@@ -50,7 +50,7 @@ class Probes:
                 raise ValueError(f"object {number} was served with incorrect data")
         return absent
 
-    async def prove(self, bucket: RemoteBucket, claim: str) -> list[int]:
+    async def verify_objects(self, bucket: RemoteBucket, claim: str) -> list[int]:
         """Reads all test objects back, and returns the numbers of the missing objects.
 
         It adds a check with the description `claim` to the report. The check passes if no object is missing.
@@ -68,7 +68,7 @@ class Probes:
         self._drill.record_rpo(self.acknowledged[newest] - since, RPO_BASIS)
 
 
-async def new_bucket(drill: DrillRun, scratch: ScratchCluster) -> str:
+async def create_test_bucket(drill: DrillRun, scratch: ScratchCluster) -> str:
     """Creates a bucket in a restored cluster, with a name that no client can have taken, and returns the name."""
     name = f"{BUCKET}-{drill.report.began_unix_ms}"
     await scratch.dwctl("bucket", "create", name)

@@ -10,7 +10,7 @@ from dwd.base.units import KIB
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
-from dwd.features.drills.scenarios.probes import Probes, new_bucket
+from dwd.features.drills.scenarios.probes import Probes, create_test_bucket
 from dwd.features.drills.scenarios.sources import plan_restore_source, restore_into
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
@@ -39,7 +39,7 @@ class QuorumLoss:
             await restore_into(drill, scratch, nodes=3)
         else:
             await scratch.up("--nodes", "3")
-        name = await new_bucket(drill, scratch)
+        name = await create_test_bucket(drill, scratch)
         probes, bucket = Probes(drill, KIB), scratch.bucket(name)
         await probes.write(bucket, SETTLED)
         before = await _count_objects(drill, scratch)

@@ -124,9 +124,9 @@ class CutRegion:
         evidence = f"at least {estimate} changes were reported at risk; {lost} objects were missing"
         drill.check("the estimate warned of the loss", estimate > 0, evidence)
         await drill.poll_until("the failback", partial(in_west, "failover", "back", "east", "--yes"))
-        await probes.prove(west, "the missing objects reach west once east returns")
+        await probes.verify_objects(west, "the missing objects reach west once east returns")
         await probes.write(east)
-        await probes.prove(east, "after the failback, east accepts writes and has every object")
+        await probes.verify_objects(east, "after the failback, east accepts writes and has every object")
 
 
 class PlannedMove:
@@ -150,7 +150,7 @@ class PlannedMove:
             if health is not Health.HEALTHY or region.successor:
                 message = f"region {region.name}: {'; '.join(evidence) or 'already failed over'}"
                 raise SafetyRefused("drill.tolerance", message, hint="see `dwctl region health`")
-        if not (await Canaries(self._dr).latest_page()).every_seconds:
+        if not (await Canaries(self._dr).read_latest_page()).every_seconds:
             raise SafetyRefused("drill.no_canaries", "canaries are disabled", hint="run `dwctl drill canary on` first")
         plan, _ = await self._dr.jobs.plan("region.failover", {"region": spec.region, "to": own}, force=False)
         does = f"the REAL clients of {spec.region} are moved to {own} by a planned failover, then moved back"
@@ -180,7 +180,7 @@ class PlannedMove:
         drill.start_rto_clock()
         moved = await run_child(dr, job, "region.failover", {"region": region, "to": own, "reason": "drill"})
         await drill.note(moved.result)
-        await canaries.write(notes := await canaries.latest_page())
+        await canaries.write(notes := await canaries.read_latest_page())
         drill.check("the other region accepts writes", True, f"{own} acknowledged canary {notes.count}")
         drill.record_rto("from the request until the switch took effect and a canary was acknowledged")
         drill.record_rpo(

@@ -18,7 +18,7 @@ from dwd.features.drills.core.ring import SLOTS, verify_canary_ring
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import UNTOUCHED, DrillPlan, DrillRun
 from dwd.features.drills.escrow import receive_identity
-from dwd.features.drills.scenarios.probes import Probes, fetch, new_bucket
+from dwd.features.drills.scenarios.probes import Probes, create_test_bucket, fetch
 from dwd.features.drills.scenarios.sources import POINT_IN_TIME, plan_restore_source, restore_into
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.features.drills.scratch.directory import DAEMON_BYTES
@@ -40,7 +40,7 @@ class Restore:
             key = "only an escrow identity"
         elif spec.scenario == POINT_IN_TIME:
             what = f"the state as of {spec.at}" if parse_at(spec.at) else "the newest archived state"
-            if not (await canaries.Canaries(self._dr).latest_page()).count:
+            if not (await canaries.Canaries(self._dr).read_latest_page()).count:
                 hint = "run `dwctl drill canary on`, then wait until some canaries are archived"
                 raise Conflict("drill.no_canaries", "no canaries exist to verify a point-in-time restore", hint=hint)
         does = f"{what} in repository {repo} is restored into a scratch node, using {key}"
@@ -56,10 +56,10 @@ class Restore:
         own_scope = source.manifest.scope if source.manifest.cluster == self._dr.cluster else None
         restored = scratch.bucket(canaries.BUCKET)
         await verify_canaries(drill, restored, own_scope, restored_ms=stamp_ms(source.stamp), disaster_ms=disaster_ms)
-        name = await new_bucket(drill, scratch)
+        name = await create_test_bucket(drill, scratch)
         probes, bucket = Probes(drill, 32 * KIB), scratch.bucket(name)
         await probes.write(bucket)
-        await probes.prove(bucket, "the restored cluster accepts writes")
+        await probes.verify_objects(bucket, "the restored cluster accepts writes")
         drill.record_rto("from the start until a new node was restored and verified, and accepted a write")
         await drill.note("the restored cluster served S3 reads and a write")
 
@@ -99,7 +99,7 @@ async def verify_canaries(
     newest, wrong = verify_canary_ring([await fetch(restored, record.key(slot)) for slot in range(SLOTS)])
     evidence = f"canary {due[0]} was acknowledged last, {newest} is the newest restored, {len(wrong)} keys are wrong"
     drill.check(claim, not wrong and newest - due[0] in {0, 1}, evidence)  # the next may have been under way
-    last, recovered_ms = await record.find_newest_before(disaster_ms), await record.acknowledged_at(newest)
+    last, recovered_ms = await record.find_newest_before(disaster_ms), await record.read_ack_time(newest)
     if last and recovered_ms and disaster_ms - last[1] <= canaries.LATE_MS:  # rare or stopped canaries hide a loss
         basis = f"from canary {newest}, the newest restored, to {last[0]}, the last acknowledged before the disaster"
         drill.record_rpo(last[1] - recovered_ms, basis)

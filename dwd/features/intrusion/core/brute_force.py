@@ -55,19 +55,21 @@ class SignInDetectors:
             limit = round_.policy.limits[Detector.BRUTE_FORCE]
             if familiar and not round_.policy.lock_familiar:
                 spared = "this is a known network for the account"
-                self._count(round_, caller, address, count, limit * FAMILIAR_TIMES, spared)
+                self._count_failures(round_, caller, address, count, limit * FAMILIAR_TIMES, spared)
             else:
                 blocked = not familiar and any(
                     round_.lockouts.find("", cidr, round_.now_ms) for cidr in (address, network)
                 )
-                self._count(round_, caller, address, count, 1 if blocked else limit)
+                self._count_failures(round_, caller, address, count, 1 if blocked else limit)
                 # A single address must not get its whole network locked out.
-                self._count(round_, caller, network, min(count, limit), limit * WIDER)
+                self._count_failures(round_, caller, network, min(count, limit), limit * WIDER)
         if not familiar:
             self._count_tried_key(round_, Detector.SPRAYING, caller, caller.credential)
             self._count_failing_address(round_, caller)
 
-    def _count(self, round_: Round, caller: Subject, place: str, count: int, limit: int, spared: str = "") -> None:
+    def _count_failures(
+        self, round_: Round, caller: Subject, place: str, count: int, limit: int, spared: str = ""
+    ) -> None:
         subject = Subject(who=caller.who, credential=caller.credential, place=place)
         total = self._wrong.add(subject.name, count, round_.now_ms)
         if total >= limit:

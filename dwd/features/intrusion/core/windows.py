@@ -32,7 +32,7 @@ class _Window(Generic[Cell]):
         if (cells := self._subjects.pop(subject, None)) is not None:
             self.cells -= SUBJECT_CELLS + len(cells)
 
-    def _take(self, subject: str) -> dict[Cell, int]:
+    def _pop_cells(self, subject: str) -> dict[Cell, int]:
         cells = self._subjects.get(subject, {})
         self.forget(subject)
         return cells
@@ -50,7 +50,7 @@ class Counts(_Window[int]):
     def add(self, subject: str, amount: int, now_ms: int) -> int:
         """Adds `amount` and returns the subject's total in the current window."""
         slot = self._slot(now_ms)
-        cells = _drop_expired(self._take(subject), slot)
+        cells = _drop_expired(self._pop_cells(subject), slot)
         cells[slot] = cells.get(slot, 0) + amount
         self._put(subject, cells)
         return sum(cells.values())
@@ -73,7 +73,7 @@ class Members(_Window[Hashable]):
 
     def add(self, subject: str, member: Hashable, now_ms: int) -> int:
         """Adds a member and returns the number of distinct members in the current window."""
-        cells = self._take(subject)
+        cells = self._pop_cells(subject)
         cells.pop(member, None)
         cells[member] = now_ms
         while cells[oldest := next(iter(cells))] <= now_ms - self._span_ms:

@@ -50,13 +50,13 @@ async def query_metrics(history: ClusterHistory, clock: Clock, request: pb.Query
     if not request.queries:
         raise InvalidArgument("metrics.query", "no query specified", hint="specify a metric in `queries`")
     check_request_limits(request)
-    queries, span = tuple(map(_checked, request.queries)), span_of(request)
+    queries, span = tuple(map(_parse_and_check_query, request.queries)), span_of(request)
     seconds = SPAN_SECONDS if span.point_count > 1 else NOW_SECONDS
     answer = await history.ask(queries, span, clock.monotonic() + seconds)
     return await run_in_steps(_build_reply(queries, span, answer))
 
 
-def _checked(message: pb.MetricQuery) -> Query:
+def _parse_and_check_query(message: pb.MetricQuery) -> Query:
     """Parses a query, fills in its defaults, and checks that the metric supports it.
 
     Raises InvalidArgument and NotFound.

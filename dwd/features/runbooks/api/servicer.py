@@ -122,7 +122,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         row, record = await self._find_job(job), await journal.runs.find(run_record_name(job))
         if record is None:
             if row is None:
-                raise _build_not_found(job)
+                raise _build_not_found_error(job)
             return _encode_unrecorded_run(row)
         reply = _encode_run(record.value, row)
         reply.source = "" if request.brief else record.value.source
@@ -187,7 +187,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         runbooks, job = self._runbooks, parse_job_name(word.job)
         journal, row = Journal(runbooks), await self._find_job(job)
         if (record := await journal.runs.find(run_record_name(job))) is None:
-            raise _build_not_found(job)
+            raise _build_not_found_error(job)
         entries = await journal.entries(job)
         paths = [step.path for step in entries if replies.pending_input(step) == want]
         if not paths and want == replies.ANSWER:
@@ -222,7 +222,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return None
 
 
-def _build_not_found(job: JobId) -> NotFound:
+def _build_not_found_error(job: JobId) -> NotFound:
     return NotFound("runbook.no_run", f"run {job_name(job)} not found", hint="see `dwctl runbook history`")
 
 

@@ -59,7 +59,7 @@ def read_document(source: str) -> Node:
     try:
         wanted = yaml.NodeEvent | yaml.CollectionEndEvent
         events = (event for event in yaml.parse(source, yaml.SafeLoader) if isinstance(event, wanted))
-        documents = list(_nodes(events, {}, 0))
+        documents = list(_parse_nodes(events, {}, 0))
     except yaml.MarkedYAMLError as error:
         raise syntax_error(
             error.problem_mark.line + 1 if error.problem_mark else 1, f"invalid YAML: {error.problem}"
@@ -71,7 +71,7 @@ def read_document(source: str) -> Node:
     return documents[0]
 
 
-def _nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -> Iterator[Node]:
+def _parse_nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -> Iterator[Node]:
     """Yields the nodes up to the end of the present collection."""
     for event in events:
         kind, line = type(event).__name__, event.start_mark.line + 1
@@ -92,7 +92,9 @@ def _nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -
             value = event.value if event.style else _parse_scalar(event.value)
             node = Node(value=value, line=line, weight=NODE_WEIGHT + len(event.value.encode()))
         else:
-            node = _build_collection(list(_nodes(events, anchors, depth + 1)), line, keyed=kind == "MappingStartEvent")
+            node = _build_collection(
+                list(_parse_nodes(events, anchors, depth + 1)), line, keyed=kind == "MappingStartEvent"
+            )
         anchors[event.anchor] = node
         yield node
 

@@ -170,7 +170,7 @@ class _Reader:
         step = Step(
             id=name,
             action=action,
-            title=self._text(fields, "title", names),
+            title=self._parse_template(fields, "title", names),
             condition=self._parse_expression(fields, "if", names),
             for_each=self._parse_expression(fields, "for_each", outer),
             optional=self._parse_flag(fields, "optional"),
@@ -197,7 +197,7 @@ class _Reader:
             subject=subject,
             expect=self._parse_expression(fields, "expect", result_names),
             keep=self._parse_expression(fields, "keep", result_names),
-            say=self._text(fields, "say", result_names),
+            say=self._parse_template(fields, "say", result_names),
             force=self._parse_flag(fields, "force"),
             idempotent=self._parse_flag(fields, "idempotent"),
             attempts=attempts,
@@ -251,9 +251,9 @@ class _Reader:
 
     def _parse_prompt(self, action: Action, fields: Fields, names: Names) -> dict[str, Any]:
         """Returns the input of a notify, ask or approve step."""
-        self._text(fields, action, names)
+        self._parse_template(fields, action, names)
         if action is Action.NOTIFY:
-            return {"to": self._text(fields, "to", names)}
+            return {"to": self._parse_template(fields, "to", names)}
         if action is Action.ASK:
             for choice in (choices := self._get(fields, "choices", [])):
                 self._check_templates(choice, names)
@@ -267,7 +267,7 @@ class _Reader:
             self._add_problem(count, f"count must be between 1 and {APPROVALS_MAX}")
         return {"role": role, "count": count.to_python()}
 
-    def _text(self, fields: Fields, key: str, names: Names) -> str:
+    def _parse_template(self, fields: Fields, key: str, names: Names) -> str:
         if text := str(self._get(fields, key, "")):
             self._check_templates(fields[key], names)
         return text

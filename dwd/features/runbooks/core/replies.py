@@ -58,7 +58,7 @@ def describe_next_action(entry: Entry, job: str) -> str:
 
 def add_approval(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Adds an approval or a refusal. Raises Conflict, PermissionDenied."""
-    _require(entry, APPROVAL)
+    _require_pending_input(entry, APPROVAL)
     if actor.role < Role[entry.input["role"].upper()]:
         message = f"approving {entry.path} requires the role {entry.input['role']}"
         raise PermissionDenied("runbook.role", message, hint="run `dwctl operator list` to see who has that role")
@@ -84,7 +84,7 @@ def add_answer(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entr
     """
     if is_script_running(entry):
         entry = mark_in_doubt(entry, "the script did not report a result")
-    _require(entry, ANSWER)
+    _require_pending_input(entry, ANSWER)
     if actor.role < starter.role:
         message = f"answering in this run requires the role {starter.role.name.lower()}"
         raise PermissionDenied("runbook.role", message, hint=f"contact {starter.name}")
@@ -156,7 +156,7 @@ def with_output_tail(entry: Entry) -> Entry:
 def _require_script(entry: Entry, starter: Actor, actor: Actor) -> None:
     if actor.name != starter.name or actor.role < starter.role:
         raise PermissionDenied("runbook.not_starter", f"only {starter.name} can run the scripts of this run")
-    _require(entry, SCRIPT)
+    _require_pending_input(entry, SCRIPT)
 
 
 def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
@@ -165,6 +165,6 @@ def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
         raise Conflict("runbook.not_claimed", f"the script of {entry.path} has not been claimed")
 
 
-def _require(entry: Entry, want: str) -> None:
+def _require_pending_input(entry: Entry, want: str) -> None:
     if pending_input(entry) != want:
         raise Conflict("runbook.not_waiting", f"{entry.path} has no pending {want}", hint="see `dwctl runbook status`")

@@ -68,7 +68,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         return pb.SloStatus(
             period=period_message(period),
             objectives=[status_message(status, running=running) for status in standings],
-            maintenance=excluded_messages(maintenance),
+            maintenance=encode_exclusions(maintenance),
             notes=notes + gaps if running else gaps,
         )
 
@@ -86,7 +86,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
             )
             explanation, maintenance = await reader.explain(standing, period), reader.list_maintenance_windows(period)
         message = explanation_message(explanation, period, running=running)
-        message.maintenance.extend(excluded_messages(maintenance))
+        message.maintenance.extend(encode_exclusions(maintenance))
         message.notes.extend(self._describe_missing_data() if running else ())
         if remark := describe_below_target([explanation.standing]):
             message.notes.append(remark)
@@ -160,7 +160,7 @@ def period_message(period: Period) -> pb.SloPeriod:
     )
 
 
-def excluded_messages(windows: Iterable[Exclusion]) -> list[pb.ExcludedSpan]:
+def encode_exclusions(windows: Iterable[Exclusion]) -> list[pb.ExcludedSpan]:
     return [
         pb.ExcludedSpan(from_unix_ms=span.start * 1000, to_unix_ms=span.end * 1000, why=span.why) for span in windows
     ]

@@ -47,8 +47,8 @@ def read_objectives(source: str) -> tuple[Objective, ...]:
     for document in documents:
         if document.node.value == "":
             continue
-        document.require("apiVersion").one_of(["openslo/v1"])
-        if document.require("kind").one_of(["SLO", "Service"]) == "SLO":
+        document.require("apiVersion").require_one_of(["openslo/v1"])
+        if document.require("kind").require_one_of(["SLO", "Service"]) == "SLO":
             objective = _parse_objective(document)
             if objective.name in objectives:
                 document.refuse(f"repeats the name {objective.name}")
@@ -85,7 +85,7 @@ class _Part:
     def require(self, key: str) -> _Part:
         return self.fields().get(key) or self.refuse(f"is missing {key}")
 
-    def single_item(self) -> _Part:
+    def require_single_item(self) -> _Part:
         if self.node.id != "sequence" or len(self.node.value) != 1:
             self.refuse("must be a list with exactly one element")
         return _Part(self.node.value[0], self.key)
@@ -93,7 +93,7 @@ class _Part:
     def text(self) -> str:
         return str(self.node.value) if self.node.id == "scalar" else self.refuse("must be a scalar")
 
-    def one_of(self, words: Iterable[str]) -> str:
+    def require_one_of(self, words: Iterable[str]) -> str:
         allowed = list(words)
         return self.text() if self.text() in allowed else self.refuse(f"must be {' or '.join(allowed)}")
 
@@ -110,15 +110,15 @@ class _Part:
 
 def _parse_objective(document: _Part) -> Objective:
     spec = document.require("spec")
-    _check_accounting(spec)
+    _check_window_and_method(spec)
     metric = spec.require("indicator").require("spec")
     bounded = "thresholdMetric" in metric.fields(("description", "thresholdMetric", "ratioMetric"))
     source = (metric.require("thresholdMetric") if bounded else metric.require("ratioMetric").require("raw")).require(
         "metricSource"
     )
-    source.require("type").one_of(["dwd"])
+    source.require("type").require_one_of(["dwd"])
     measured = source.require("spec")
-    indicator = Indicator(measured.require("indicator").one_of(Indicator))
+    indicator = Indicator(measured.require("indicator").require_one_of(Indicator))
     timed = indicator in {Indicator.LATENCY, Indicator.REPLICATION_LAG}
     if indicator.unit is not Unit.DRILLS and bounded != timed:
         metric.refuse(f"of {indicator} must be a {'thresholdMetric' if timed else 'ratioMetric'}")
@@ -128,7 +128,7 @@ def _parse_objective(document: _Part) -> Objective:
         *["class"] * (indicator is Indicator.LATENCY),
     ]
     bucket = measured.fields(keys).get("bucket")
-    target, bound = _parse_target(spec.require("objectives").single_item(), bounded=bounded)
+    target, bound = _parse_target(spec.require("objectives").require_single_item(), bounded=bounded)
     return Objective(
         name=document.require("metadata")
         .require("name")
@@ -136,24 +136,24 @@ def _parse_objective(document: _Part) -> Objective:
         indicator=indicator,
         target=target,
         bucket=bucket.require_match(_BUCKET, "a valid bucket name") if bucket else "",
-        request_class=RequestClass(measured.require("class").one_of(RequestClass)) if "class" in keys else None,
+        request_class=RequestClass(measured.require("class").require_one_of(RequestClass)) if "class" in keys else None,
         bound_seconds=bound,
     )
 
 
-def _check_accounting(spec: _Part) -> None:
+def _check_window_and_method(spec: _Part) -> None:
     """Rejects any time window but a rolling 30 days, and any budgeting method but occurrences.
 
     Every objective is tracked over 30 days and by calendar month.
     """
     given = spec.fields(_SPEC_KEYS)
     if "budgetingMethod" in given:
-        given["budgetingMethod"].one_of(["Occurrences"])
+        given["budgetingMethod"].require_one_of(["Occurrences"])
     if "timeWindow" in given:
-        window = given["timeWindow"].single_item()
+        window = given["timeWindow"].require_single_item()
         window.fields(("duration", "isRolling"))
-        window.require("duration").one_of(["30d"])
-        window.require("isRolling").one_of(["true"])
+        window.require("duration").require_one_of(["30d"])
+        window.require("isRolling").require_one_of(["true"])
 
 
 def _parse_target(aim: _Part, *, bounded: bool) -> tuple[float, float]:
@@ -167,7 +167,7 @@ def _parse_target(aim: _Part, *, bounded: bool) -> tuple[float, float]:
         target = round(given["targetPercent"].number(TARGET_MIN * 100, TARGET_MAX * 100) / 100, 12)
     if not bounded:
         return target, 0.0
-    aim.require("op").one_of(["lte"])
+    aim.require("op").require_one_of(["lte"])
     return target, aim.require("value").number(BOUND_SECONDS_MIN, BOUND_SECONDS_MAX)
 
 

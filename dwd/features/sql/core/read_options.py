@@ -36,11 +36,11 @@ def _convert_types(value: Value) -> dict[Value, Value] | None:
     return {pair[0]: pair[1] for pair in pairs} if {len(pair) for pair in pairs} == {2} else None
 
 
-def _one_of(*choices: str) -> Callable[[Value], str | None]:
+def _build_choice_converter(*choices: str) -> Callable[[Value], str | None]:
     return lambda value: value.lower() if isinstance(value, str) and value.lower() in choices else None
 
 
-def _short_text(bytes_max: int) -> Callable[[Value], str | None]:
+def _build_text_converter(bytes_max: int) -> Callable[[Value], str | None]:
     def convert(value: Value) -> str | None:
         if not isinstance(value, str) or {"\r", "\n"} & set(value):
             return None
@@ -60,12 +60,12 @@ _ROWS = _Kind(
     "a number of rows, or -1 for all",
     lambda value: value if type(value) is int and (value > 0 or value == -1) else None,
 )
-_CHARACTER = _Kind("one ASCII character, or '' for none", _short_text(1))
-_DELIMITER = _Kind("at most four bytes, such as ';'", _short_text(4))
+_CHARACTER = _Kind("one ASCII character, or '' for none", _build_text_converter(1))
+_DELIMITER = _Kind("at most four bytes, such as ';'", _build_text_converter(4))
 _ENCODING = _Kind("an encoding such as 'utf-8', 'utf-16' or 'windows-1252'", lambda value: find_codec(str(value)))
 _COMPRESSION = _Kind(
     "'auto', 'none', 'gzip' or 'zstd'",
-    _one_of("auto", "auto_detect", "infer", "none", "uncompressed", "", "gzip", "zstd"),
+    _build_choice_converter("auto", "auto_detect", "infer", "none", "uncompressed", "", "gzip", "zstd"),
 )
 
 _COMMON_OPTIONS = {"filename": _FLAG, "hive_partitioning": _FLAG, "hive_types": _TYPES, "union_by_name": _FLAG}
@@ -84,7 +84,11 @@ OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
     Format.JSON: _TEXT_OPTIONS | {"maximum_depth": _NUMBER, "maximum_object_size": _NUMBER},
     Format.CSV: _TEXT_OPTIONS
     | dict.fromkeys(("comment", "escape", "quote"), _CHARACTER)
-    | {"delim": _DELIMITER, "sep": _DELIMITER, "decimal_separator": _Kind("'.' or ','", _one_of(".", ","))}
+    | {
+        "delim": _DELIMITER,
+        "sep": _DELIMITER,
+        "decimal_separator": _Kind("'.' or ','", _build_choice_converter(".", ",")),
+    }
     | dict.fromkeys(("all_varchar", "header", "normalize_names", "null_padding", "strict_mode"), _FLAG)
     | dict.fromkeys(("keep_empty_rows", "keep_repeated_headers", "keep_totals"), _FLAG)
     | {"max_line_size": _NUMBER, "names": _TEXTS, "nullstr": _TEXTS, "skip": _COUNT, "types": _TYPES},

@@ -85,7 +85,7 @@ class WorkerPool:
         )
         with ExitStack() as stack:
             stack.callback(self._stop_template_when_idle)
-            template, worker = self._take()
+            template, worker = self._acquire_worker()
             run = Execution(
                 worker, order, SourceServer(sources, limits.scanned_bytes), self._clock, partial(template.end, worker)
             )
@@ -117,7 +117,7 @@ class WorkerPool:
                 return max(0, shutil.disk_usage(directory).free - KEPT_FREE_BYTES - promised)
         return 0
 
-    def _take(self) -> tuple[Template, Worker]:
+    def _acquire_worker(self) -> tuple[Template, Worker]:
         """Returns the template process and an unused worker. Replaces the template first if it is dead or hung."""
         if self._closed:
             raise shutting_down_error()

@@ -82,7 +82,7 @@ class Names:
             message = "this kind of table is not supported"
             raise Failure.NOT_SUPPORTED.error(message, hint="use SHOW TABLES alone, or DESCRIBE with a table")
         if kind == "BASE_TABLE":
-            self._table(node, visible)
+            self._resolve_table(node, visible)
         elif kind == "TABLE_FUNCTION":
             self._check_table_function(node)
         elif node.get("class") == "PARAMETER":
@@ -90,7 +90,7 @@ class Names:
         elif "function_name" in node and field != "function":
             self._check_function(node)
 
-    def _table(self, node: Node, visible: frozenset[Path]) -> None:
+    def _resolve_table(self, node: Node, visible: frozenset[Path]) -> None:
         """Records what a table reference resolves to. Raises a DwError if the table is unknown."""
         path = _path(node)
         if path in visible:

@@ -92,7 +92,7 @@ def tokenize(text: str) -> Iterator[Token]:
         start, offset = match.span(group)
         closed = True
         if group == "block":
-            offset, closed = _end_of_comment(text, offset)
+            offset, closed = _find_comment_end(text, offset)
         elif group == "dollars":
             closing = text.find(match[group], offset)
             offset, closed = (closing + offset - start, True) if closing >= 0 else (len(text), False)
@@ -106,7 +106,7 @@ def fold_case(name: str) -> str:
     return name.lower() if name.isascii() else name.translate(_LOWER)
 
 
-def _end_of_comment(text: str, offset: int) -> tuple[int, bool]:
+def _find_comment_end(text: str, offset: int) -> tuple[int, bool]:
     depth = 1
     for edge in _COMMENT_EDGE.finditer(text, offset):
         depth += 1 if edge[0] == "/*" else -1

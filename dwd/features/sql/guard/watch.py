@@ -48,7 +48,7 @@ def detect_injections(statement: Statement) -> tuple[InjectionFinding, ...]:
     findings = [InjectionFinding(technique=technique) for technique in sorted(techniques)]
     named = ((name, text) for name, value in statement.parameters.items() for text in _extract_strings(value))
     for name, text in _truncate_values(named):
-        findings += [InjectionFinding(technique=technique, parameter=name) for technique in sorted(_in_value(text))]
+        findings += [InjectionFinding(technique=technique, parameter=name) for technique in sorted(_scan_value(text))]
     return tuple(dict.fromkeys(findings))[:FINDINGS_MAX]
 
 
@@ -100,7 +100,7 @@ def _scan_query(skeleton: Skeleton) -> set[Technique]:
     return techniques
 
 
-def _in_value(text: str) -> set[Technique]:
+def _scan_value(text: str) -> set[Technique]:
     """Returns the injection techniques that are found in a parameter value, as given or after decoding."""
     return _scan_plain_value(text) or _scan_encoded_value(text)
 

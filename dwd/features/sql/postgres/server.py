@@ -116,7 +116,7 @@ class PostgresServer:
             infer_types=self._options.infer_parameter_types,
             dialect=self._options.choose_dialect(),
         )
-        self._require_room(client.request.who)
+        self._require_session_slot(client.request.who)
         link.mark_authenticated()
         # Clients take the first half for a process id, which must be positive. It is as secret as the second.
         key = (1 << 62 | secrets.randbits(62)).to_bytes(8)
@@ -129,7 +129,7 @@ class PostgresServer:
             if self._draining and not self._sessions:
                 self._emptied.set()
 
-    def _require_room(self, who: str) -> None:
+    def _require_session_slot(self, who: str) -> None:
         if self._draining:
             raise shutting_down_error()
         most, hint = (

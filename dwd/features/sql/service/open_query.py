@@ -52,7 +52,7 @@ class OpenQuery:
                 self._outcome = self._stopped_by = None  # the traceback refers to this query, and to the API's rows
         yield self._outcome
 
-    async def hand_over(self, part: Part) -> None:
+    async def send_part(self, part: Part) -> None:
         """Offers a part and waits until the API handler has taken it."""
         if self._stopped_by is not None:
             raise self._stopped_by

@@ -36,7 +36,7 @@ from dwd.features.sql.service.injection_reporter import InjectionReporter
 from dwd.features.sql.service.open_query import OpenQuery
 from dwd.features.sql.service.query_queue import QueryQueue
 from dwd.features.sql.service.settings import WatchAction
-from dwd.features.sql.service.shapes import first_word_of, redact_statement
+from dwd.features.sql.service.shapes import keep_leading_keyword, redact_statement
 from dwd.features.sql.service.unsent import EVICTED, UnsentRows
 from dwd.features.sql.service.usage import Usage
 from dwd.net.middleware.chain import Middleware
@@ -186,7 +186,7 @@ class QueryService:
     async def _admit_and_execute(self, run: OpenQuery) -> Summary:
         await self._check_may_continue(run)
         await self._middleware.admit(run.requester.request)
-        self._require_allowance(run)
+        self._check_daily_limit(run)
         watch = self._tasks.spawn(self._recheck_periodically(run), name="watch")
         try:
             waiting = tracing.begin_span("sql.wait")
@@ -215,7 +215,7 @@ class QueryService:
                     return part
                 if isinstance(part, Head):
                     entry.shape = redact_statement(statement.text, parsed=True)
-                await run.hand_over(part)
+                await run.send_part(part)
                 if isinstance(part, Batch):
                     entry.rows += part.rows
         raise InvariantViolation("the engine finished a result without a summary")
@@ -254,9 +254,9 @@ class QueryService:
         run.entry.scanned_bytes += size
         self.usage.charge(run.entry.user, scanned_bytes=size)
         telemetry.SCANNED.add(size)
-        self._require_allowance(run)
+        self._check_daily_limit(run)
 
-    def _require_allowance(self, run: OpenQuery) -> None:
+    def _check_daily_limit(self, run: OpenQuery) -> None:
         allowance = settings.DAILY_BYTES.effective_value(self._stored())
         if allowance is not None and self.usage.bytes_today(run.entry.user) > allowance:
             raise Failure.ALLOWANCE.error(
@@ -285,7 +285,7 @@ class QueryService:
             if outcome.code in _AFTER_PARSING:
                 entry.shape = redact_statement(run.statement.text, parsed=True)
             elif outcome.code == Failure.SYNTAX.code:
-                entry.shape = first_word_of(entry.shape)
+                entry.shape = keep_leading_keyword(entry.shape)
             if outcome.code == Failure.CANCELLED.code:
                 entry.state = State.CANCELLED
             elif isinstance(outcome, _CLIENT_ERRORS):

@@ -57,6 +57,6 @@ def redact_statement(text: str, *, parsed: bool) -> str:
     return shape if whole and len(shape) <= SHAPE_CHARACTERS_MAX else f"{shape[:SHAPE_CHARACTERS_MAX]} {CUT}"
 
 
-def first_word_of(shape: str) -> str:
+def keep_leading_keyword(shape: str) -> str:
     """Returns only the leading keyword. After a syntax error, the other words could be sensitive."""
     return f"{begun[0]} {CUT}" if (begun := _STATEMENT.match(shape)) else "?"

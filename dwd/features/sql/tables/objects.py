@@ -77,14 +77,14 @@ class ObjectScan:
         """Yields encoded pages. Raises PermissionDenied at the first range or object that the caller may not see."""
         for bucket in await self._list_buckets():
             cases = [case for case in self._scan.filter if ranges_contain(case.get("bucket", ALL), bucket)]
-            for keys in merge_ranges(key_range for case in cases for key_range in _keys_of(case)):
+            for keys in merge_ranges(key_range for case in cases for key_range in _get_key_ranges(case)):
                 query: ScanObjects | None = await self._admit_range(bucket, keys)
                 name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
                 self._access.register_access(name, partial(self._admit_range, bucket, keys))
                 while query is not None:
                     page, query = await self._read_page(query, keys.prefix)
                     if page.rows:
-                        yield self._written(bucket, page)
+                        yield self._encode_page(bucket, page)
 
     async def _list_buckets(self) -> list[str]:
         own = await list_own_buckets(self._context, self._access.caller, deadline=self._deadline())
@@ -177,7 +177,7 @@ class ObjectScan:
                 yield
         return None
 
-    def _written(self, bucket: str, page: ObjectColumns) -> bytes:
+    def _encode_page(self, bucket: str, page: ObjectColumns) -> bytes:
         """Encodes a page of object columns for the query worker."""
         by_fact = dict(zip(self._facts, page.columns, strict=False))
         for sealing, mode in _MODES.items() if ObjectFact.SEALING in by_fact else ():
@@ -194,7 +194,7 @@ class ObjectScan:
         return self._context.clock.monotonic() + CALL_SECONDS
 
 
-def _keys_of(case: Case) -> Ranges:
+def _get_key_ranges(case: Case) -> Ranges:
     """Returns the key ranges to scan, narrowed by exact filters on the `prefix` column."""
     keys, prefixes = case.get("key", ALL), case.get("prefix", ALL)
     if all(bounds.is_point for bounds in prefixes):

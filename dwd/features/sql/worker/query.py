@@ -26,7 +26,7 @@ class Query:
     limits: Limits
     _notices: set[str] = field(default_factory=set)
 
-    def notify(self, notice: str) -> None:
+    def add_notice(self, notice: str) -> None:
         """Adds a notice to the summary, unless it is there already. Any thread may call this."""
         if notice not in self._notices and len(self._notices) < NOTICES_MAX:
             self._notices.add(notice)

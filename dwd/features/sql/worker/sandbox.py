@@ -63,8 +63,8 @@ def isolate_network() -> bool:
         return True
     # Some kernels grant a user namespace and then refuse its map. There is no way back from that, so a child tries.
     if (child := os.fork()) == 0:
-        os._exit(0 if _try_step(_leave_network_unprivileged) else 1)
-    return os.waitpid(child, 0)[1] == 0 and _try_step(_leave_network_unprivileged)
+        os._exit(0 if _try_step(_unshare_network_rootless) else 1)
+    return os.waitpid(child, 0)[1] == 0 and _try_step(_unshare_network_rootless)
 
 
 def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
@@ -125,7 +125,7 @@ def _try_step(step: Callable[[], object]) -> bool:
     return True
 
 
-def _leave_network_unprivileged() -> None:
+def _unshare_network_rootless() -> None:
     user, group = os.geteuid(), os.getegid()
     call("unshare", _NEW_USERS | _NEW_NETWORK)
     for name, content in (("setgroups", "deny"), ("uid_map", f"{user} {user} 1"), ("gid_map", f"{group} {group} 1")):

@@ -204,7 +204,7 @@ class NodeUpgrade:
     """
 
     @property
-    def under_way(self) -> bool:
+    def is_in_progress(self) -> bool:
         return self.stage not in {Stage.DONE, Stage.FAILED}
 
     def with_stage(self, stage: Stage, now_ms: int, reason: str = "") -> NodeUpgrade:

@@ -84,7 +84,7 @@ class MigrationEngine:
         active, nodes = self._meta.version(CONTROL_GROUP), self._meta.view.topology().nodes
         if active < commands.VERSION and any(row.version_newest < commands.VERSION for row in nodes):
             return Ledger(version=active, index=LogIndex(0), rows=())
-        return await self._ask(group)
+        return await self._query_history(group)
 
     async def read_migration_histories(self) -> dict[GroupId, Ledger]:
         """Returns the migration history of every group."""
@@ -252,7 +252,7 @@ class MigrationEngine:
         for group in self._list_groups(topology):
             if group not in marks:
                 with suppress(WrongShard):  # its replicas then have no mark, and the next round has its children
-                    marks[group] = (await self._ask(group)).index
+                    marks[group] = (await self._query_history(group)).index
         for row in 2 * topology.nodes:  # in the first round a new replica may be fed from a log that is not cut yet
             try:
                 await self._nodes.cut_logs(row.node, marks)
@@ -298,7 +298,7 @@ class MigrationEngine:
 
         return await fan_out(topology.nodes, query_node, at_once=ASKED_AT_ONCE)
 
-    async def _ask(self, group: GroupId) -> Ledger:
+    async def _query_history(self, group: GroupId) -> Ledger:
         return await self._meta.read_group(group, GetLedger(), deadline=self._make_deadline(CALL_SECONDS))
 
     async def _read_topology(self) -> Topology:

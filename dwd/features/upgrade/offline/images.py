@@ -46,7 +46,7 @@ class Images:
     def snapshot_file(self, original: Path, name: str) -> Path:
         """Takes an image of a file at the relative path `name`, and returns its full path."""
         with _translate_errors(original), original.open("rb") as source:
-            return self._take(source, name)
+            return self._clone_or_copy(source, name)
 
     def snapshot_database(self, original: Path, name: str) -> Path:
         """Takes a snapshot of a SQLite database as of one commit, and returns its path.
@@ -61,12 +61,12 @@ class Images:
                 reader = stack.enter_context(closing(apsw.Connection(str(original), flags=apsw.SQLITE_OPEN_READONLY)))
                 reader.set_busy_timeout(_BUSY_MS)
                 reader.execute("BEGIN; SELECT count(*) FROM sqlite_schema").fetchall()
-            image = self._take(source, name)
+            image = self._clone_or_copy(source, name)
             with suppress(FileNotFoundError), Path(f"{original}-wal").open("rb") as log:
-                self._take(log, f"{name}-wal")
+                self._clone_or_copy(log, f"{name}-wal")
             return image
 
-    def _take(self, source: BinaryIO, name: str) -> Path:
+    def _clone_or_copy(self, source: BinaryIO, name: str) -> Path:
         image = self.directory / name
         image.parent.mkdir(parents=True, exist_ok=True)
         with image.open("xb") as target:

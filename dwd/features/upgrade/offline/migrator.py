@@ -242,7 +242,7 @@ class WorkingCopy:
         Returns the number of rows that the batches changed.
         """
         with _translate_errors(f"applying {migration} to {self._store}"):
-            origin = f"{migration.checksum} {to_format} {self._settle()}"
+            origin = f"{migration.checksum} {to_format} {self._checkpoint_and_fingerprint()}"
             if not self._has_origin(origin):
                 self._create_copy(origin, way)
             with closing(_connect(self._path, self._vfs)) as copy:
@@ -280,7 +280,7 @@ class WorkingCopy:
     def discard(self) -> None:
         self._remove(self._path, (*_SIDE_FILES, ""))
 
-    def _settle(self) -> str:
+    def _checkpoint_and_fingerprint(self) -> str:
         """Checkpoints the store's write-ahead log, and returns a fingerprint that changes with the store's file."""
         with closing(_connect(self._store, self._vfs)) as store:
             store.pragma("user_version")

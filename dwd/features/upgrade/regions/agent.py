@@ -89,7 +89,7 @@ class RegionAgent:
 
     async def ask(self, region: Region, request: Ask[A]) -> A:
         """Sends a request to the agent of any region, including this one. Raises whatever `Links.ask` raises."""
-        if region.number == self._own().number:
+        if region.number == self._get_own_region().number:
             return await self.answer(region, request)
         seconds = PLAN_SECONDS if isinstance(request, PlanRegion | RollRegion) else ASK_SECONDS
         return await self._links.ask(region, request, deadline=self._clock.monotonic() + seconds)
@@ -104,7 +104,7 @@ class RegionAgent:
             raise bad_arguments_error(
                 f"{unknown[0][:40]!r} cannot be waived", f"checks that can be waived: {', '.join(sorted(WAIVABLE))}"
             )
-        release, _ = str(Release.parse(target)), self._own()
+        release, _ = str(Release.parse(target)), self._get_own_region()
         return await self._change(
             lambda old: replace(old, target=release, by=by, waivable=tuple(sorted(set(waivable))))
         )
@@ -164,10 +164,12 @@ class RegionAgent:
         phase = _get_phase_for_target(await self._upgrades.newest(), target)
         if phase in UPGRADED:
             return RegionPlan(upgraded=True)
-        claims.require_consent(await self.read_consent(), target, asker=asker, own=self._own())
+        claims.require_consent(await self.read_consent(), target, asker=asker, own=self._get_own_region())
         if phase is not None:
             return RegionPlan(warnings=(f"its upgrade has already started and is in phase {phase.value!r}",))
-        claims.require_waivers(await self.read_consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
+        claims.require_waivers(
+            await self.read_consent(), parse_spec(arguments).waived, asker=asker, own=self._get_own_region()
+        )
         try:
             plan, _ = await self._jobs.plan(ROLL, arguments, force=False)
         except DwError as error:
@@ -185,7 +187,9 @@ class RegionAgent:
         if progress.phase or progress.rolls:
             return progress
         arguments = _index_by_name(request.arguments) | {"target": claim.warrant.target}
-        claims.require_waivers(await self.read_consent(), parse_spec(arguments).waived, asker=asker, own=self._own())
+        claims.require_waivers(
+            await self.read_consent(), parse_spec(arguments).waived, asker=asker, own=self._get_own_region()
+        )
         await self._jobs.start(
             ROLL,
             arguments,
@@ -211,7 +215,7 @@ class RegionAgent:
         after = 0 if newest is None else newest.number - adopted
 
         def change(old: Consent) -> Consent:
-            claim = claims.acquire_claim(old, warrant, asker=asker, own=self._own(), after_upgrade=after)
+            claim = claims.acquire_claim(old, warrant, asker=asker, own=self._get_own_region(), after_upgrade=after)
             return replace(
                 old,
                 claim=claim if percent is None else claims.with_traffic_weight(claim, percent, self._clock.unix_ms()),
@@ -244,7 +248,7 @@ class RegionAgent:
 
         return await retry_on_conflict(CONSENTS, attempt)
 
-    def _own(self) -> Region:
+    def _get_own_region(self) -> Region:
         if (federation := self._federation()) is None:
             raise NotFound(
                 "federation.none", "this cluster is not part of a federation", hint="use `dwctl upgrade start`"

@@ -122,13 +122,13 @@ class _RolloutRun:
         """
         await self._rollouts.open(self._job, self._planned)
         for name in self.regions:
-            await self._ask(name, SteerRegion(warrant=self._warrant))
+            await self._send_request(name, SteerRegion(warrant=self._warrant))
 
     async def upgrade_region(self, name: str) -> None:
         """Takes the region through every stage of its upgrade. Raises Conflict if it was rolled back."""
         step = await self._read_step(name)
         while step.stage is not RegionStage.DONE:
-            progress = await self._ask(name, SteerRegion(warrant=self._warrant, percent=step.percent))
+            progress = await self._send_request(name, SteerRegion(warrant=self._warrant, percent=step.percent))
             if progress.phase == Phase.ROLLED_BACK:
                 message = f"region {name} was rolled back: {progress.reason}"
                 raise Conflict("upgrade.rolled_back", message, hint=f"see `dwctl upgrade status` in {name}")
@@ -148,7 +148,7 @@ class _RolloutRun:
         for leg in rollout.legs if rollout else ():
             begun = leg.stage not in {RegionStage.WAITING, RegionStage.DONE, RegionStage.FAILED}
             try:
-                await self._ask(leg.region, DismissRegion(warrant=self._warrant))
+                await self._send_request(leg.region, DismissRegion(warrant=self._warrant))
             except DwError as error:
                 if error.retryable and begun and not leg.in_place:
                     raise
@@ -181,7 +181,7 @@ class _RolloutRun:
         """
         if not leg.in_place and progress.phase not in UPGRADED and (why := await self._find_drain_blocker(leg.region)):
             return why
-        if (await self._send_retryable(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
+        if (await self._send_with_retryable_refusal(leg.region, PlanRegion(arguments=self._spec.roll))).upgraded:
             return await self._save_stage(leg, stage=RegionStage.DONE)
         if leg.in_place:
             return await self._save_stage(leg, stage=RegionStage.UPGRADING)
@@ -199,7 +199,9 @@ class _RolloutRun:
 
     async def _upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
         if not progress.phase and not progress.rolls:
-            await self._send_retryable(leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll))
+            await self._send_with_retryable_refusal(
+                leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll)
+            )
         if progress.phase not in UPGRADED:
             return _describe_progress(leg.region, progress)
         return await self._save_stage(
@@ -236,7 +238,7 @@ class _RolloutRun:
         Each job claims before it checks, so of two concurrent jobs at least one sees the other.
         """
         try:
-            claimant = await self._ask(region.name, AskClaimant())
+            claimant = await self._send_request(region.name, AskClaimant())
         except SafetyRefused as error:
             if error.code != TOO_OLD:
                 raise
@@ -261,17 +263,17 @@ class _RolloutRun:
         region = matrix.federation.charter.region_by_name(name)
         return region, list_takeover_regions(matrix, region)
 
-    async def _send_retryable(self, name: str, request: Ask[A]) -> A:
+    async def _send_with_retryable_refusal(self, name: str, request: Ask[A]) -> A:
         """Sends a request to a region, and turns a failed pre-flight check into a retryable error.
 
         The job then keeps trying instead of failing, so an operator can fix the cause or cancel the job.
         """
         try:
-            return await self._ask(name, request)
+            return await self._send_request(name, request)
         except SafetyRefused as error:
             raise Unavailable(error.code, error.message, hint=error.hint) from error
 
-    async def _ask(self, name: str, request: Ask[A]) -> A:
+    async def _send_request(self, name: str, request: Ask[A]) -> A:
         region = (await self._failover.read_config()).region_by_name(name)
         try:
             with label_region_errors(region):

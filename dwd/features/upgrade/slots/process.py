@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 
 from dwd.base.clock import Clock
-from dwd.features.upgrade.slots.release_directory import Slot, in_use
+from dwd.features.upgrade.slots.release_directory import Slot, lock_against_removal
 
 MESSAGE_BYTES_MAX = 4_096
 _CREDENTIALS = struct.Struct("3i")
@@ -76,7 +76,7 @@ class DaemonProcess:
         The caller sets the deadline. Raises OSError.
         """
         loop = asyncio.get_running_loop()
-        self._held.enter_context(in_use(self.slot.path))
+        self._held.enter_context(lock_against_removal(self.slot.path))
         variables = variables_for_child() | {"NOTIFY_SOCKET": self._listen(loop)}
         if watchdog_seconds:
             variables["WATCHDOG_USEC"] = str(round(watchdog_seconds * 1_000_000))

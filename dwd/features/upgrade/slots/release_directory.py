@@ -136,7 +136,7 @@ class ReleaseDirectory:
         """
         with self.lock_for_change(), ExitStack() as held:
             slot = self.require_slot(release)
-            self._require_no_borrower(slot)
+            self._require_no_dependent_slot(slot)
             try:
                 held.enter_context(hold_flock(slot.path, fcntl.LOCK_EX))
             except BlockingIOError as error:
@@ -147,7 +147,7 @@ class ReleaseDirectory:
             OsFiles().sync_directory(self.root)
             self.remove_leftovers(".old-*")
 
-    def _require_no_borrower(self, lender: Slot) -> None:
+    def _require_no_dependent_slot(self, lender: Slot) -> None:
         for release in self.releases():
             origin = self.locate_slot(release).read_origin()
             if origin is not None and Path(origin.libraries).is_relative_to(self.root.resolve() / lender.path.name):
@@ -205,7 +205,7 @@ def hold_flock(path: Path, how: int) -> Iterator[None]:
 
 
 @contextmanager
-def in_use(environment: Path) -> Iterator[None]:
+def lock_against_removal(environment: Path) -> Iterator[None]:
     """Holds a shared lock on a virtual environment, so that it cannot be removed during the `with` block. Raises
     OSError.
 

@@ -74,15 +74,15 @@ class Supervisor:
         self._start_at = 0.0
 
     @property
-    def _active(self) -> Release:
+    def _active_release(self) -> Release:
         return Release.parse(self._activation.release)
 
     def look(self) -> Installation:
         """Returns the installed releases and the state of the active release's daemon."""
         daemon = self._daemon
-        running = daemon is not None and daemon.slot.release == self._active and daemon.is_running
+        running = daemon is not None and daemon.slot.release == self._active_release and daemon.is_running
         return Installation(
-            active=self._active,
+            active=self._active_release,
             installed=self._release_dir.releases(),
             running=running,
             ready=running and daemon is not None and daemon.ready_at is not None,
@@ -98,7 +98,7 @@ class Supervisor:
         if activation != self._written:
             self._link.write(activation)
             self._written = activation
-        self._take(activation)
+        self._apply_activation(activation)
         self._news.set()
 
     async def run(self) -> None:
@@ -115,7 +115,7 @@ class Supervisor:
     async def _reconcile(self, watchers: Tasks) -> float | None:
         """Performs one reconciliation step. Returns when to wake up next, or None to continue at once."""
         daemon = self._daemon
-        if daemon is None or daemon.slot.release != self._active:
+        if daemon is None or daemon.slot.release != self._active_release:
             if self._clock.monotonic() < self._start_at:
                 return self._start_at
             if (successor := await self._replace_daemon()) is not None:
@@ -135,14 +135,14 @@ class Supervisor:
 
     async def _replace_daemon(self) -> DaemonProcess | None:
         """Replaces the daemon and returns the new one, or None if it failed to load or another switch arrived."""
-        release = self._active
+        release = self._active_release
         self._report_status(f"starting {release}")
         successor = DaemonProcess(self._release_dir.locate_slot(release), self._clock, self._news.set)
         try:
             failure = await self._load(successor)
-            if not failure and release == self._active:
+            if not failure and release == self._active_release:
                 await self._stop_daemon(self._patience.stop_seconds)
-            if release != self._active:
+            if release != self._active_release:
                 return None
             if failure:
                 self._count_failed_load(failure)
@@ -235,14 +235,14 @@ class Supervisor:
         if activation.release != self._activation.release:
             _log.error("rolling back a failed release", why=activation.went_back)
             activation = replace(activation, since_unix_ms=self._clock.unix_ms())
-        self._take(activation)
+        self._apply_activation(activation)
         try:
             self._link.write(activation)
             self._written = activation
         except DwError as error:
             _log.error("cannot record the active slot", error=error.message)
 
-    def _take(self, activation: ActivationRecord) -> None:
+    def _apply_activation(self, activation: ActivationRecord) -> None:
         """Applies the record in memory, and resets the restart backoff if the release changed."""
         if activation.release != self._activation.release:
             _log.info("switching", release=activation.release, previous=self._activation.release)

@@ -13,7 +13,7 @@ from dwd.features.vulnerabilities.core.values import (
     Rating,
     ScanOutcome,
     Vulnerability,
-    worst_first,
+    severity_sort_key,
 )
 from dwd.pb.admin.v1 import advisories_pb2 as pb
 
@@ -46,7 +46,7 @@ def scans_message(scans: Iterable[NodeScan]) -> pb.ListScansReply:
             nodes[replace(finding, is_new=False, component=replace(finding.component, places=(), needs=()))].append(
                 scan.node
             )
-    for finding in sorted(nodes, key=worst_first):
+    for finding in sorted(nodes, key=severity_sort_key):
         reply.findings.add(
             id=finding.id,
             aliases=finding.aliases,

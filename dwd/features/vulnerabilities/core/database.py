@@ -77,7 +77,7 @@ def look_up_advisories(
     lines: Iterator[bytes], key: Ed25519PublicKey, components: Sequence[Component], *, now_unix_ms: int, days_max: int
 ) -> AdvisorySet:
     """Returns the components' advisories. A stale database marks the result as incomplete. Raises Corrupt."""
-    head = _head(lines, key)
+    head = _read_verified_header(lines, key)
     subjects, digest, matching, size = {component.subject.encode() for component in components}, hashlib.sha256(), [], 0
     for line in lines:
         digest.update(line)
@@ -110,7 +110,7 @@ def look_up_advisories(
     )
 
 
-def _head(lines: Iterator[bytes], key: Ed25519PublicKey) -> Head:
+def _read_verified_header(lines: Iterator[bytes], key: Ed25519PublicKey) -> Head:
     """Reads the first three lines, verifies their signature, and returns the parsed header. Raises Corrupt."""
     magic, head, signature = (next(lines, b"") for _ in range(3))
     if magic != MAGIC:

@@ -22,7 +22,7 @@ class ExternalModel(BaseModel):
 F = TypeVar("F", bound=ExternalModel)
 
 
-def read(shape: type[F], document: object, what: str) -> F:
+def parse_document(shape: type[F], document: object, what: str) -> F:
     """Validates JSON bytes or an already parsed document. Raises Corrupt advisories.malformed."""
     try:
         return shape.model_validate_json(document) if isinstance(document, bytes) else shape.model_validate(document)

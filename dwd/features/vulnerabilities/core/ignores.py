@@ -17,7 +17,7 @@ from pydantic import ConfigDict, StringConstraints
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.toml_text import parse_toml
-from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
+from dwd.features.vulnerabilities.core.external import ExternalModel, Word, parse_document
 from dwd.features.vulnerabilities.core.values import Vulnerability
 
 DAYS_MAX = 366
@@ -46,7 +46,7 @@ class _File(ExternalModel):
 def read_ignores(text: str, name: str, today: date) -> tuple[Ignore, ...]:
     """Parses an ignore file. Raises InvalidArgument advisories.bad_ignore."""
     try:
-        ignores = read(_File, parse_toml(text), name).ignore
+        ignores = parse_document(_File, parse_toml(text), name).ignore
     except ValueError as error:
         raise _make_ignore_error(f"{name} is not valid TOML: {error}") from None
     except Corrupt as error:

@@ -27,7 +27,7 @@ from dwd.features.vulnerabilities.core.values import (
     ScanOutcome,
     Vulnerability,
     sanitize_text,
-    worst_first,
+    severity_sort_key,
 )
 from dwd.features.vulnerabilities.core.versions import affects, find_fixed_version, parse_comparable_version
 
@@ -37,7 +37,7 @@ _OPAQUE = frozenset({"grpcio", "pillow", "pyeclib"})
 """These packages carry native libraries that the inventory does not list."""
 
 
-def day_of(unix_ms: int) -> date:
+def to_utc_date(unix_ms: int) -> date:
     return datetime.fromtimestamp(unix_ms / 1000, UTC).date()
 
 
@@ -64,7 +64,7 @@ def evaluate_components(
     matches, earlier, today = (
         list(_match_advisories(components, knowledge)),
         before.findings if before else (),
-        day_of(now_unix_ms),
+        to_utc_date(now_unix_ms),
     )
     if doubts:
         present = {(component.subject, component.version): component for component in components}
@@ -81,7 +81,7 @@ def evaluate_components(
         )
         for finding in matches
     ]
-    findings.sort(key=worst_first)
+    findings.sort(key=severity_sort_key)
     verdict = ScanOutcome.UNKNOWN if doubts else ScanOutcome.TOLERATED if findings else ScanOutcome.CLEAN
     return Scan(
         scanned_unix_ms=now_unix_ms,

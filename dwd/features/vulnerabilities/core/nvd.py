@@ -18,7 +18,7 @@ from pydantic import Field
 
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word
 from dwd.features.vulnerabilities.core.products import Product, product_of
-from dwd.features.vulnerabilities.core.ratings import rating_of
+from dwd.features.vulnerabilities.core.ratings import rate_cvss_vectors
 from dwd.features.vulnerabilities.core.values import (
     CPE,
     VERSIONS_UNKNOWN,
@@ -88,7 +88,9 @@ class Cve(ExternalModel):
     configurations: tuple[_Configuration, ...] = ()
 
     def rating(self) -> Rating | None:
-        return rating_of(metric.vector.text for kind in self.metrics.values() for metric in kind if metric.vector)
+        return rate_cvss_vectors(
+            metric.vector.text for kind in self.metrics.values() for metric in kind if metric.vector
+        )
 
     def advisory(self, product: str) -> Advisory | None:
         """Returns the advisory for one product, or None if the CVE was rejected or does not affect it."""

@@ -15,7 +15,7 @@ from pydantic import AwareDatetime, StringConstraints
 
 from dwd.base.formats.advisories import Severity
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word
-from dwd.features.vulnerabilities.core.ratings import rating_of
+from dwd.features.vulnerabilities.core.ratings import rate_cvss_vectors
 from dwd.features.vulnerabilities.core.values import (
     PYPI,
     VERSIONS_UNKNOWN,
@@ -75,7 +75,7 @@ class OsvRecord(ExternalModel):
             return Rating(severity=Severity.CRITICAL)
         scores = [*(self.severity or ()), *(score for entry in self.affected or () for score in entry.severity or ())]
         label = _LABELS.get(str((self.database_specific or {}).get("severity")).lower())
-        rated = rating_of(entry.score for entry in scores if entry.type.startswith("CVSS"))
+        rated = rate_cvss_vectors(entry.score for entry in scores if entry.type.startswith("CVSS"))
         return rated or (Rating(severity=label) if label else None)
 
     def advisories(self) -> Iterator[Advisory]:

@@ -13,7 +13,7 @@ _BANDS = ((9.0, Severity.CRITICAL), (7.0, Severity.HIGH), (4.0, Severity.MEDIUM)
 _VECTOR_CHARS_MAX = 200
 
 
-def rating_of(vectors: Iterable[str]) -> Rating | None:
+def rate_cvss_vectors(vectors: Iterable[str]) -> Rating | None:
     """Returns the worst rating among the valid vectors. CVSS 2 counts only if no vector has a later version."""
     rated = [rating for vector in vectors if (rating := _parse_vector(vector))]
     return worst_rating([candidate for candidate in rated if candidate.vector.startswith("CVSS:")] or rated)

@@ -184,7 +184,7 @@ def merge_components(components: Iterable[Component]) -> tuple[Component, ...]:
     )
 
 
-def worst_first(one: Vulnerability) -> tuple[bool, int, float, str, str]:
+def severity_sort_key(one: Vulnerability) -> tuple[bool, int, float, str, str]:
     """Returns a sort key that puts the most severe findings first, and ignored findings last."""
     score = one.rating.score if one.rating and one.rating.score else 0.0
     return bool(one.ignored), -sum(map(one.meets_severity, Severity)), -score, one.component.name, one.id

@@ -15,7 +15,7 @@ from packaging.utils import InvalidName, canonicalize_name
 
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.frozen import frozen
-from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.osv import OsvRecord
 from dwd.features.vulnerabilities.core.values import Advisory, AdvisorySet, Component, Rating
 from dwd.features.vulnerabilities.core.versions import parse_comparable_version
@@ -96,4 +96,4 @@ async def _add_ratings(
 async def _fetch_osv_rating(url: str, patience: RetryPolicy, name: str) -> Rating | None:
     """Fetches an advisory's rating directly from OSV, because pip-audit reports no scores."""
     body = await fetch(f"{url.rstrip('/')}/vulns/{quote(name, safe='')}", {}, patience)
-    return read(OsvRecord, body, "the response").rating() if body else None
+    return parse_document(OsvRecord, body, "the response").rating() if body else None

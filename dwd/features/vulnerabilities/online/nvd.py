@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Iterable
 
 from dwd.base.errors import Corrupt, Unavailable
-from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.nvd import Cve, NvdPage
 from dwd.features.vulnerabilities.core.products import product_of
 from dwd.features.vulnerabilities.core.values import Advisory, Rating
@@ -57,7 +57,7 @@ class Nvd:
             paging = {"startIndex": str(start), "resultsPerPage": str(PAGE_CVES)}
             if (body := await fetch(self._url, query | paging, self._patience)) is None:
                 raise Unavailable("advisories.unreachable", "the server returned 404")
-            page = await asyncio.to_thread(read, NvdPage, body, "the response")
+            page = await asyncio.to_thread(parse_document, NvdPage, body, "the response")
             shrank = start > 0 and page.total < total  # later records have moved to pages that were read already
             if page.start != start or page.total > CVES_MAX or shrank or (start < page.total and not page.entries):
                 raise Corrupt("advisories.malformed", "the paginated results are inconsistent")

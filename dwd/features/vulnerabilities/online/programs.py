@@ -18,7 +18,7 @@ from packaging.utils import canonicalize_name
 
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.units import KIB, MIB, join_first_few
-from dwd.features.vulnerabilities.core.external import ExternalModel, Word, read
+from dwd.features.vulnerabilities.core.external import ExternalModel, Word, parse_document
 from dwd.features.vulnerabilities.core.reports import YANKED
 from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitize_text
 from dwd.features.vulnerabilities.core.versions import parse_comparable_version
@@ -72,11 +72,11 @@ async def run_pip_audit(program: Path, packages: Sequence[Component], osv_url: s
     for batch in _split_batches(packages):
         words = (str(program), *options, "--no-deps", "--disable-pip", "--strict", "--progress-spinner", "off")
         text = await _run((*words, "--cache-dir", "cache"), batch, fine={0, 1})
-        audit = await asyncio.to_thread(read, _Audit, text, "the report")
+        audit = await asyncio.to_thread(parse_document, _Audit, text, "the report")
         reported = {
             canonicalize_name(entry.name): entry.vulns for entry in audit.dependencies if entry.vulns is not None
         }
-        _require_all(batch, reported)
+        _require_complete_report(batch, reported)
         advisories += [
             _build_advisory(entry, package) for package in batch for entry in reported[canonicalize_name(package.name)]
         ]
@@ -94,9 +94,9 @@ async def find_yanked_releases(program: Path, packages: Sequence[Component]) -> 
     for batch in _split_batches(packages):
         words = (str(program.with_name("python")), "-m", "pip", "install", *options, "--disable-pip-version-check")
         text = await _run((*words, "--no-input", "--retries", "1"), batch, fine={0})
-        report = await asyncio.to_thread(read, _Installation, text, "the report")
+        report = await asyncio.to_thread(parse_document, _Installation, text, "the report")
         reported = {canonicalize_name(package.metadata.name): package.is_yanked for package in report.install}
-        _require_all(batch, reported)
+        _require_complete_report(batch, reported)
         advisories += [
             _build_yanked_advisory(package) for package in batch if reported[canonicalize_name(package.name)]
         ]
@@ -111,7 +111,7 @@ def _split_batches(packages: Iterable[Component]) -> list[list[Component]]:
     return [list(filter(None, batch)) for batch in zip_longest(*versions.values())]
 
 
-def _require_all(batch: Iterable[Component], answered: Iterable[str]) -> None:
+def _require_complete_report(batch: Iterable[Component], answered: Iterable[str]) -> None:
     if lacking := sorted({package.name for package in batch}.difference(answered)):
         raise Corrupt("advisories.malformed", f"the report does not cover {join_first_few(lacking)}")
 

@@ -45,11 +45,11 @@ ORDER BY first {order} LIMIT ?
 """
 
 
-def answer(reader: Reader, query: Query[Any]) -> Any:
+def run_query(reader: Reader, query: Query[Any]) -> Any:
     """Answers the query, or raises one of the errors that it documents."""
     match query:
         case GetTrailHead():
-            return _head(reader)
+            return _read_head(reader)
         case SelectRecords():
             return _Selector(reader, query).select()
         case ListRoots():
@@ -58,7 +58,7 @@ def answer(reader: Reader, query: Query[Any]) -> Any:
             raise InvalidArgument("meta.wrong_group", f"{type(query).__name__} is not an audit log query")
 
 
-def _head(reader: Reader) -> TrailHead:
+def _read_head(reader: Reader) -> TrailHead:
     row = read_audit_log_row(reader)
     newest = reader.row("SELECT * FROM chunks ORDER BY first DESC LIMIT 1")
     if (row.first - 1 if newest is None else newest[0] + len(_verify_chunk(reader, row, newest)[0]) - 1) != row.last:

@@ -88,7 +88,7 @@ def _switch_signer(control: Control, command: SwitchAuthority, at: At) -> Receip
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if new is None or present is None or new.state is not AuthorityState.NEW:
         raise NotFound("meta.no_such_authority", f"no new authority {command.name[:16]} is there")
-    _require_members(control, command.nodes)
+    _require_no_new_nodes(control, command.nodes)
     control.tx.run(
         "UPDATE cluster SET authority_certificate = ?, sealed_authority_key = ?", (new.certificate, new.sealed_key)
     )
@@ -100,7 +100,7 @@ def _switch_signer(control: Control, command: SwitchAuthority, at: At) -> Receip
 def _drop_authority(control: Control, command: DropAuthority, at: At) -> Receipt:
     if all(row.name != command.name for row in list_authorities(control.tx)):
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
-    _require_members(control, command.nodes)
+    _require_no_new_nodes(control, command.nodes)
     control.tx.run("DELETE FROM authorities WHERE name = ?", (command.name,))
     control.touched.add(Part.TOPOLOGY)
     return Receipt(index=at.index, stamp=at.stamp)
@@ -113,7 +113,7 @@ def _insert_authority(
     control.touched.add(Part.TOPOLOGY)
 
 
-def _require_members(control: Control, nodes: tuple[NodeId, ...]) -> None:
+def _require_no_new_nodes(control: Control, nodes: tuple[NodeId, ...]) -> None:
     """Raises Conflict if the cluster has a node that is not in `nodes`, the nodes that the caller has checked.
 
     Such a node joined after that check, and may not trust the CA yet.

@@ -132,7 +132,7 @@ def retire_keys(control: Control, command: RetireKeys, at: At) -> Receipt:
     if command.version != read_keyring_version(control.tx):
         raise Conflict("meta.keyring_changed", "the keyring was rotated meanwhile")
     for kind in BoxKind:
-        older = next((b for b in _scan_secrets(control.tx, kind, "") if _is_older(b.box, command.version)), None)
+        older = next((b for b in _scan_secrets(control.tx, kind, "") if _uses_older_key(b.box, command.version)), None)
         if older is not None:
             raise Conflict(
                 "meta.keyring_in_use", f"a {kind.name.lower()} is sealed with an older key yet", name=older.name
@@ -180,5 +180,5 @@ def _scan_secrets(reader: Reader, kind: BoxKind, after: str) -> Iterator[SealedB
     return (SealedBox(kind=kind, name=row_name, box=sealed) for row_name, sealed in rows if sealed)
 
 
-def _is_older(box: bytes, version: int) -> bool:
+def _uses_older_key(box: bytes, version: int) -> bool:
     return len(box) >= OVERHEAD_BYTES and box_version(box) < version

@@ -11,7 +11,7 @@ from dwd.meta.core.control.rows import DeviceRow, NodeRow
 NODES, DEVICES = "dwctl node list", "dwctl device list"
 
 
-def node_named(topology: Topology, wanted: str) -> NodeRow:
+def resolve_node(topology: Topology, wanted: str) -> NodeRow:
     """Returns the node with this name or ID prefix. Raises NotFound, or InvalidArgument if the prefix is ambiguous."""
     by_name = {row.name: row for row in topology.nodes}
     if wanted in by_name:
@@ -31,7 +31,7 @@ def nodes_in_zone(topology: Topology, wanted: str) -> tuple[NodeRow, ...]:
     return rows
 
 
-def device_named(topology: Topology, wanted: str) -> DeviceRow:
+def resolve_device(topology: Topology, wanted: str) -> DeviceRow:
     """Returns the device with this ID prefix. Raises NotFound, or InvalidArgument if the prefix is ambiguous."""
     by_id = {hex_id(row.device): row for row in topology.devices}
     labels = {text: f"of {node_name(topology, row.node)}" for text, row in by_id.items()}

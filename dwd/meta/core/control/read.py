@@ -56,7 +56,7 @@ _SELECT_JOBS = (
 )
 
 
-def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
+def run_query(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
     """Runs a query. Raises VersionRefused if the control group does not support it."""
     match query:
         case queries.GetTopology():
@@ -94,7 +94,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
         case ListRecords():
             return records.list_records(reader, query)
         case ListEvents() | GetEvent():
-            return events.answer(reader, query)
+            return events.run_query(reader, query)
         case queries.GetJoinToken():
             return read_join_token(reader, query.token)
         case queries.GetJob():
@@ -112,7 +112,7 @@ def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR09
 def topology(reader: Reader) -> queries.Topology:
     return queries.Topology(
         cluster=cluster(reader),
-        nodes=tuple(_node(row) for row in reader.rows("SELECT * FROM nodes ORDER BY node")),
+        nodes=tuple(_decode_node(row) for row in reader.rows("SELECT * FROM nodes ORDER BY node")),
         devices=tuple(_decode_device(row) for row in reader.rows("SELECT * FROM devices ORDER BY device")),
         layouts=tuple(
             LayoutRow(epoch=LayoutEpoch(e), layout=layout, applied=Stamp(applied), retired=bool(retired))
@@ -155,7 +155,7 @@ def cluster(reader: Reader) -> ClusterRow | None:
     )
 
 
-def _node(row: Row) -> NodeRow:
+def _decode_node(row: Row) -> NodeRow:
     return NodeRow(
         node=NodeId(row[0]),
         name=row[1],

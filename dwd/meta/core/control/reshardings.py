@@ -92,7 +92,7 @@ def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
         return begun
     if len(command.parents) not in {1, 2} or not command.voters:
         raise InvalidArgument("shard.malformed", "one shard is split and two are merged, by voters")
-    spans = [_require_idle_span(present, parent) for parent in command.parents]
+    spans = [_require_idle_shard_range(present, parent) for parent in command.parents]
     start, end = spans[0][0], spans[-1][1]
     cut = command.cut if len(spans) == 1 else spans[1][0]
     if not start < cut < end or (len(spans) == 2 and spans[0][1] != cut):
@@ -110,7 +110,7 @@ def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
     return begun
 
 
-def _require_idle_span(present: ShardMap, group: GroupId) -> tuple[bytes, bytes]:
+def _require_idle_shard_range(present: ShardMap, group: GroupId) -> tuple[bytes, bytes]:
     span = present.require(group)
     if present.resharding_of(group) is not None:
         raise Conflict(commands.SHARD_BUSY, f"shard {group} is being split or merged", hint="see `dwctl job list`")

@@ -58,7 +58,7 @@ class ShardMap:
     reshardings: tuple[Resharding, ...] = ()
     last_group: int = 0
 
-    def span_of(self, group: GroupId) -> tuple[bytes, bytes] | None:
+    def find_key_range(self, group: GroupId) -> tuple[bytes, bytes] | None:
         """Returns a shard's key range [start, end), or None if it is not in the map. The last range ends at LAST."""
         ends = [*(shard.start for shard in self.ranges[1:]), LAST]
         return next(
@@ -67,7 +67,7 @@ class ShardMap:
 
     def require(self, group: GroupId) -> tuple[bytes, bytes]:
         """Returns a shard's key range [start, end). Raises NotFound, whose message says if the shard was replaced."""
-        span = self.span_of(group)
+        span = self.find_key_range(group)
         if span is None:
             message = f"shard {group} was split or merged" if self.has_replaced(group) else f"there is no shard {group}"
             raise NotFound("shard.unknown", message, hint="see `dwctl shard list`")

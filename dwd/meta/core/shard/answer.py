@@ -93,7 +93,7 @@ LONG = (
 """Queries that may take milliseconds, such as pages, sums and whole manifests. They run off the event loop."""
 
 
-def answer(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
+def run_query(reader: Reader, query: Query[object]) -> object:  # noqa: C901, PLR0911, PLR0912 - a table
     """Runs a query, and raises the errors that it documents. Raises VersionRefused if shards do not support it."""
     match query:
         case queries.HeadObject():

@@ -97,7 +97,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
         raise InvalidArgument("meta.block_twice", "a block is named twice")
     oldest = stamp_ms(at.stamp) - FIRST_NAMED_MS_MAX
     for stored in blocks:
-        check_shape(stored)
+        validate_block_fields(stored)
         _reject_retiring_layout(shard, stored.layout_epoch)
         (stamp,) = _STAMP.unpack_from(stored.block)
         if stamp_ms(Stamp(stamp)) < oldest:
@@ -117,7 +117,7 @@ def _reject_retiring_layout(shard: Shard, epoch: LayoutEpoch) -> None:
         raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
 
 
-def check_shape(stored: StoredBlock) -> None:
+def validate_block_fields(stored: StoredBlock) -> None:
     if len(stored.block) != BLOCK_ID_BYTES or not 0 < len(stored.profile) <= PROFILE_CHARACTERS_MAX:
         raise InvalidArgument("meta.block_malformed", "a block needs an id of 16 bytes and a profile")
     if stored.plain < 0 or stored.packing < 0 or (stored.packing == 0) != (stored.plain == 0):
@@ -134,7 +134,7 @@ def check_shape(stored: StoredBlock) -> None:
 def add(shard: Shard, blocks: Sequence[StoredBlock], bucket: str, key: bytes, storage_class: str = "") -> None:
     """Inserts block rows with one reference each. Call `check_new` and `classes.check` first."""
     if storage_class:
-        classes.note(shard.tx, (b.block for b in blocks), storage_class, due=shard.supports_remote_tiers())
+        classes.set_class(shard.tx, (b.block for b in blocks), storage_class, due=shard.supports_remote_tiers())
     shard.tx.run_many(
         _INSERT,
         [_encode_row(b, 1, bucket, key, None) for b in blocks],
@@ -152,7 +152,7 @@ def add_for_member(shard: Shard, stored: StoredBlock, left: members.MemberRow) -
     name, stored = left.member.block, replace(stored, plain=left.member.plain, packing=left.member.packing)
     shard.tx.run(_INSERT, _encode_row(stored, left.refs, left.bucket, left.key, name))
     shard.tx.run("INSERT INTO renamed VALUES (?, ?)", (name, stored.block))
-    classes.note(shard.tx, (stored.block,), left.storage_class, due=True)
+    classes.set_class(shard.tx, (stored.block,), left.storage_class, due=True)
     _add_to_counters(shard, stored, left.bucket)
 
 
@@ -265,7 +265,7 @@ def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
 
 def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
     old, new = command.old, command.new
-    check_shape(new)
+    validate_block_fields(new)
     _check_fragment_age(command.made, at)
     if _get_identity(old) != _get_identity(new):
         raise InvalidArgument("meta.block_identity", "repair changes where a block is, never what it is")

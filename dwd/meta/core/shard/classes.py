@@ -60,7 +60,7 @@ def check(reader: Reader, storage_class: str) -> None:
         raise Conflict("meta.version_needed", f"storage classes need version {VERSION} of their shard")
 
 
-def note(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = False) -> None:
+def set_class(tx: Tx, blocks: Iterable[BlockId], storage_class: str, *, due: bool = False) -> None:
     """Records the storage class of the blocks. Call `check` first."""
     if storage_class:
         rows = [(block, storage_class, int(due)) for block in blocks]
@@ -85,7 +85,7 @@ def delete_class(tx: Tx, block: BlockId) -> None:
     tx.run("DELETE FROM block_classes WHERE block = ?", (block,))
 
 
-def settle(tx: Tx, block: BlockId, storage_class: str) -> int:
+def finish_transition(tx: Tx, block: BlockId, storage_class: str) -> int:
     """Marks the block's transition to this class as done. Returns 1 if it was pending, else 0."""
     tx.run("UPDATE block_classes SET due = 0 WHERE block = ? AND class = ? AND due = 1", (block, storage_class))
     return tx.changed()

@@ -88,7 +88,11 @@ def _drain_item(
         case DrainKind.CLASS:
             return _set_manifest_class(shard, job, str(target), progress)
         case DrainKind.CLAIM:
-            return _claim_part(shard, target) if isinstance(target, str) else _claim_row(shard, job, target, progress)
+            return (
+                _hold_part_for_sibling(shard, target)
+                if isinstance(target, str)
+                else _hold_row_for_sibling(shard, job, target, progress)
+            )
         case _:
             assert_never(kind)
 
@@ -136,7 +140,7 @@ def _set_manifest_class(shard: Shard, job: int, target: str, progress: int) -> t
     return len(row_extents), True
 
 
-def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
+def _hold_row_for_sibling(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
     """Marks one list row's blocks as used by the sibling shard. `progress` is `part << 32 | block position`."""
     part, position = divmod(progress, 1 << 32)
     list_id = _find_part_list(shard, manifest, part)
@@ -151,7 +155,7 @@ def _claim_row(shard: Shard, job: int, manifest: int, progress: int) -> tuple[in
     return len(row_extents), True
 
 
-def _claim_part(shard: Shard, upload: str) -> tuple[int, bool]:
+def _hold_part_for_sibling(shard: Shard, upload: str) -> tuple[int, bool]:
     """Marks one upload part's blocks as used by the sibling shard, and deletes the part.
 
     Only the first row of the part's block list is read. That suffices, because a list that references blocks of other

@@ -24,7 +24,7 @@ def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
     if len(command.versions) > EXPIRED_MAX:
         raise InvalidArgument("meta.limit", f"at most {EXPIRED_MAX} versions expire at a time")
     for candidate in command.versions:
-        shard.admit(command.bucket, candidate.key.encode(), command.bucket_epoch)
+        shard.check_local_write(command.bucket, candidate.key.encode(), command.bucket_epoch)
     count = sum(_expire(shard, command, candidate, at) for candidate in command.versions)
     return Receipt(index=at.index, stamp=at.stamp, count=count)
 

@@ -55,7 +55,7 @@ def has_block_counts(reader: Reader) -> bool:
     return has_table(reader, "bucket_blocks")
 
 
-def write(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
+def apply_count_changes(tx: Tx, changes: Mapping[HoldingKey, int]) -> None:
     for key, change in changes.items():
         if change:
             values = (key.bucket, key.profile, key.missing, key.lent, change)

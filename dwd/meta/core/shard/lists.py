@@ -38,7 +38,7 @@ def check_id(target: int) -> None:
         raise InvalidArgument("meta.list_id", "a list id is a positive number of 63 bits")
 
 
-def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
+def find_temporary_list(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
     """Returns the temporary block list with the ID `target`.
 
     Raises NotFound meta.no_such_list if it has expired, is already owned, or belongs to another key.
@@ -53,11 +53,11 @@ def find_leased(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
 
 
 def find_or_start_list(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
-    """Returns the leased list, or a new empty one if the ID is unused. Raises NotFound like `find_leased`."""
+    """Returns the leased list, or a new empty one if the ID is unused. Raises NotFound like `find_temporary_list`."""
     check_id(target)
     if shard.tx.row("SELECT 1 FROM lists WHERE list = ?", (target,)) is None:
         return Staged(list=target, bucket=bucket, key=key, blocks=0, length=0, new=True)
-    return find_leased(shard, target, bucket, key)
+    return find_temporary_list(shard, target, bucket, key)
 
 
 def append(
@@ -111,13 +111,13 @@ def make_manifest(shard: Shard, parts: Iterable[tuple[int, int, int]]) -> int:
 
 def stage_blocks(shard: Shard, command: StageBlocks, at: At) -> Receipt:
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     if not 0 < len(command.blocks) <= BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.blocks_count", f"1 to {BLOCKS_PER_ROW_MAX} blocks are staged at a time")
     if command.position == 0:
         staged = find_or_start_list(shard, command.staged, command.bucket, key)
     else:
-        staged = find_leased(shard, command.staged, command.bucket, key)
+        staged = find_temporary_list(shard, command.staged, command.bucket, key)
     if staged.blocks != command.position:
         raise Conflict("meta.stage_position", f"{staged.blocks} blocks are staged, not {command.position}")
     blocks.check_new(shard, command.blocks, at)

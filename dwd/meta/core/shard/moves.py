@@ -76,5 +76,5 @@ def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, sh
 def _finish_transitions(shard: Shard, command: SettleBlocks, at: At) -> Receipt:
     if len(command.blocks) > BLOCKS_PER_ROW_MAX:
         raise InvalidArgument("meta.limit", f"at most {BLOCKS_PER_ROW_MAX} blocks")
-    settled = sum(classes.settle(shard.tx, block, command.storage_class) for block in command.blocks)
+    settled = sum(classes.finish_transition(shard.tx, block, command.storage_class) for block in command.blocks)
     return Receipt(index=at.index, stamp=at.stamp, count=settled)

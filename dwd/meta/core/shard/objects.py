@@ -199,7 +199,7 @@ def remove_row(shard: Shard, bucket: str, key: bytes, at: At) -> None:
     shard.tx.run("INSERT OR REPLACE INTO tombstones VALUES (?, ?, ?, ?)", (bucket, key, at.index, at.stamp))
 
 
-def share(shard: Shard, source: Present | NewObject) -> None:
+def add_data_reference(shard: Shard, source: Present | NewObject) -> None:
     """Adds one reference to the blocks of an object."""
     if source.manifest is not None:
         shard.tx.run("UPDATE manifests SET refs = refs + 1 WHERE manifest = ?", (source.manifest,))
@@ -219,7 +219,7 @@ def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, a
     if not holders:
         release_data(shard, *place, at)
     for _ in range(1, holders):
-        share(shard, old)
+        add_data_reference(shard, old)
 
 
 def release_data(shard: Shard, inline_id: int | None, named: bytes | None, manifest: int | None, at: At) -> None:

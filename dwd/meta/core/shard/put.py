@@ -33,7 +33,7 @@ tentative write (a draft), which Paxos must accept. Receipt.count is the draft's
 
 def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=command.headers, checksum=command.checksum)
     check_key_envelope(command.sealing)
     versions.check(shard, command.versioning, command.lock)
@@ -108,7 +108,7 @@ def _check_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists
     if len(command.blocks) > INLINE_BLOCKS_MAX or command.size > OBJECT_BYTES_MAX:
         raise InvalidArgument("meta.object_too_large", f"more than {INLINE_BLOCKS_MAX} blocks must be staged")
     blocks.check_new(shard, command.blocks, at)
-    staged = lists.find_leased(shard, command.staged, command.bucket, key) if command.staged else None
+    staged = lists.find_temporary_list(shard, command.staged, command.bucket, key) if command.staged else None
     length = sum(b.plain_length for b in command.blocks) + (0 if staged is None else staged.length)
     if length != command.size:
         raise InvalidArgument("meta.length", f"the blocks hold {length} bytes, the object says {command.size}")
@@ -117,7 +117,7 @@ def _check_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists
 
 def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning)
     old = objects.find(shard.tx, command.bucket, key)
     objects.check_precondition(command.precondition, old)
@@ -135,7 +135,7 @@ def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
 
 def delete_if_unchanged(shard: Shard, command: DeleteSeen, at: At) -> Receipt:
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning)
     old = objects.find(shard.tx, command.bucket, key)
     if (0 if old is None else old.changed) != command.seen:
@@ -156,7 +156,7 @@ def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Prese
 
 def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt:
     key, source_key = command.key.encode(), command.source_key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning, command.lock)
     if command.bucket == command.source_bucket:
         shard.require_key_in_shard(command.bucket, source_key)
@@ -185,7 +185,7 @@ def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt
     objects.check_precondition(command.precondition, old)
     quotas.check(shard, command.bucket, key, source.size, old, command.versioning, command.room)
 
-    objects.share(shard, source)
+    objects.add_data_reference(shard, source)
     new = objects.NewObject(
         size=source.size,
         etag=source.etag,

@@ -62,7 +62,7 @@ def set_storage_class(shard: Shard, names: Iterable[BlockId], storage_class: str
             else:
                 all_changed = False
         elif (row := blocks.find_by_original_id(shard.tx, name)) and (shared or row[blocks.REFS] == own):
-            classes.note(shard.tx, (BlockId(row[0]),), storage_class, due=True)
+            classes.set_class(shard.tx, (BlockId(row[0]),), storage_class, due=True)
         else:
             all_changed = False
     return all_changed

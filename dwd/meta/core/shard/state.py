@@ -132,7 +132,7 @@ class Shard:
             if self._holdings_counted is None:
                 self._holdings_counted = holdings.has_block_counts(tx)
             if self._holdings_counted:
-                holdings.write(tx, self._holdings)
+                holdings.apply_count_changes(tx, self._holdings)
             self._holdings.clear()
         if self._counters:
             for name, change in self._counters.items():
@@ -256,7 +256,7 @@ class Shard:
             )
         return self._strong_buckets
 
-    def admit(self, bucket: str, key: bytes, epoch: int) -> None:
+    def check_local_write(self, bucket: str, key: bytes, epoch: int) -> None:
         """Checks that this region may write the key.
 
         Raises Unavailable geo.region_closed if the region refuses writes, and the errors of `check_key_writable`.
@@ -274,8 +274,8 @@ class Shard:
         `epoch` is the bucket's epoch as the proposer read it. Raises InvalidArgument for a bad key or bucket name,
         Conflict for a stale epoch or another shard's key, and Busy while the bucket is being deleted.
 
-        Unlike `admit`, it does not check that the region accepts writes. Use it for a version that already exists in
-        another region or storage class.
+        Unlike `check_local_write`, it does not check that the region accepts writes. Use it for a version that already
+        exists in another region or storage class.
         """
         if not 0 < len(key) <= KEY_BYTES_MAX:
             raise InvalidArgument("meta.key_length", f"a key has 1 to {KEY_BYTES_MAX} bytes of UTF-8")

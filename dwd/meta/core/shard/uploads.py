@@ -66,7 +66,7 @@ def _require_upload(shard: Shard, bucket: str, key: bytes, upload: str) -> _Uplo
 
 def create_upload(shard: Shard, command: CreateUpload, at: At) -> Receipt:
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     check_metadata(size=0, etag="", headers=command.headers, checksum=command.checksum)
     check_key_envelope(command.sealing)
     if _UPLOAD_ID.fullmatch(command.upload) is None:
@@ -88,7 +88,7 @@ def create_upload(shard: Shard, command: CreateUpload, at: At) -> Receipt:
 
 def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=b"", checksum=command.checksum)
     check_key_envelope(b"", command.salt)
     _check_part_number(command.number)
@@ -109,7 +109,7 @@ def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
 def copy_part_by_reference(shard: Shard, command: SharePart, at: At) -> Receipt:
     """Creates an upload's part from a range of an existing object, by sharing its blocks."""
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=b"", checksum="")
     _check_part_number(command.number)
     upload = _require_upload(shard, command.bucket, key, command.upload)
@@ -178,7 +178,7 @@ def _replace_part(shard: Shard, command: PutPart | SharePart, checksum: str, at:
 def complete_upload(shard: Shard, command: CompleteUpload, at: At) -> Receipt:
     """Creates the object from the chosen parts, and queues the part rows for deletion. It is idempotent."""
     key = command.key.encode()
-    shard.admit(command.bucket, key, command.bucket_epoch)
+    shard.check_local_write(command.bucket, key, command.bucket_epoch)
     upload = _find(shard, command.bucket, key, command.upload)
     old = objects.find(shard.tx, command.bucket, key)
     versions.check(shard, command.versioning, command.lock)

@@ -29,7 +29,7 @@ from dwd.meta.core.tx import At
 
 def apply(shard: Shard, command: VersionCommand, at: At) -> Receipt:
     """Applies a command to one version. Raises DwError before writing anything if the command is refused."""
-    shard.admit(command.bucket, command.key.encode(), command.bucket_epoch)
+    shard.check_local_write(command.bucket, command.key.encode(), command.bucket_epoch)
     match command:
         case DeleteVersion():
             return _delete_version(shard, command, at)
@@ -46,7 +46,7 @@ def delete_versions(shard: Shard, command: DeleteVersions, at: At) -> Receipt:
     if len(command.versions) > BATCH_MAX:
         raise InvalidArgument("meta.limit", f"at most {BATCH_MAX} versions are deleted at a time")
     for target in command.versions:
-        shard.admit(command.bucket, target.key.encode(), command.bucket_epoch)
+        shard.check_local_write(command.bucket, target.key.encode(), command.bucket_epoch)
         if is_hidden_version(target.version) or (target.version == CURRENT) == (command.marking is Versioning.OFF):
             raise InvalidArgument(
                 "meta.version_name", "a version is deleted by its name, and marked as the current one"

@@ -97,7 +97,7 @@ class RetryTime:
         has_recovered = self._has_progressed(position) or now - self._failed_at > 2 * self._attempt_seconds_max
         return "" if has_recovered or self.seconds < 60 else self.blocker
 
-    def final_error(self) -> DwError:
+    def make_final_error(self) -> DwError:
         message = f"{self._message}; gave up after {int(self.seconds // 60):,} min without progress"
         return DwError(NO_PROGRESS, message, hint="fix the cause, and start the job again")
 

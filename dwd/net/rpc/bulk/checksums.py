@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Unavailable
-from dwd.net.rpc.exchange.core.batches import Scattered, pieces_of
+from dwd.net.rpc.exchange.core.batches import Scattered, get_buffers
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
 from dwd.runtime.files import Buffer
 
@@ -31,7 +31,7 @@ class Checksummed:
 
     async def write(self, message: Buffer | Scattered) -> None:
         crc = 0
-        for piece in pieces_of(message):
+        for piece in get_buffers(message):
             crc = crc32c(piece, crc)
         await self._inner.write(message, prefix=crc.to_bytes(_CRC_BYTES))
 

@@ -110,9 +110,9 @@ class RpcClient(Generic[Q, A, T, Message]):
         self._silent_polls = self._silent_polls + 1 if any(True for _ in self._core.waiting) else 0
         return self._silent_polls
 
-    def give_up(self, chosen: Callable[[Request[Q, T, A]], bool], why: DwError) -> None:
+    def fail_matching(self, chosen: Callable[[Request[Q, T, A]], bool], why: DwError) -> None:
         """Fails the requests for which `chosen` returns true."""
-        self._fail(self._core.give_up(chosen), why)
+        self._fail(self._core.abandon_matching(chosen), why)
         self._end_if_finished()
 
     def retire(self) -> None:
@@ -124,7 +124,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         """Aborts the stream, and fails all pending requests."""
         if not self._end_reason.done():
             self._end_reason.set_result(reason)
-        self._fail(self._core.break_off(), reason)
+        self._fail(self._core.mark_broken(), reason)
         if self._sweep is not None:
             self._sweep.cancel()
         self._watch.stop()
@@ -177,7 +177,7 @@ class RpcClient(Generic[Q, A, T, Message]):
         core = self._core
         try:
             while True:
-                entries = core.take(self._clock.monotonic())
+                entries = core.pop_batch(self._clock.monotonic())
                 if entries:
                     await self._watch.write(carrier, self._codec.join(entries))
                     if seconds := self._pause():
@@ -219,7 +219,7 @@ class RpcClient(Generic[Q, A, T, Message]):
                 pending.waiter.set_exception(self._unanswered(pending, why))
 
     def _end_if_finished(self) -> None:
-        if self._core.finished:
+        if self._core.is_finished:
             self.end(Unavailable("exchange.retired", "the stream was retired"))
 
     @property

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic
 import grpc
 
 from dwd.base.errors import DwError, Unavailable
-from dwd.net.rpc.errors import translate
+from dwd.net.rpc.errors import to_dw_error
 from dwd.net.rpc.exchange.carrier import Message
 from dwd.net.rpc.exchange.core.batches import Scattered
 
@@ -142,7 +142,7 @@ def _translate_end(error: BaseException) -> BaseException:
             return error
         return Unavailable("rpc.cancelled", "the call was cancelled")
     if isinstance(error, grpc.RpcError):
-        return translate(error, sent=False)
+        return to_dw_error(error, sent=False)
     return Unavailable("rpc.over", f"the call has ended: {error}")
 
 

@@ -131,7 +131,7 @@ class ServerStream(Generic[R, A, Message]):
         core = self._core
         try:
             while (message := await self._carrier.read()) is not None:
-                for call in core.received(self._decode_requests(message)):
+                for call in core.add_requests(self._decode_requests(message)):
                     self.fail(call, self._rules.too_many())
                 await self._start_requests()
             core.finish()
@@ -139,7 +139,7 @@ class ServerStream(Generic[R, A, Message]):
         except DwError as error:
             reason = error
         finally:
-            if reason is not None or core.finished:
+            if reason is not None or core.is_finished:
                 self._end(reason)
 
     def _decode_requests(self, message: Message) -> list[tuple[int, R, int, int]]:
@@ -165,8 +165,8 @@ class ServerStream(Generic[R, A, Message]):
         reason: DwError | None = Unavailable("exchange.lost", "lost the connection to the node")
         core = self._core
         try:
-            while not core.finished:
-                answers = core.take()
+            while not core.is_finished:
+                answers = core.pop_batch()
                 if answers:
                     await self._watch.write(self._carrier, self._codec.join(answers))
                     core.sent()

@@ -18,7 +18,7 @@ from typing import cast
 from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.base.limits import MESSAGE_BYTES_MAX
 from dwd.base.units import KIB
-from dwd.net.rpc.exchange.core.batches import Pieces, Scattered, pieces_of, size_of
+from dwd.net.rpc.exchange.core.batches import Pieces, Scattered, count_bytes, get_buffers
 from dwd.runtime.buffers import allocate_write_once
 from dwd.runtime.files import Buffer
 
@@ -77,8 +77,8 @@ class SocketCarrier(asyncio.BufferedProtocol):
 
     async def write(self, message: Buffer | Scattered, *, prefix: bytes = b"") -> None:
         """Send `prefix` and `message` as one message. Large pieces are not copied."""
-        pieces = pieces_of(message)
-        await self._send(_join_small(_LENGTH.pack(len(prefix) + size_of(pieces)) + prefix, pieces))
+        pieces = get_buffers(message)
+        await self._send(_join_small(_LENGTH.pack(len(prefix) + count_bytes(pieces)) + prefix, pieces))
 
     async def finish(self) -> None:
         await self._send((_LENGTH.pack(_END),))

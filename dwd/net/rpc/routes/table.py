@@ -155,7 +155,7 @@ class Routes:
 
     def schedule_probe(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
         """Schedules a test of the route to a node. `suddenly` shortens the backoff since the last test."""
-        if node != self._own and self.channels.leads_to(node) is not None:
+        if node != self._own and self.channels.find_address(node) is not None:
             peer = self._ensure_watched(node)
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
             peer.woken.set()
@@ -183,7 +183,7 @@ class Routes:
         return peer
 
     async def _monitor_peer(self, node: NodeId, peer: _Peer) -> None:
-        while self.channels.leads_to(node) is not None:
+        while self.channels.find_address(node) is not None:
             peer.woken.clear()
             pause = backoff.exponential(peer.failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
             left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
@@ -207,7 +207,7 @@ class Routes:
         """Probes the direct route while `tunnel` is in use, switches back once it works, and closes the tunnel."""
         successes = 0
         try:
-            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.leads_to(node) is not None:
+            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.find_address(node) is not None:
                 await asyncio.sleep(RETURN_SECONDS)
                 successes = successes + 1 if await self._probe_route(node, DIRECT) else 0
             if peer.tunnel is tunnel:
@@ -219,7 +219,7 @@ class Routes:
     async def _update_route(self, node: NodeId, peer: _Peer, *, suspected: bool) -> None:
         async with peer.testing:
             route = await self._find_route(node, peer, suspected=suspected)
-            if route is not None and node in self._hops_of(route):
+            if route is not None and node in self._list_relay_nodes(route):
                 route = None
             is_new_route = route is not None and (peer.failures or route != peer.route)
             peer.failures, peer.tested_at = 0 if route else peer.failures + 1, self._clock.monotonic()
@@ -245,7 +245,7 @@ class Routes:
                 return tasks.spawn(self._probe_route(node, route, suspected=suspected), name="test")
 
             first = start_test(current)
-            tests, paths = {first: (current, self._clock.monotonic())}, {self._path(current)}
+            tests, paths = {first: (current, self._clock.monotonic())}, {self._expand_route(current)}
             if await _wait_for_success([first], HEAD_START_SECONDS):
                 return current
             still_open = tasks.spawn(self._still_answers(node, ChannelKind.BULK, TEST_SECONDS), name="test")
@@ -253,7 +253,7 @@ class Routes:
             routes, winner = (current, *self._list_alternatives(node, current, peer.failures)), None
             while winner is None:
                 for route in routes:  # a route is retried once its intermediary is reached in another way
-                    if (path := self._path(route)) not in paths:
+                    if (path := self._expand_route(route)) not in paths:
                         paths.add(path)
                         tests[start_test(route)] = route, self._clock.monotonic()
                 winner = await _wait_for_success(tests, LOOK_SECONDS)
@@ -261,7 +261,9 @@ class Routes:
                     return current if await detour_works else None
             route, began = tests[winner]
             grace = max(HEAD_START_SECONDS, 2 * (self._clock.monotonic() - began))
-            is_far = len(self._path(route)) > len(self._path(current)) + 1  # a long detour does not win by chance
+            is_far = (
+                len(self._expand_route(route)) > len(self._expand_route(current)) + 1
+            )  # a long detour does not win by chance
             if route == current or (not is_far and await _wait_for_success([first, start_test(current)], grace)):
                 return current
             worked = {route for task, (route, _) in tests.items() if task.done() and task.result()}
@@ -280,17 +282,21 @@ class Routes:
         Each failed search moves on to other relay nodes, because a relay may be unable to reach the node too.
         """
         troubled = {member for member, peer in self._peers.items() if peer.failures or peer.route != DIRECT}
-        usable = [via for via in self._members() if via != self._own and node not in self._hops_of(Route(via=via))]
+        usable = [
+            via for via in self._members() if via != self._own and node not in self._list_relay_nodes(Route(via=via))
+        ]
         usable.sort(key=lambda via: (via in troubled, via ^ node ^ self._own))  # each pair has an order of its own
         first = failures * INTERMEDIARIES_AT_ONCE % max(len(usable), 1)
         chosen = (Route(via=via) for via in (usable[first:] + usable[:first])[:INTERMEDIARIES_AT_ONCE])
         return [route for route in (DIRECT, Route(small_packets=True), *chosen) if route != present]
 
-    def _path(self, route: Route) -> tuple[Route, ...]:
+    def _expand_route(self, route: Route) -> tuple[Route, ...]:
         """Returns the route, followed by the current route to each of its intermediaries."""
-        return route, *(self._peers[hop].route if hop in self._peers else DIRECT for hop in self._hops_of(route))
+        return route, *(
+            self._peers[hop].route if hop in self._peers else DIRECT for hop in self._list_relay_nodes(route)
+        )
 
-    def _hops_of(self, route: Route) -> Iterator[NodeId]:
+    def _list_relay_nodes(self, route: Route) -> Iterator[NodeId]:
         while route.via is not None:
             yield route.via
             route = self._peers[route.via].route if route.via in self._peers else DIRECT
@@ -345,7 +351,10 @@ class Routes:
             return
         via = "" if route.via is None else hex_id(route.via)
         _log.warning("the route to a node changed", peer=hex_id(node), via=via, small_packets=route.small_packets)
-        for moved in (node, *(member for member, state in self._peers.items() if node in self._hops_of(state.route))):
+        for moved in (
+            node,
+            *(member for member, state in self._peers.items() if node in self._list_relay_nodes(state.route)),
+        ):
             self.channels.forget(moved, leave_seconds=leave_seconds)
         self._notify_watchers()
         if peer.tunnel is not None:

@@ -58,7 +58,7 @@ class Child(ChildProcess):
         self._is_woken = True
         return b""
 
-    async def ask_pins(self, query: PinQuery) -> PinAnswer:
+    async def query_pins(self, query: PinQuery) -> PinAnswer:
         """Asks the worker which blocks its downloads still need.
 
         A worker that has not started, or has exited, needs none. Raises DwError if the worker does not respond.
@@ -121,6 +121,6 @@ async def start_child(
         )
         handlers = {**handler.handlers(tasks), Verb.WAKE: child.wake}
         _ = tasks.spawn(serve_ipc_calls(calls, handlers, clock, tasks), name="calls")
-        handler.pins.workers.add(child.ask_pins)
-        stack.callback(handler.pins.workers.discard, child.ask_pins)
+        handler.pins.workers.add(child.query_pins)
+        stack.callback(handler.pins.workers.discard, child.query_pins)
         yield child

@@ -46,7 +46,7 @@ class ForwardedRequests:
         return {
             Verb.KEEP_RATE: self._check_rate,
             Verb.PASS_ON: self._begin,
-            Verb.NEXT: self._next,
+            Verb.NEXT: self._get_next_step,
             Verb.FEED: self._receive_body_piece,
             Verb.BREAK_BODY: self._receive_body_error,
             Verb.DROP: self._cancel_request,
@@ -63,7 +63,7 @@ class ForwardedRequests:
         task.add_done_callback(lambda _: self._open.pop(call.subject))
         return await request.next_step()
 
-    async def _next(self, call: IpcCall) -> bytes:
+    async def _get_next_step(self, call: IpcCall) -> bytes:
         request = self._get_request(call)
         if call.payload and request.pace is not None:
             request.pace.apply_encoded(call.payload)

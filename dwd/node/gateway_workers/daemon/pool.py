@@ -59,7 +59,9 @@ class WorkerPool:
         def on_worker_change() -> None:
             if not stopping:
                 for worker, own in self._workers.items():
-                    (listener.remove_sockets if worker.state is GatewayWorkerState.SERVING else listener.take)(own)
+                    (listener.remove_sockets if worker.state is GatewayWorkerState.SERVING else listener.add_sockets)(
+                        own
+                    )
                 server.keeps_connections = any(
                     worker.state is not GatewayWorkerState.SERVING for worker in self._workers
                 )
@@ -99,7 +101,7 @@ class WorkerPool:
                 _ = await asyncio.wait(runs)
 
     def _audit_crash(self, number: int) -> None:
-        self._metadata.trail.note(make_worker_crash_event(self._context.clock.unix_ms(), number))
+        self._metadata.audit_log.note(make_worker_crash_event(self._context.clock.unix_ms(), number))
 
     def _open_counters(self, stack: AsyncExitStack) -> ChangeCounters:
         counters, databases = ChangeCounters(), self._metadata.databases

@@ -73,7 +73,7 @@ class WorkerRpcHandler:
             addresses={
                 node: route
                 for node in network.membership.get_committed_addresses()
-                if (route := network.channels.leads_to(node))
+                if (route := network.channels.find_address(node))
             },
             groups={group: (databases.generation_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,
@@ -101,17 +101,21 @@ class WorkerRpcHandler:
             self._middleware.finish(request)
 
     async def read_round(self, call: IpcCall) -> bytes:
-        group = self._group(call)
+        group = self._require_group(call)
         index = await self._host.read_index(group, deadline=call.deadline)
         return ROUND.pack(index, self._databases.generation_number(group))
 
     async def _propose(self, call: IpcCall) -> bytes:
-        outcome, ambiguous = await self._meta.propose_encoded(self._group(call), call.payload, deadline=call.deadline)
+        outcome, ambiguous = await self._meta.propose_encoded(
+            self._require_group(call), call.payload, deadline=call.deadline
+        )
         return bytes([ambiguous]) + encode_outcome(outcome)
 
     async def _run_query(self, call: IpcCall) -> bytes:
         query = codec.decode_question(call.payload)
-        return codec.encode_answer(await self._meta.read_group(self._group(call), query, deadline=call.deadline))
+        return codec.encode_answer(
+            await self._meta.read_group(self._require_group(call), query, deadline=call.deadline)
+        )
 
     async def _confirm_freshness(self, _call: IpcCall) -> bytes:
         """Confirms that this node's replica of the control Raft group is up to date, and returns its age in seconds.
@@ -123,7 +127,7 @@ class WorkerRpcHandler:
         await self._await_first_check()
         return AGE.pack(self._meta.freshness.age_seconds())
 
-    def _group(self, call: IpcCall) -> GroupId:
+    def _require_group(self, call: IpcCall) -> GroupId:
         """Returns the Raft group that the call is for.
 
         Raises Unavailable if this node's replica of the control group is quarantined. The worker may have used that

@@ -100,7 +100,7 @@ class Gateway:
         self._triage = Triage(self._meta.view, self._databases)
         self._listener_state = ListenerState(process.identity.node_id, self._meta.view.topology_or_none)
         self._tally = IncrementTracker()
-        self._forwarder = Forwarder(line, tasks, self._is_plain)
+        self._forwarder = Forwarder(line, tasks, self._can_handle_locally)
         self._middleware = WorkerMiddleware(line, tasks, self._is_checked)
         self._accepting = self._leaving = False
         self._idle_heartbeats = 0
@@ -172,7 +172,7 @@ class Gateway:
                 _ = self._tasks.spawn(self._line.call(Verb.WAKE), name="wake")
         self._idle_heartbeats = 0
 
-    def _is_plain(self, head: RequestHead, operation: Operation) -> bool:
+    def _can_handle_locally(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether this worker can handle the request without the daemon.
 
         Returns False while the worker's list of suspected callers is outdated.
@@ -182,7 +182,7 @@ class Gateway:
         return knows_suspects and self._triage.can_handle_locally(head, operation)
 
     def _is_checked(self, request: Request) -> bool:
-        return self._triage.is_checked(request.bucket, request.effect)
+        return self._triage.needs_daemon_check(request.bucket, request.effect)
 
     async def _heartbeat(self, call: IpcCall) -> bytes:
         exit_if_out_of_memory()
@@ -194,13 +194,13 @@ class Gateway:
             _ = self._server.start_on([socket.socket(fileno=number) for number in self._config.sockets])
         store, lines = self._store, self._server.logs.pop_lines(LOG_BYTES_MAX)
         meter = self._databases.meter
-        traffic = meter.take(KEY_CHARACTERS_MAX)
+        traffic = meter.pop_counters(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         silent, self._silent = frozenset(self._silent), set()
-        self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
+        self._channels.expect_loss(*filter(None, map(self._channels.find_address, silent)))
         self._idle_heartbeats = 0 if self._server.active or self._leaving else self._idle_heartbeats + 1
         return WorkerReport(
-            metrics=self._tally.take(),
+            metrics=self._tally.collect_increments(),
             log=recent_lines.drain_new_lines(),
             reports=store.reports.take(REPORT_ITEMS_MAX),
             leftovers=[(device, key.block, key.index) for device, key in store.leftovers.take(REPORT_ITEMS_MAX)],

@@ -71,16 +71,16 @@ class Triage:
             if row is None or row.state is not BucketState.ACTIVE or self.are_running():
                 return False
             asks_backup = row.object_lock and operation in _DELETIONS and self._view.has_records(ATTEMPT_KIND)
-            if asks_backup or (operation in _CHECKED_LATE and self.is_checked(row.name, Effect.WRITE)):
+            if asks_backup or (operation in _CHECKED_LATE and self.needs_daemon_check(row.name, Effect.WRITE)):
                 return False
             federation = self._view.federation()
             if federation is not None and find_upload_region(head.query.get("uploadId", ""), federation):
                 return False
-            return federation is None or (HEADER not in head.headers and self._is_regional(federation, row))
+            return federation is None or (HEADER not in head.headers and self._needs_no_other_region(federation, row))
         except DwError:
             return False
 
-    def is_checked(self, bucket: str, effect: Effect) -> bool:
+    def needs_daemon_check(self, bucket: str, effect: Effect) -> bool:
         """Returns whether the daemon has to check or record the access."""
         level = self._levels.get_level(self._view.topology(), bucket)
         return level > (Audit.WRITES if effect in _READ_EFFECTS else Audit.OFF) or is_guarded(self._view, bucket)
@@ -107,13 +107,13 @@ class Triage:
         """Returns whether objects may still await restoring. This is assumed during any unfinished restore."""
         return await self.cover()
 
-    def _is_regional(self, federation: Federation, row: BucketRow) -> bool:
+    def _needs_no_other_region(self, federation: Federation, row: BucketRow) -> bool:
         view, settings = self._view, self._view.replication(row.name)
         return (
             settings.consistency in {Consistency.LOCAL, Consistency.EVENTUAL}
             and settings.rpo_guard is RpoGuard.OFF
             and not settings.read_through
-            and view.pact(row.name) is None
+            and view.get_strong_config(row.name) is None
             and not open_seeding(view, federation.own, settings, row.name)
             and view.federal_quota(Holder.BUCKET, row.name) is view.federal_quota(Holder.USER, row.owner) is NO_QUOTA
         )

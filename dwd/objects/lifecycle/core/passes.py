@@ -69,7 +69,7 @@ class Pass:
     def advance_to(self, key: str, behind: str) -> Pass:
         return replace(self, key=key, behind=behind)
 
-    def next_range(self, count: int) -> Pass:
+    def advance_to_next_range(self, count: int) -> Pass:
         """Advances to the next of `count` scan ranges, or ends the pass after the last."""
         return replace(self, stretch=self.stretch + 1, key="", behind="", ended=self.stretch + 1 >= count)
 
@@ -82,7 +82,7 @@ def decode_pass(encoded: bytes) -> Pass | None:
         return None
 
 
-def digest_of(document: bytes) -> str:
+def hash_lifecycle_document(document: bytes) -> str:
     """Returns a short digest of a lifecycle document."""
     return hashlib.sha256(document).hexdigest()[:DIGEST_CHARACTERS]
 

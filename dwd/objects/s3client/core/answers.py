@@ -37,7 +37,7 @@ class Listing:
     last: str
 
 
-def read(data: bytes, root: str) -> Work[Element]:
+def parse_response(data: bytes, root: str) -> Work[Element]:
     """Parses a response and returns its root element. Raises Corrupt remote.malformed_answer."""
     if f"<{(alias := root.removesuffix('Result') + 'Response')} ".encode() in data[:200]:  # as moto names some roots
         root = alias
@@ -49,7 +49,7 @@ def read(data: bytes, root: str) -> Work[Element]:
 
 def read_listing(data: bytes) -> Work[Listing]:
     """Parses a ListObjectsV2 response."""
-    tree = yield from read(data, "ListBucketResult")
+    tree = yield from parse_response(data, "ListBucketResult")
     decode: Callable[[str], str] = unquote_plus if find_child_text(tree, "EncodingType") == "url" else str
     objects: list[RemoteObject] = []
     for number, entry in enumerate(children(tree, "Contents")):
@@ -86,7 +86,7 @@ def read_versions(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[st
 
 
 def read_bucket_names(data: bytes) -> Work[list[str]]:
-    tree = yield from read(data, "ListAllMyBucketsResult")
+    tree = yield from parse_response(data, "ListAllMyBucketsResult")
     return [
         find_child_text(bucket, "Name") or ""
         for group in children(tree, "Buckets")
@@ -113,7 +113,7 @@ def read_history(data: bytes) -> Work[tuple[list[ListedVersion], tuple[tuple[str
 def _parse_versions(
     data: bytes, kinds: tuple[str, ...]
 ) -> Work[tuple[list[ListedVersion], tuple[tuple[str, str], ...]]]:
-    tree = yield from read(data, "ListVersionsResult")
+    tree = yield from parse_response(data, "ListVersionsResult")
     decode: Callable[[str], str] = unquote_plus if find_child_text(tree, "EncodingType") == "url" else str
     listed = (
         ListedVersion(
@@ -170,7 +170,7 @@ def _parse_object(fields: dict[str, str], decode: Callable[[str], str]) -> Remot
 
 def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
     """Parses ListParts. Returns the parts and the next part number marker, or 0 at the end."""
-    tree = yield from read(data, "ListPartsResult")
+    tree = yield from parse_response(data, "ListPartsResult")
     parts: list[CompletedPart] = []
     for entry in children(tree, "Part"):
         fields = child_texts_by_name(entry)
@@ -186,25 +186,27 @@ def read_parts(data: bytes) -> Work[tuple[tuple[CompletedPart, ...], int]]:
 
 def read_tags(data: bytes) -> Work[dict[str, str]]:
     """Parses a GetObjectTagging response."""
-    tree = yield from read(data, "Tagging")
+    tree = yield from parse_response(data, "Tagging")
     entries = [child_texts_by_name(tag) for tags in children(tree, "TagSet") for tag in children(tags, "Tag")]
     return {entry.get("Key", ""): entry.get("Value", "") for entry in entries}
 
 
 def read_completion(data: bytes) -> Work[str]:
     """Reads CompleteMultipartUpload, and returns the ETag, which may be empty."""
-    return unquote_etag(find_child_text((yield from read(data, "CompleteMultipartUploadResult")), "ETag") or "")
+    return unquote_etag(
+        find_child_text((yield from parse_response(data, "CompleteMultipartUploadResult")), "ETag") or ""
+    )
 
 
 def read_object_lock(data: bytes) -> Work[bool]:
     """Reads GetObjectLockConfiguration, and returns whether the lock is enabled."""
-    tree = yield from read(data, "ObjectLockConfiguration")
+    tree = yield from parse_response(data, "ObjectLockConfiguration")
     return (find_child_text(tree, "ObjectLockEnabled") or "").strip() == "Enabled"
 
 
 def read_text(data: bytes, root: str, name: str) -> Work[str]:
     """Returns the text of a required child of the root. Raises Corrupt if it is missing."""
-    text = find_child_text((yield from read(data, root)), name)
+    text = find_child_text((yield from parse_response(data, root)), name)
     if not text:
         raise malformed_response_error(f"{root} has no {name}")
     return text
@@ -212,7 +214,7 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
 
 def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
     """Returns the objects that DeleteObjects failed to delete. Its status is 200 even if some deletions failed."""
-    tree = yield from read(data, "DeleteResult")
+    tree = yield from parse_response(data, "DeleteResult")
     errors = [
         child_texts_by_name(error) for error in children(tree, "Error") if find_child_text(error, "Code") != "NoSuchKey"
     ]

@@ -91,7 +91,7 @@ class SweepProgress:
         """The number of changes in the source that this sweep has applied."""
         return self.changed - (self.failed - self.refused)
 
-    def next_sweep(self) -> SweepProgress:
+    def start_next_sweep(self) -> SweepProgress:
         """Returns the start of the next sweep, keeping the totals."""
         return replace(
             self,

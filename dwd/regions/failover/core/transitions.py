@@ -91,7 +91,7 @@ def fence(charter: FederationConfig, record: Failover, *, opening: bool = False)
     charter = _cancel_failovers(charter, record.source)
     source = charter.region_by_number(record.source)
     if source.witness or source.state in {RegionState.FENCED, RegionState.REMOVED}:
-        raise _wrong_state_error(source)
+        raise _make_wrong_state_error(source)
     target = charter.region_by_number(record.target)
     if opening and target.state in {RegionState.DRAINING, RegionState.FENCED}:
         charter = _update_regions(_cancel_failovers(charter, target.number), replace(target, state=RegionState.ACTIVE))
@@ -182,7 +182,7 @@ def reopen(charter: FederationConfig, name: str) -> FederationConfig:
     if region.state is RegionState.ACTIVE:
         return charter
     if region.state is not RegionState.DRAINING:
-        raise _wrong_state_error(region)
+        raise _make_wrong_state_error(region)
     return _update_regions(_cancel_failovers(charter, region.number), replace(region, state=RegionState.ACTIVE))
 
 
@@ -217,7 +217,7 @@ def _cancel_failovers(config: FederationConfig, region: int) -> FederationConfig
 def _require_active(config: FederationConfig, number: int) -> Region:
     region = config.region_by_number(number)
     if region.witness or region.state is not RegionState.ACTIVE:
-        raise _wrong_state_error(region)
+        raise _make_wrong_state_error(region)
     return region
 
 
@@ -228,7 +228,7 @@ def _require_target(config: FederationConfig, number: int) -> None:
         raise Conflict("failover.state", f"region {region.name} is still being seeded", hint=hint)
 
 
-def _wrong_state_error(region: Region) -> Conflict:
+def _make_wrong_state_error(region: Region) -> Conflict:
     hint = {
         RegionState.PAUSED: f"run `dwctl region resume {region.name}` first",
         RegionState.DRAINING: f"run `dwctl region undrain {region.name}` to reopen it",

@@ -21,15 +21,15 @@ UNVOUCHED = "federation.unvouched"
 def regions_digest(charter: FederationConfig) -> str:
     """Returns a hash of the part of the config that decides which regions get data.
 
-    A field that is added to `Region` is hashed too, unless `_digest_entry` clears that field.
+    A field that is added to `Region` is hashed too, unless `_extract_hashed_fields` clears that field.
     """
     roster = (
         charter.identity,
         charter.roster_revision,
         charter.invitations,
-        tuple(map(_digest_entry, charter.regions)),
+        tuple(map(_extract_hashed_fields, charter.regions)),
     )
-    return hashlib.sha256(repr((roster, _strong_configs(charter))).encode()).hexdigest()[:32]
+    return hashlib.sha256(repr((roster, _normalize_strong_configs(charter))).encode()).hexdigest()[:32]
 
 
 def make_next_revision(base: FederationConfig, amended: FederationConfig) -> FederationConfig:
@@ -41,10 +41,17 @@ def make_next_revision(base: FederationConfig, amended: FederationConfig) -> Fed
 
 def witness_only_error(witness: Region, known: FederationConfig, told: FederationConfig) -> Unavailable:
     """Returns the error for a change to the list of data regions that only a witness has reported."""
-    entries = {_digest_entry(entry) for entry in known.regions} ^ {_digest_entry(entry) for entry in told.regions}
+    entries = {_extract_hashed_fields(entry) for entry in known.regions} ^ {
+        _extract_hashed_fields(entry) for entry in told.regions
+    }
     invited = set(known.invitations) ^ set(told.invitations)
     names = sorted({region.name for region, _ in entries} | {invitation.name for invitation in invited})
-    names += sorted({f"bucket {config.bucket}" for config in set(_strong_configs(known)) ^ set(_strong_configs(told))})
+    names += sorted(
+        {
+            f"bucket {config.bucket}"
+            for config in set(_normalize_strong_configs(known)) ^ set(_normalize_strong_configs(told))
+        }
+    )
     return Unavailable(
         UNVOUCHED,
         f"only the witness {witness.name} reports a change to the trusted regions, affecting {names}",
@@ -55,7 +62,7 @@ def witness_only_error(witness: Region, known: FederationConfig, told: Federatio
     )
 
 
-def _strong_configs(charter: FederationConfig) -> list[Pact]:
+def _normalize_strong_configs(charter: FederationConfig) -> list[Pact]:
     """Returns the strongly consistent buckets' configs, with `state` normalized so that it cannot affect comparisons.
 
     These configs decide which regions get a bucket's objects and which get only its keys.
@@ -63,7 +70,7 @@ def _strong_configs(charter: FederationConfig) -> list[Pact]:
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 
 
-def _digest_entry(region: Region) -> tuple[Region, str]:
+def _extract_hashed_fields(region: Region) -> tuple[Region, str]:
     """Returns the parts of a region that `regions_digest` hashes.
 
     The failover state is left out, as are a witness's endpoints and CAs. The CAs are also returned separately, because

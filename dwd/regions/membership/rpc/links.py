@@ -184,7 +184,7 @@ class GrpcLinks:
                     return
             self._avoided_until[address] = self._clock.monotonic() + SHUNNED_SECONDS
             first_failure = first_failure or f"{address}: {reason}"
-        raise _unreachable_error(region, first_failure)
+        raise _make_unreachable_error(region, first_failure)
 
     def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
         """Registers the handler for join requests. It receives the ID of the caller's join token."""
@@ -226,7 +226,7 @@ class GrpcLinks:
             first_failure = first_failure or f"{address}: {reason}"
         if refusal is not None and not first_failure:
             raise refusal
-        raise _unreachable_error(region, first_failure)
+        raise _make_unreachable_error(region, first_failure)
 
     async def probe_listener(self, address: str) -> str:
         """Returns why the address does not reach this cluster's inter-region listener, or "" if it does.
@@ -330,7 +330,7 @@ async def send_join_request(
     last_error: DwError = Unavailable("federation.unreachable", "the token contains no address")
     for address in token.addresses:
         if why := await _check_dial_target(address, deadline - clock.monotonic()):
-            last_error = _inviter_unreachable_error(address, why)
+            last_error = _make_inviter_error(address, why)
             continue
         async with _dial(address, token.credential) as channel:
             method: Any = channel.unary_unary(APPLY)
@@ -341,11 +341,11 @@ async def send_join_request(
                 )
             except Unavailable as error:
                 silent = error.code.startswith("rpc.")
-                last_error = _inviter_unreachable_error(address, error.code.removeprefix("rpc.")) if silent else error
+                last_error = _make_inviter_error(address, error.code.removeprefix("rpc.")) if silent else error
     raise last_error
 
 
-def _inviter_unreachable_error(address: str, why: str) -> Unavailable:
+def _make_inviter_error(address: str, why: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
         f"the inviting region is unreachable ({address}: {why})",
@@ -378,7 +378,7 @@ def _dial(address: str, credential: Credential) -> grpc.aio.Channel:
     return grpc.aio.secure_channel(address, channel_credentials(credential), options=options)
 
 
-def _unreachable_error(region: Region, reason: str) -> Unavailable:
+def _make_unreachable_error(region: Region, reason: str) -> Unavailable:
     return Unavailable(
         "federation.unreachable",
         f"region {region.name} is unreachable ({reason})",

@@ -71,7 +71,11 @@ class Purge:
         """Deletes the local versions that the peer has deleted. Raises DwError if the purge must be retried."""
         view, name = self.meta.view, self.row.name
         settings = view.replication(name)
-        if (pact := view.pact(name)) and pact.state is not PactState.OPENING and settings.is_stored_in(self.peer):
+        if (
+            (pact := view.get_strong_config(name))
+            and pact.state is not PactState.OPENING
+            and settings.is_stored_in(self.peer)
+        ):
             await self._with_voter(pact).withdraw_unvoted(pact)
         if not (settings.is_stored_in(self.own) and settings.is_full_replica(self.peer)):
             return
@@ -195,7 +199,7 @@ class Purge:
             overruled = {
                 entry: held.dot for entry, held in pairs if held.has_overruled(entry) and not self._predates_peer(entry)
             }
-            if overruled and not self.meta.view.pact(self.row.name):
+            if overruled and not self.meta.view.get_strong_config(self.row.name):
                 await self._keep_conflicts_resolved(overruled)
 
     async def _keep_conflicts_resolved(self, overruled: Mapping[Sighting, Stamp]) -> None:
@@ -230,21 +234,22 @@ class Purge:
 
     def _predates_peer(self, entry: Sighting) -> bool:
         """Returns whether the peer joined after the write, and so may lack the write's tombstone or conflict record."""
-        return stamp_ms(entry.dot) < max(self._added_unix_ms(), self.peer.joined_unix_ms)
+        return stamp_ms(entry.dot) < max(self._get_peer_added_unix_ms(), self.peer.joined_unix_ms)
 
-    def _added_unix_ms(self) -> int:
+    def _get_peer_added_unix_ms(self) -> int:
         return dict(self.meta.view.replication(self.row.name).added).get(self.peer.name, 0)
 
     def _was_delivered(self, entry: Sighting) -> bool:
         if entry.deleted or entry.left_out:
             return False
         sent_later = (
-            self.heard.proves_delivery(entry.changed) and self._added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
+            self.heard.proves_delivery(entry.changed)
+            and self._get_peer_added_unix_ms() < self.heard.uptimes[-1].until_unix_ms
         )
         return entry.delivery is Delivery.ACKNOWLEDGED or sent_later
 
     async def _delete(self, gone: Sequence[Sighting]) -> None:
-        if pact := self.meta.view.pact(self.row.name):
+        if pact := self.meta.view.get_strong_config(self.row.name):
             # An initialized replica learns all deletions from votes. Other regions fail here until they are finalized.
             if self.meta.version(CONTROL_GROUP) >= DROP_COPIES_VERSION or not await self._has_initial_data(pact):
                 await self._withdraw(Copy(slot=entry.slot, changed=entry.changed, withdrawn=True) for entry in gone)

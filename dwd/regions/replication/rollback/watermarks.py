@@ -145,7 +145,7 @@ class Watermarks:
         self._started_alone = False
         links.serve(TellWatermark, self._handle_watermark)
 
-    def peers_ahead(self) -> dict[Region, Behind]:
+    def find_peers_ahead(self) -> dict[Region, Behind]:
         """Returns the peers that this region has to catch up with, according to this node's cached cluster state."""
         by_cluster = {record.name: record.value for record in self._behind.read_local(self._meta.view)}
         return {
@@ -154,7 +154,7 @@ class Watermarks:
 
     def find_removed_peers_ahead(self) -> dict[Region, Behind]:
         """Returns the peers that were removed before this region had caught up with them."""
-        members = {peer.cluster for peer in self.peers_ahead()}
+        members = {peer.cluster for peer in self.find_peers_ahead()}
         states = {row.name: row.value for row in self._behind.read_local(self._meta.view) if row.name not in members}
         return {
             peer: states[peer.cluster] for peer in self._require_federation().charter.regions if peer.cluster in states
@@ -162,7 +162,7 @@ class Watermarks:
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
         """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
-        if peer.number not in self._checked and not peer.witness and self.peers_ahead().get(peer) != Behind():
+        if peer.number not in self._checked and not peer.witness and self.find_peers_ahead().get(peer) != Behind():
             await self.check(peer, deadline=deadline)  # also after a failover of the peer has ended the purge early
         self._raise_if_behind(lambda state: not state.purged)
 
@@ -232,7 +232,7 @@ class Watermarks:
 
         A detected rollback is recorded in the control group, so that every node learns of it.
         """
-        answer, sent = await self._ask(peer, Watermark(), deadline), await self._last_told(peer)
+        answer, sent = await self._send_watermark(peer, Watermark(), deadline), await self._read_last_sent(peer)
         if answer.heard.number <= sent.number:
             self._checked.add(peer.number)
             return None
@@ -261,7 +261,7 @@ class Watermarks:
             if lag.region == peer.number
         ]
         delivered = Stamp(min([stamp_from_unix_ms(watermark.uptimes[-1].until_unix_ms), *oldest]) - 1)
-        await self._ask(peer, replace(watermark, delivered=delivered), self._new_deadline())
+        await self._send_watermark(peer, replace(watermark, delivered=delivered), self._new_deadline())
 
     async def record_stop_time(self) -> None:
         """Records when this node's Raft replicas last stopped. After a power loss, only their logs show that time."""
@@ -321,7 +321,7 @@ class Watermarks:
         federation = self._require_federation()
         return () if federation.own.witness or federation.own.state is RegionState.REMOVED else federation.peers()
 
-    async def _ask(self, peer: Region, watermark: Watermark, deadline: float) -> WatermarkAnswer:
+    async def _send_watermark(self, peer: Region, watermark: Watermark, deadline: float) -> WatermarkAnswer:
         """Sends a watermark to the peer, and returns the highest one that the peer has received from this region."""
         try:
             return await self._links.ask(peer, TellWatermark(watermark=watermark), deadline=deadline)
@@ -343,14 +343,14 @@ class Watermarks:
             heard = (
                 record.value if (record := await self._peer_watermarks.find(self._record_key(asker))) else Watermark()
             )
-        return WatermarkAnswer(heard=heard, behind=any(peer.number == asker.number for peer in self.peers_ahead()))
+        return WatermarkAnswer(heard=heard, behind=any(peer.number == asker.number for peer in self.find_peers_ahead()))
 
-    async def _last_told(self, peer: Region) -> Watermark:
+    async def _read_last_sent(self, peer: Region) -> Watermark:
         """Returns the watermark that this region last stored for sending to the peer."""
         return record.value if (record := await self._sent_watermarks.find(self._record_key(peer))) else Watermark()
 
     def _raise_if_behind(self, blocks: Callable[[Behind], bool]) -> None:
-        if peers := [peer for peer, state in self.peers_ahead().items() if blocks(state)]:
+        if peers := [peer for peer, state in self.find_peers_ahead().items() if blocks(state)]:
             raise old_disks_error(self._require_federation().own, peers[0])
 
     def _record_key(self, peer: Region) -> str:

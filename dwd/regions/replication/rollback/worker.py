@@ -90,7 +90,7 @@ class RollbackWatch:
             return Progress.IDLE
         for removed, unfinished in self._watermarks.find_removed_peers_ahead().items():
             await self._abandon_catch_up(removed, unfinished, "removed")
-        behind, failures = self._watermarks.peers_ahead(), list[DwError]()
+        behind, failures = self._watermarks.find_peers_ahead(), list[DwError]()
 
         async def process_peer(peer: Region) -> None:
             state = self._peers.setdefault(peer.number, _PeerState())
@@ -107,7 +107,7 @@ class RollbackWatch:
 
         peers = () if federation.own.state is RegionState.REMOVED else federation.peers()
         await for_each_concurrent(peers, process_peer, at_once=len(peers))
-        self.idle_seconds = HURRY_SECONDS if self._watermarks.peers_ahead() else LOOK_SECONDS
+        self.idle_seconds = HURRY_SECONDS if self._watermarks.find_peers_ahead() else LOOK_SECONDS
         if failures:
             raise failures[0]
         return Progress.IDLE
@@ -156,7 +156,7 @@ class RollbackWatch:
 
     async def _purge(self, own: Region, peer: Region, heard: Watermark, state: _PeerState) -> None:
         await self._learn_strong_buckets(peer)
-        await self._accounts.fetch(peer)
+        await self._accounts.pull_accounts(peer)
         view, clashing = self._meta.view, await self._accounts.find_name_clashes()
         for row in view.buckets():
             identity = view.shared_bucket_id(row.name)
@@ -189,7 +189,7 @@ class RollbackWatch:
         return await self._anti_entropy.advance_sync_check(own, peer, state.proof)
 
     async def _abandon_catch_up(self, peer: Region, behind: Behind, what_happened: str) -> None:
-        others = [region.name for region in self._watermarks.peers_ahead() if region.number != peer.number]
+        others = [region.name for region in self._watermarks.find_peers_ahead() if region.number != peer.number]
         when = f" only after it has caught up with {join_first_few(others)}" if others else ""
         revived = "" if behind.purged else "Objects that were deleted or disposed of may be served again. "
         text = (

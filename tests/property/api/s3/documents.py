@@ -123,7 +123,9 @@ DOCUMENTS = (
     Document(resource="policy", example=_POLICY, read=partial(read_policy, bucket="bkt"), use=_judge),
     Document(resource="delete", example=_BATCH, read=parse_delete_batch),
     Document(resource="uploadId", example=_PARTS, read=read_completion, of_object=True),
-    Document(resource="object-lock", example=_LOCK, read=object_lock.read_rule, write=object_lock.rule_document),
+    Document(
+        resource="object-lock", example=_LOCK, read=object_lock.read_rule, write=object_lock.render_lock_configuration
+    ),
     Document(
         resource="logging",
         example=_LOGGING,

@@ -16,7 +16,7 @@ from typing import Any
 from dwd.base.errors import Busy, DwError, Unavailable
 from dwd.net.rpc.exchange.carrier import Carrier, Opened
 from dwd.net.rpc.exchange.client import RpcClient
-from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, size_of
+from dwd.net.rpc.exchange.core.batches import BatchCodec, Pieces, count_bytes
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
 from dwd.net.rpc.exchange.core.server import Call, ServerLimits
 from dwd.net.rpc.exchange.server import ServerStream
@@ -73,7 +73,7 @@ class Doubler:
         return 2 * len(request)
 
     def size(self, answer: Pieces) -> int:
-        return size_of(answer)
+        return count_bytes(answer)
 
     def refusal(self, _: memoryview, error: Exception) -> Pieces:
         return [b"refused: ", repr(error).encode()]
@@ -180,7 +180,7 @@ async def _ask_all(
         if not dice.randrange(10):
             future.cancel()
         if not calm and not dice.randrange(30):
-            peer.give_up(lambda each: each.tag % 2 == 0, Unavailable("storm.given_up", "given up"))
+            peer.fail_matching(lambda each: each.tag % 2 == 0, Unavailable("storm.given_up", "given up"))
         if not dice.randrange(4):
             await asyncio.sleep(0)
     told = await asyncio.gather(*(future for _, future in asked), return_exceptions=True)

@@ -142,7 +142,7 @@ class World:
 
     def send(self, first: int, second: int) -> None:
         del first, second
-        taken = self.asking.take(self.now)
+        taken = self.asking.pop_batch(self.now)
         if not taken:
             return
         purposes = set()
@@ -193,7 +193,7 @@ class World:
             weighed.append((correlation, number, caller.size, caller.answer_bytes))
         before = self.serving.unanswered_count
         try:
-            refused = self.serving.received(weighed)
+            refused = self.serving.add_requests(weighed)
         except Corrupt:
             assert self.hostile
             self.break_off(0, 0)
@@ -233,7 +233,7 @@ class World:
         del first, second
         if self.unsent:
             return
-        taken = self.serving.take()
+        taken = self.serving.pop_batch()
         if taken:
             self.unsent = [answer.size for _, answer in taken]
             self.answers -= len(taken)
@@ -298,7 +298,7 @@ class World:
 
     def give_up(self, first: int, second: int) -> None:
         del second
-        given = self.asking.give_up(lambda asked: asked.waiter.number % 3 == first % 3)
+        given = self.asking.abandon_matching(lambda asked: asked.waiter.number % 3 == first % 3)
         self.dropped(given, {c for c in self.open.values() if not c.gone and c.number % 3 == first % 3}, "given up")
 
     def dropped(self, told: list[Pending[int, str, Caller]], expected: set[Caller], outcome: str) -> None:
@@ -320,15 +320,15 @@ class World:
     def break_off(self, first: int, second: int) -> None:
         if (first * 31 + second) % 40:
             return
-        left = self.asking.break_off()
+        left = self.asking.mark_broken()
         self.dropped(left, set(self.open.values()), "broke")
         self.serving.end()
         self.over = True
         self.calls, self.unsent, self.answers = [], [], 0
         self.there.clear()
         self.back.clear()
-        assert self.asking.break_off() == []
-        assert self.asking.take(self.now) == []
+        assert self.asking.mark_broken() == []
+        assert self.asking.pop_batch(self.now) == []
 
     def check(self) -> None:
         """What always holds."""
@@ -350,9 +350,9 @@ class World:
         if not (self.calls or self.answers or self.unsent or self.started != self.received):
             assert held == 0
             assert self.serving.unanswered_count == 0
-        if self.asking.finished:
+        if self.asking.is_finished:
             assert not self.open
-        if self.serving.finished and not self.over:
+        if self.serving.is_finished and not self.over:
             assert (self.calls, self.answers, self.unsent) == ([], 0, [])
 
 

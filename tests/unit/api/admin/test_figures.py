@@ -9,7 +9,7 @@ import pytest
 from dwd.api.admin.context import DeviceReport
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import describe_device_state
-from dwd.api.admin.rpc.healing import _unknown
+from dwd.api.admin.rpc.healing import _list_unreported_shards
 from dwd.api.admin.rpc.shard_stats import add_stats
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.ids import DeviceId, GroupId
@@ -98,9 +98,9 @@ def test_sums_of_an_earlier_daemon_count_for_the_shards_it_leads() -> None:
 
 def test_shards_without_a_name_are_as_many_as_an_earlier_daemon_leads() -> None:
     new, old = heal_pb2.HealNode(shards_led=1, shards=[1]), heal_pb2.HealNode(shards_led=1)
-    assert _unknown(SHARDS, [new, old]) == []
-    assert _unknown(SHARDS, [new, heal_pb2.HealNode()]) == [2]
-    assert _unknown((*SHARDS, GroupId(3)), [new, old]) == [2, 3]
+    assert _list_unreported_shards(SHARDS, [new, old]) == []
+    assert _list_unreported_shards(SHARDS, [new, heal_pb2.HealNode()]) == [2]
+    assert _list_unreported_shards((*SHARDS, GroupId(3)), [new, old]) == [2, 3]
 
 
 def test_redundancy_alone_is_absent_while_a_new_leader_counts() -> None:

@@ -190,7 +190,7 @@ async def test_joining_is_refused_when_the_caller_brings_no_join_certificate(clu
     authority = cluster.admins.authority
     for credential in (node_credential(authority, 1), authority.issue_operator("ann", clock=CLOCK)):
         channels = Channels(credential, cluster.admins.directory)
-        stub = admin_pb2_grpc.AdminStub(channels.to_address(cluster.address))
+        stub = admin_pb2_grpc.AdminStub(channels.get_channel_at(cluster.address))
         try:
             with pytest.raises(PermissionDenied) as caught:
                 await call(stub.Join, pb.JoinRequest(), seconds=10, mutation=False)

@@ -68,11 +68,11 @@ class AdminServicer:
 
 
 async def _names(view: View) -> Values:
-    return {"names": [one.name for one in (await view.look("Admin/ListBuckets")).buckets]}
+    return {"names": [one.name for one in (await view.read("Admin/ListBuckets")).buckets]}
 
 
 async def _settings(view: View) -> Values:
-    await view.look("Admin/ListSettings")
+    await view.read("Admin/ListSettings")
     return {"count": 0}
 
 

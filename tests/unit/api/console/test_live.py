@@ -46,7 +46,9 @@ async def test_part_is_renewed_by_itself_and_for_each_role_apart(rig: Rig) -> No
         session = table.find(table.begin(rig.peer(name), name))
         parts = [(PAGE, replace(PAGE.parts[0], seconds=0.001))]
         streams.append(
-            live.stream_events(session, rig.site._view(Request(door=Interface.CONSOLE), session, "/ui", {}), parts)
+            live.stream_events(
+                session, rig.site._build_view(Request(door=Interface.CONSOLE), session, "/ui", {}), parts
+            )
         )
         sent.append(b"")
         async with asyncio.timeout(30):
@@ -68,12 +70,12 @@ async def test_part_that_fails_says_why_and_recovers(rig: Rig) -> None:
     stream = await ann.stream()
     assert "meta.unavailable" in await event(stream, "part-names")
     rig.admin.trouble = RuntimeError("secret detail")
-    rig.site._changed()
+    rig.site._refresh_after_change()
     shown = await event(stream, "part-names")
     assert "console.failed" in shown
     assert "secret detail" not in shown
     rig.admin.trouble = None
-    rig.site._changed()
+    rig.site._refresh_after_change()
     assert "photos" in await event(stream, "part-names")
 
 
@@ -169,7 +171,7 @@ async def test_part_that_shows_nothing_is_sent_and_then_rests(rig: Rig) -> None:
     stream = await (await rig.signed_in()).stream()
     await event(stream, "part-names")
     rig.admin.names = []
-    rig.site._changed()
+    rig.site._refresh_after_change()
     assert await event(stream, "part-names") == ""
     rig.admin.names = ["late"]
     rig.clock.advance(60)

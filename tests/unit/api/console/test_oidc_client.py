@@ -97,10 +97,10 @@ async def test_framework_requires_a_new_authentication(provider: SigningIn) -> N
 def test_highest_role_wins_and_an_unverified_email_gets_none() -> None:
     rules = ("auditor:groups=staff", "admin:email=*@example.com")
     claims = {"sub": "s", "groups": ["staff"], "email": "a@example.com"}
-    assert single_sign_on._role_of({**claims, "email_verified": True}, rules).name == "ADMIN"
-    assert single_sign_on._role_of(claims, rules).name == "AUDITOR"
+    assert single_sign_on._choose_role({**claims, "email_verified": True}, rules).name == "ADMIN"
+    assert single_sign_on._choose_role(claims, rules).name == "AUDITOR"
     with pytest.raises(PermissionDenied):
-        single_sign_on._role_of({**claims, "groups": []}, rules)
+        single_sign_on._choose_role({**claims, "groups": []}, rules)
 
 
 async def test_secret_is_sent_as_the_provider_asks_and_never_shown(provider: SigningIn) -> None:
@@ -120,7 +120,7 @@ async def test_userinfo_adds_claims_of_the_same_person_but_verifies_no_other_add
     claims = await provider.sign_in(email="a@example.com", _claim_names={"roles": "src1"})
     assert claims["groups"] == ["storage"]
     with pytest.raises(PermissionDenied, match=r"is not verified.*left out the claim roles.*no claim team"):
-        single_sign_on._role_of(claims, ("admin:email=*", "admin:roles=*", "admin:team=*"))
+        single_sign_on._choose_role(claims, ("admin:email=*", "admin:roles=*", "admin:team=*"))
     provider.user_info["sub"] = "other"
     with pytest.raises(Unauthenticated, match="another person"):
         await provider.sign_in()

@@ -8,7 +8,7 @@ from botocore.auth import HmacV1QueryAuth, S3SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from dwd.api.s3.core.access_lines import _quoted
+from dwd.api.s3.core.access_lines import _quote_field
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY
 from tests.support.s3.access import Door, door, text
 
@@ -68,8 +68,8 @@ async def test_digests_hold_unless_they_are_the_placeholder_of_the_javascript_sd
 
 
 def test_customer_key_stays_out_of_access_logs() -> None:
-    assert "hidden" not in _quoted("PUT /b/k?X-Amz-Server-Side-Encryption-Customer-Key=hidden HTTP/1.1")
-    assert "hidden" not in _quoted("PUT /b/k?x-amz-server-side-encryption-customer%2Dkey=hidden HTTP/1.1")
+    assert "hidden" not in _quote_field("PUT /b/k?X-Amz-Server-Side-Encryption-Customer-Key=hidden HTTP/1.1")
+    assert "hidden" not in _quote_field("PUT /b/k?x-amz-server-side-encryption-customer%2Dkey=hidden HTTP/1.1")
 
 
 async def test_policy_sees_nothing_of_a_copy_source_that_the_copy_ignores(door: Door) -> None:

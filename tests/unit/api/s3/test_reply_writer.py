@@ -23,8 +23,8 @@ from dwd.api.s3.telemetry import AccessRecord
 from dwd.net.http.http import HttpLimits, HttpServer, acknowledged_bytes
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
-from dwd.net.http.protocol import transfer_of
-from dwd.net.http.send_queue import UNSENT_BYTES_LOW, unsent_bytes
+from dwd.net.http.protocol import get_transfer
+from dwd.net.http.send_queue import UNSENT_BYTES_LOW, count_unsent_bytes
 from dwd.objects.download_pace import PACED_BYTES_MAX, begin_download
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
@@ -171,7 +171,11 @@ class Download:
             yield self.make_span(min(left, self.pace.span_bytes or left))
 
     async def answer(self, request: web.BaseRequest) -> web.StreamResponse:
-        self.pace, self.transfer, self.socket = begin_download(), transfer_of(request), request.get_extra_info("socket")
+        self.pace, self.transfer, self.socket = (
+            begin_download(),
+            get_transfer(request),
+            request.get_extra_info("socket"),
+        )
         self.transport = request.transport
         self.pace.set_slow(is_slow=self.is_slow)
         if self.buffer_bytes:
@@ -204,7 +208,7 @@ async def test_no_bytes_are_held_when_a_paced_client_waits() -> None:
     async with download.stalled() as client:
         assert not download.holds_bytes()
         assert download.transport.get_write_buffer_size() == 0
-        assert 0 < unsent_bytes(download.socket) <= UNSENT_BYTES_LOW + PACED_BYTES_MAX
+        assert 0 < count_unsent_bytes(download.socket) <= UNSENT_BYTES_LOW + PACED_BYTES_MAX
         assert await read_body(client) == bytes(download.size)
 
 

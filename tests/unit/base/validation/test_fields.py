@@ -18,7 +18,7 @@ from dwd.base.validation.fields import (
     register_field,
 )
 from dwd.base.validation.rules import NO_CONTROLS, ONE_LINE, UTF8, byte_length_rule, length_rule
-from dwd.node.config.fields import declare_settings
+from dwd.node.config.fields import register_setting_fields
 
 COLOUR = TextField(
     name="test.colour",
@@ -99,7 +99,7 @@ def test_declared_fields_are_found_by_name_and_the_nearest_is_named(monkeypatch:
 
 
 def test_every_declared_field_says_what_it_is_and_accepts() -> None:
-    declare_settings()
+    register_setting_fields()
     found = {one.name: one for one in list_declared_fields()}
     assert {"bucket.name", "object.key", "object.header", "s3.partNumber", "raft.tick_ms", "node.name"} <= found.keys()
     for one in found.values():
@@ -122,7 +122,7 @@ def test_every_declared_field_says_what_it_is_and_accepts() -> None:
     ],
 )
 def test_setting_is_judged_as_the_daemon_does(name: str, good: str, bad: str) -> None:
-    declare_settings()
+    register_setting_fields()
     setting = get_declared_field(name)
     setting.check(good)
     with pytest.raises(InvalidArgument) as caught:

@@ -16,7 +16,7 @@ from dwd.blocks.devices.volumes.fragment import page_checksums as sums
 from dwd.blocks.devices.volumes.index import FragmentIndex, Place
 from dwd.blocks.devices.volumes.policy import VolumePolicy
 from dwd.blocks.devices.volumes.recovery import Recovered, recover
-from dwd.blocks.devices.volumes.verified_read import check
+from dwd.blocks.devices.volumes.verified_read import verify_content
 from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.journal.appender import FIRST_TAIL, Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
@@ -108,7 +108,7 @@ class Shelf:
             return None
         content = self.files.open(self.path(place.segment)).read_at(place.offset, place.bytes)
         try:
-            head = check(lies.key, place, content)
+            head = verify_content(lies.key, place, content)
         except Corrupt:
             return None
         return content[head.size :]

@@ -16,7 +16,7 @@ from dwd.blocks.placement.core.profiles import Profile, parse_profile
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.commands import CreateBucket, CreateUser
 from dwd.meta.core.control.job_rows import JobRow
-from dwd.meta.core.shard.answer import answer
+from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.commands import CopyInsideShard, PutObject
 from dwd.meta.core.shard.queries import BlockPage, GetObject
 from dwd.runtime.budget import ByteBudget
@@ -105,10 +105,10 @@ def check(cluster: JobCluster, row: JobRow) -> None:
     shelf: dict[BlockId, bytes] = cluster.__dict__["shelf"]
     for shard in SHARDS:
         reader = cluster.machines[shard].tx
-        rows = answer(reader, BlockPage(first=0, last=0xFFFF)).blocks  # type: ignore[attr-defined]
+        rows = run_query(reader, BlockPage(first=0, last=0xFFFF)).blocks  # type: ignore[attr-defined]
         assert {owned.stored.profile for owned in rows} == {NEW}
         for key in ("a", "copy") if shard == SHARDS[1] else ("a",):
-            blocks = answer(reader, GetObject(bucket="b", key=key)).blocks  # type: ignore[attr-defined]
+            blocks = run_query(reader, GetObject(bucket="b", key=key)).blocks  # type: ignore[attr-defined]
             found = b"".join(shelf[placed.owned.stored.block] for placed in blocks)
             assert found == b"".join(f"{shard}{n}".encode() for n in range(shard)), "byte for byte"
     assert row.done == row.total == 3

@@ -264,7 +264,7 @@ async def test_a_new_block_is_begun_at_once_when_another_batch_hangs(monkeypatch
     monkeypatch.setattr("dwd.blocks.healing.repair_worker.TURN_SECONDS", 3_600.0)
     queue, resume = HealQueue(clock := ManualClock()), asyncio.Event()
     worker = RepairWorker(repairer=Mock(), catalogue=Mock(), queue=queue, walker=Mock(), ledger=Mock(), clock=clock)
-    batches = worker._heal = Mock(side_effect=lambda _: resume.wait())
+    batches = worker._run_batch = Mock(side_effect=lambda _: resume.wait())
     queue.try_enqueue(item(1))
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(worker.work())
@@ -280,10 +280,10 @@ async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
     monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         heal = Heal(cluster)
-        batches = heal.repairs._heal = AsyncMock()
+        batches = heal.repairs._run_batch = AsyncMock()
         for first, urgency in ((10, Urgency.MOVE), (20, Urgency.EXPOSED)):
             assert all(heal.queue.try_enqueue(item(first + n, urgency=urgency, target=TARGET)) for n in range(4))
-            heal.repairs._hand_out()
+            heal.repairs._start_batches()
         await asyncio.gather(*heal.repairs._batches)
         assert [call.args[0][0].block[0] for call in batches.call_args_list] == [10, 11, 12, 20, 21, 22]
 
@@ -292,9 +292,9 @@ async def test_every_device_gets_a_batch_when_there_are_many(tmp_path: Path, mon
     monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         heal = Heal(cluster)
-        batches = heal.repairs._heal = AsyncMock()
+        batches = heal.repairs._run_batch = AsyncMock()
         assert all(heal.queue.try_enqueue(item(number, target=number % 60)) for number in range(240))
-        heal.repairs._hand_out()
+        heal.repairs._start_batches()
         await asyncio.gather(*heal.repairs._batches)
         assert [call.args[0][0].target for call in batches.call_args_list] == list(range(60))
 

@@ -37,7 +37,7 @@ from dwd.meta.core.control.commands import (
 )
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
-from dwd.meta.core.shard.answer import answer
+from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.commands import PutObject, UpdateBlock
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.jobs.kinds import JobKind
@@ -132,7 +132,7 @@ class DeviceWorld:
             self.apply(ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)))
 
     def rows(self, shard: GroupId) -> tuple[StoredBlock, ...]:
-        page = answer(self.cluster.machines[shard].tx, BlockPage(first=0, last=0xFFFF))
+        page = run_query(self.cluster.machines[shard].tx, BlockPage(first=0, last=0xFFFF))
         return tuple(owned.stored for owned in page.blocks)  # type: ignore[attr-defined]
 
     def held_by(self, node: int) -> int:

@@ -31,7 +31,7 @@ async def test_the_last_device_of_a_zone_is_drained_only_by_force() -> None:
     site = Site(JobCluster(kinds, nodes=len(ZONES)), ZONES)
     site.policies = PHOTOS
     drain = DeviceDrainKind(SiteSurvey(site.cluster.nodes[NodeId(1)]))
-    assert not await drain._goals(101, force=False)
+    assert not await drain._check_survival_goals(101, force=False)
     with pytest.raises(SafetyRefused, match="photos must survive"):
-        await drain._goals(106, force=False)
-    assert await drain._goals(106, force=True)
+        await drain._check_survival_goals(106, force=False)
+    assert await drain._check_survival_goals(106, force=True)

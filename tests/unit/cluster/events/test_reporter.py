@@ -52,7 +52,7 @@ class Bench:
         return self.silence
 
     async def control(self, command: RecordEvent, **_options: object) -> None:
-        table.check(command)
+        table.validate_event(command)
         self.sent.append(command)
         if self.error is not None:
             raise self.error

@@ -52,7 +52,7 @@ class Steered:
         self.worker = BalancerWorker(meta=self.meta, survey=self.survey, store=self.store, jobs=jobs, clock=self.clock)
 
     async def tell(self, _node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
-        return await self.gauges.tell(groups, keys=keys)
+        return await self.gauges.build_reports(groups, keys=keys)
 
     async def plan(self, _arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if self.refusal and not force:
@@ -104,7 +104,7 @@ async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: 
     assert (await steered.store.read_budget())[0].changed_unix_ms == steered.clock.unix_ms()
     decided, started = (await steered.meta.read(ListEvents(about=("group/1",)), deadline=soon())).events[-2:]
     assert (decided.kind, started.kind) == ("shard.decided", "job.started")
-    assert steered.worker.busy_shard_loads() == {SHARD: pytest.approx(2)}
+    assert steered.worker.get_busy_shard_loads() == {SHARD: pytest.approx(2)}
 
 
 async def test_split_waits_for_a_backup_that_it_would_set_back(steered: Steered) -> None:

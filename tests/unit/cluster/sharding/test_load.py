@@ -27,9 +27,9 @@ def median_after(*windows: Iterable[int], trickle: float = 0.0) -> Median:
     for now, keys in zip(range(60, 10_000, 60), windows, strict=False):
         for key in keys:
             meter.record_query(SHARD, HeadObject(bucket="b", key=f"{key:05}"), 0.0)
-        replica.add(meter.take()[SHARD])
+        replica.add(meter.pop_counters()[SHARD])
         replica.close(now, 60)
-    return find_load_median(replica.load_by_key(now, with_writes=True), b"", LAST, trickle=trickle)
+    return find_load_median(replica.compute_load_by_key(now, with_writes=True), b"", LAST, trickle=trickle)
 
 
 def test_load_is_true_at_once_and_then_fades_by_half_a_window() -> None:

@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.ids import GroupId, NodeId
 from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.core.snapshot import BlockCounts
-from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, barred_from_leading
+from dwd.meta.core.absences import AbsenceKind, Notice, absence_command, find_nodes_barred_from_leading
 from dwd.meta.core.control.commands import AskJob, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.records.commands import SetRecord
@@ -84,7 +84,7 @@ async def test_a_plan_waits_for_an_election_but_not_for_ever(monkeypatch: pytest
         return at.stock, set()
 
     assessor = Assessor(SiteSurvey(at.cluster.nodes[NodeId(3)]))
-    monkeypatch.setattr(assessor, "_stored", nothing_stored)
+    monkeypatch.setattr(assessor, "_read_block_counts", nothing_stored)
     at.electing_until = at.cluster.clock.monotonic() + 2
     assert all(group.working for group in (await assessor.picture()).groups)
     at.electing_until = math.inf
@@ -157,7 +157,7 @@ async def test_a_relieved_node_is_spared_for_a_while_and_is_the_last_resort() ->
     assert not doors(at)
     await at.carry_out("failover.node", node="n3")
     assert set(at.leader.values()) == {1, 2}
-    assert barred_from_leading(at.topology(), at.cluster.clock.unix_ms() + 600_000) == {3}
+    assert find_nodes_barred_from_leading(at.topology(), at.cluster.clock.unix_ms() + 600_000) == {3}
 
 
 @pytest.mark.parametrize(

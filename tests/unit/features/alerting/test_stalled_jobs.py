@@ -15,13 +15,13 @@ from dwd.objects.transfer.core.progress import MirrorStatus, SweepProgress, enco
 
 @pytest.fixture
 def stalls(monkeypatch: pytest.MonkeyPatch) -> Stalls:
-    monkeypatch.setattr(Stalls, "_saved", lambda _: {})
+    monkeypatch.setattr(Stalls, "_read_saved_stalls", lambda _: {})
     return Stalls(WAITING_JOBS, Mock(), Mock())
 
 
 def is_stalled(stalls: Stalls, kind: str, *, step: int = 0, cursor: bytes = b"", blocker: str = "") -> bool:
     row = Mock(job=1, kind=kind, state=JobState.RUNNING, step=step, done=0, cursor=cursor, blocker=blocker, updated=0)
-    return any(seconds for _, seconds, _ in stalls.job_gauges([row], 2**42))
+    return any(seconds for _, seconds, _ in stalls.compute_job_gauges([row], 2**42))
 
 
 def test_mirror_is_stalled_from_a_failure_until_it_recovers(stalls: Stalls) -> None:

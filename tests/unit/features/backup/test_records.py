@@ -114,8 +114,8 @@ def at(text: str) -> int:
 def test_run_is_kept_when_summer_time_skips_its_hour() -> None:
     nightly = Timetable(cron="30 2 * * *", zone="Europe/Berlin", window_seconds=3600)
     assert nightly.next_after(at("2026-03-28T12:00Z")) == at("2026-03-29T03:00+02:00")
-    assert nightly.is_open(at("2026-03-28T03:29+01:00"))
-    assert not nightly.is_open(at("2026-03-28T03:31+01:00"))
+    assert nightly.is_in_start_window(at("2026-03-28T03:29+01:00"))
+    assert not nightly.is_in_start_window(at("2026-03-28T03:31+01:00"))
 
 
 @pytest.mark.parametrize(("cron", "zone"), [("often", "UTC"), ("0 0 31 2 *", "UTC"), ("daily", "../x"), ("daily", "X")])

@@ -40,7 +40,7 @@ async def test_canary_needs_no_data_class_when_the_whole_cluster_is_under_soc2(t
         await meta.control(CreateUser(name="keeper", admin=True), deadline=soon())
         await meta.control(SetSetting(name="compliance.soc2", value="on"), deadline=soon())
         await writer.write(await writer.switch(3_600, owner="keeper"))
-        assert (await writer.latest_page()).count == 1
+        assert (await writer.read_latest_page()).count == 1
 
 
 async def test_notes_match_the_objects_and_stay_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,11 +55,11 @@ async def test_notes_match_the_objects_and_stay_bounded(tmp_path: Path, monkeypa
         await writer.work()
         await writer.work()
         for _ in range(6):
-            await writer.write(notes := await writer.latest_page())
+            await writer.write(notes := await writer.read_latest_page())
         await writer.write(notes)  # a former leader repeats the last
         bucket = OwnBucket(node.node.service, CLOCK, canaries.BUCKET)
         assert verify_canary_ring([await fetch(bucket, writer.key(slot)) for slot in range(SLOTS)]) == (6, [])
-        times = {number: at for number in range(-1, 9) if (at := await writer.acknowledged_at(number))}
+        times = {number: at for number in range(-1, 9) if (at := await writer.read_ack_time(number))}
         assert list(times) == [2, 3, 4, 5, 6]
         for at in (*times.values(), times[6] + 1):
             assert await writer.find_newest_before(at) == max(
@@ -73,7 +73,7 @@ async def test_restored_canaries_are_refuted_when_they_are_of_another_moment(tmp
         await parts.meta.control(CreateUser(name="keeper", admin=True), deadline=soon())
         await writer.switch(1, owner="keeper")
         for _ in range(3):
-            await writer.write(await writer.latest_page())
+            await writer.write(await writer.read_latest_page())
         notes = canaries.Notes(acknowledged=(1_000, 2_000, 3_000, 4_000, 5_000), every_seconds=1)
         await parts.records("drill.canary", canaries.Notes).put(parts.cluster, notes)
         bucket, aim = OwnBucket(node.node.service, CLOCK, canaries.BUCKET), Figure(objective_seconds=1)

@@ -62,7 +62,7 @@ class Nodes:
             raise self.trouble
 
     async def failing(self, node: NodeId) -> list[tuple[str, int]]:
-        return await self.monitors[0].failing(ask=False)
+        return await self.monitors[0].list_failing_addresses(ask=False)
 
     async def change(self, *commands: ControlCommand) -> None:
         for command in commands:
@@ -114,7 +114,7 @@ async def nodes(tmp_path: Path) -> AsyncIterator[Nodes]:
 
 async def test_failures_at_all_nodes_add_up_to_a_lockout_that_outlasts_a_restart(nodes: Nodes) -> None:
     await nodes.guess(6)
-    assert await nodes.monitors[2].failing(ask=True) == [(AWAY, 6)]
+    assert await nodes.monitors[2].list_failing_addresses(ask=True) == [(AWAY, 6)]
     nodes.start(leading=False)
     assert [nodes.send(at) for at in range(4)] == [LOCKED_OUT] * 4
     (record,), more = await nodes.findings.list_recent(since_ms=0, detector=Detector.BRUTE_FORCE, limit=1)
@@ -141,7 +141,7 @@ async def test_report_is_counted_exactly_once_when_its_call_fails(nodes: Nodes, 
     await nodes.work()
     nodes.trouble = None
     await nodes.work()
-    assert await nodes.monitors[0].failing(ask=True) == [(AWAY, 1)]
+    assert await nodes.monitors[0].list_failing_addresses(ask=True) == [(AWAY, 1)]
 
 
 async def test_finding_claims_no_lockout_when_control_did_not_take_it(
@@ -216,7 +216,7 @@ async def test_accounts_that_are_not_used_any_more_are_forgotten(nodes: Nodes) -
 
 
 async def test_rehearsal_locks_the_canary_at_once_and_leaves_no_trace(nodes: Nodes) -> None:
-    with nodes.monitors[1].lockout_trial("CANARY"):
+    with nodes.monitors[1].simulate_lockouts("CANARY"):
         assert [nodes.send(1, "CANARY", WRONG, canary=True) for _ in range(7)] == [WRONG] * 6 + [LOCKED_OUT]
     assert not nodes.send(1, "CANARY", canary=True)
     await nodes.work()

@@ -64,7 +64,7 @@ class Site:
             maintenance=lambda: self.windows,
             quiet_at=lambda: self.quiet_at,
         )
-        self.collector.begin()
+        self.collector.load_objectives()
         self.sender = Sender(meta=self.meta, clock=self.clock, spool=self.spool, led=lambda: self.led)
 
     def requests(self, good: int, failed: int = 0, bucket: str = "photos") -> None:

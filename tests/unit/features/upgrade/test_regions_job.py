@@ -411,7 +411,7 @@ async def test_each_region_rolls_once_when_the_runner_is_replaced_at_every_reque
 async def test_region_refuses_a_waiver_that_its_consent_does_not_name(tmp_path: Path) -> None:
     async with places(tmp_path, "eu", "us") as (eu, us):
         wish = PlanRegion(arguments=(JobArgument(name="target", value=TARGET), JobArgument(name="waive", value="disk")))
-        region = us.agent._own()
+        region = us.agent._get_own_region()
         with pytest.raises(PermissionDenied, match="waive"):
             await eu.agent.ask(region, wish)
         with pytest.raises(InvalidArgument, match="cannot be waived"):

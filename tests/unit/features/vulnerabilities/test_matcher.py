@@ -9,17 +9,17 @@ import pytest
 
 from dwd.base.errors import Corrupt, InvalidArgument
 from dwd.base.formats.advisories import Severity
-from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.ignores import read_ignores
 from dwd.features.vulnerabilities.core.locks import parse_pins
-from dwd.features.vulnerabilities.core.matcher import day_of, evaluate_components
+from dwd.features.vulnerabilities.core.matcher import evaluate_components, to_utc_date
 from dwd.features.vulnerabilities.core.nvd import Cve
-from dwd.features.vulnerabilities.core.ratings import rating_of
+from dwd.features.vulnerabilities.core.ratings import rate_cvss_vectors
 from dwd.features.vulnerabilities.core.values import AdvisorySet, Component, Scan, ScanOutcome
 from tests.support.fakes.advisory_sources import CRITICAL, HIGH, LOW, advisories, cve, osv
 from tests.support.fakes.manual_clock import EPOCH_MS
 
-TODAY = day_of(EPOCH_MS)
+TODAY = to_utc_date(EPOCH_MS)
 V2 = "AV:N/AC:L/Au:N/C:C/I:C/A:C"
 
 
@@ -84,7 +84,7 @@ def test_aliases_are_one_finding_with_the_worst_rating_and_the_fix_that_all_acce
     ],
 )
 def test_cvss_is_scored(vectors: list[str], score: float | None) -> None:
-    assert getattr(rating_of(vectors), "score", None) == score
+    assert getattr(rate_cvss_vectors(vectors), "score", None) == score
 
 
 @pytest.mark.parametrize(
@@ -158,7 +158,7 @@ def test_source_that_fails_mends_nothing() -> None:
 )
 def test_letters_of_openssl_follow_the_release(version: str, affected: bool) -> None:
     record = cve("CVE-1", "openssl:openssl", versionStartExcluding="1.1.1", versionEndExcluding="1.1.1za")
-    known = AdvisorySet(advisories=(read(Cve, record, "it").advisory("openssl:openssl"),))
+    known = AdvisorySet(advisories=(parse_document(Cve, record, "it").advisory("openssl:openssl"),))
     library = Component(name="openssl", version=version, cpe="openssl:openssl")
     assert bool(evaluate_components([library], known, now_unix_ms=EPOCH_MS, fail_on=Severity.HIGH).findings) is affected
 
@@ -174,7 +174,7 @@ def test_letters_of_openssl_follow_the_release(version: str, affected: bool) -> 
     ],
 )
 def test_cve_says_nothing_when_it_is_not_about_the_releases_of_the_product(record: dict[str, Any]) -> None:
-    assert read(Cve, record, "it").advisory("python:python") is None
+    assert parse_document(Cve, record, "it").advisory("python:python") is None
 
 
 def test_strangers_text_cannot_steer_a_terminal() -> None:

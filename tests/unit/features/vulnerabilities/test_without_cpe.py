@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from dwd.base.formats.advisories import Severity
-from dwd.features.vulnerabilities.core.external import read
+from dwd.features.vulnerabilities.core.external import parse_document
 from dwd.features.vulnerabilities.core.matcher import evaluate_components
 from dwd.features.vulnerabilities.core.nvd import Cve
 from dwd.features.vulnerabilities.core.reports import render_sarif
@@ -26,7 +26,7 @@ def scan(advisory: Advisory | None, *components: Component) -> Scan:
 def affected_versions(record: dict[str, Any]) -> str:
     """Returns which of OpenSSL 1 to 4 have a finding, and a question mark if the findings say that nobody knows."""
     releases = (Component(name="openssl", version=version, cpe="openssl:openssl") for version in "1234")
-    findings = scan(read(Cve, record, "it").advisory("openssl:openssl"), *releases).findings
+    findings = scan(parse_document(Cve, record, "it").advisory("openssl:openssl"), *releases).findings
     return "".join(one.component.version for one in findings) + "?" * any(UNKNOWN in one.summary for one in findings)
 
 

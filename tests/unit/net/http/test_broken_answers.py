@@ -41,4 +41,4 @@ def test_http_port_is_recognised_when_its_answer_comes_in_pieces(monkeypatch: py
         server.send(b"H")
         server.send(b"TTP/1.1")
         monkeypatch.setattr(probe, "_connect", lambda _: client)
-        assert probe._not_grpc("node:1")
+        assert probe._detect_plain_http("node:1")

@@ -26,7 +26,7 @@ async def make_closed_socket():
     [
         (acknowledged_bytes, 0),
         (has_ack_counter, False),
-        (send_queue.unsent_bytes, 0),
+        (send_queue.count_unsent_bytes, 0),
         (send_queue.estimate_writable_bytes, 0),
         (send_queue.discard_on_close, None),
     ],

@@ -98,9 +98,9 @@ def test_a_head_has_its_time_from_the_beginning_and_again_on_a_connection_that_i
     assert silent.left
     door.clock.advance(60)
     door.gate.close_overdue()
-    used.received(1)
+    used.add_head_bytes(1)
     door.clock.advance(9)
-    used.received(1)  # a byte now and then does not help
+    used.add_head_bytes(1)  # a byte now and then does not help
     door.gate.close_overdue()
     door.clock.advance(2)
     door.gate.close_overdue()
@@ -110,13 +110,13 @@ def test_a_head_has_its_time_from_the_beginning_and_again_on_a_connection_that_i
 def test_one_head_and_all_together_are_bounded_in_bytes() -> None:
     door = Door()
     large = door.entered("large")
-    large.received(60)
-    large.received(41)
+    large.add_head_bytes(60)
+    large.add_head_bytes(41)
     assert door.cut == [("large", TOO_LARGE)]
     assert door.gate.head_bytes == 0
     first, *rest = [door.entered(f"head-{number}", f"10.0.1.{number}") for number in range(3)]
     for place in (first, *rest):
-        place.received(90)
+        place.add_head_bytes(90)
     assert door.cut[1:] == [("head-0", TOO_MANY_BYTES)]
     assert door.gate.head_bytes == 180
     rest[0].taken()
@@ -129,13 +129,13 @@ def test_all_sums_are_zero_when_all_have_left_in_whatever_order_things_came() ->
     places = [door.entered(str(number), f"10.0.0.{number % 3}") for number in range(8)]
     for number, place in enumerate(places):
         if number % 2:
-            place.received(10)
+            place.add_head_bytes(10)
             place.mark_busy()
-            place.received(5)
+            place.add_head_bytes(5)
         place.release()
         place.release()
         place.mark_idle()
-        place.received(7)
+        place.add_head_bytes(7)
         place.taken()
     assert (door.gate.count, door.gate.head_bytes) == (0, 0)
 

@@ -81,9 +81,9 @@ async def test_bytes_go_in_the_clear_only_when_both_nodes_say_so(here: BulkMode,
 
 
 @pytest.mark.parametrize(("mode", "way"), [(CLEAR, "Checksummed"), (TLS, "SocketCarrier")])
-@pytest.mark.parametrize("library", [tls_transport._library, lambda: None])
+@pytest.mark.parametrize("library", [tls_transport._load_aiofastnet, lambda: None])
 def test_a_lane_comes_about_when_the_loop_is_that_of_the_daemon(mode, way, library, monkeypatch) -> None:
-    monkeypatch.setattr(tls_transport, "_library", library)
+    monkeypatch.setattr(tls_transport, "_load_aiofastnet", library)
 
     async def ask() -> str:
         async with grpc_wire(name_the_way, mode) as wire:

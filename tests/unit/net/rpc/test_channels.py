@@ -49,21 +49,21 @@ async def test_call_is_refused_when_another_node_has_the_address(world, handlers
 async def test_node_is_unreachable_when_its_proxy_closes_the_connection(world) -> None:
     async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0) as proxy:
         with pytest.raises(Unavailable) as caught:
-            await _echo(world.channels(world.node(2)).to_address(f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"))
+            await _echo(world.channels(world.node(2)).get_channel_at(f"127.0.0.1:{proxy.sockets[0].getsockname()[1]}"))
     assert caught.value.code == "rpc.unreachable"
 
 
 async def test_any_node_answers_when_called_by_address(world, handlers) -> None:
     await world.serve(1, handlers.methods())
     joining = world.channels(world.authority.issue_join("t1", clock=world.clock, minutes=5))
-    assert await _echo(joining.to_address(world.members.addresses[1])) == b"x"
+    assert await _echo(joining.get_channel_at(world.members.addresses[1])) == b"x"
 
 
 async def test_impostor_is_refused_when_it_is_no_node(world, handlers) -> None:
     operator = world.authority.issue_operator("ann", clock=world.clock)
     await world.serve(1, handlers.methods(), credential=operator)
     with pytest.raises(Unavailable) as caught:
-        await _echo(world.channels(world.node(2)).to_address(world.members.addresses[1]))
+        await _echo(world.channels(world.node(2)).get_channel_at(world.members.addresses[1]))
     assert caught.value.code == "rpc.untrusted"
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from dwd.base import errors, wire
 from dwd.base.errors import KINDS, DwError
-from dwd.net.rpc.errors import status_of, translate
+from dwd.net.rpc.errors import status_of, to_dw_error
 
 
 def _failed(status: grpc.StatusCode, details: str = "", *, carried: bytes | None = None) -> grpc.aio.AioRpcError:
@@ -20,7 +20,7 @@ def _failed(status: grpc.StatusCode, details: str = "", *, carried: bytes | None
 def test_error_survives_the_wire_when_carried(kind, sent) -> None:
     error = kind("a.code", "what happened", hint="what to do", node=7, name="x", share=0.5, flag=True)
     status = status_of(error)
-    again = translate(_failed(status, carried=wire.encode(error)), sent=sent)
+    again = to_dw_error(_failed(status, carried=wire.encode(error)), sent=sent)
     assert type(again) is kind
     assert (again.code, again.message, again.hint, again.fields) == (
         error.code,
@@ -55,11 +55,11 @@ def test_every_kind_has_a_status_of_its_own_choice_when_mapped(kind) -> None:
     ],
 )
 def test_failure_is_judged_by_what_may_have_happened_when_the_peer_said_nothing(status, details, sent, kind) -> None:
-    assert type(translate(_failed(status, details), sent=sent)) is kind
+    assert type(to_dw_error(_failed(status, details), sent=sent)) is kind
 
 
 def test_error_stays_readable_when_what_is_carried_is_not() -> None:
-    error = translate(_failed(grpc.StatusCode.NOT_FOUND, carried=b"\xff"), sent=False)
+    error = to_dw_error(_failed(grpc.StatusCode.NOT_FOUND, carried=b"\xff"), sent=False)
     assert error.code == "rpc.unreadable_error"
 
 

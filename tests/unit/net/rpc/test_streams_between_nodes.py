@@ -135,7 +135,7 @@ async def test_streams_both_ways_end_when_a_node_is_removed(world: Any, sides: S
     network: Any = SimpleNamespace(channels=staying.channels, server=staying.server)
     del world.members.addresses[2]
     world.members.denied.add("node/0000000000000002")
-    Network._cut_off(network, removed.id)
+    Network._disconnect_removed(network, removed.id)
     await until(lambda: staying.breaks > 0 and removed.breaks > 0)
     await refused(removed, staying)
     await refused(staying, removed)

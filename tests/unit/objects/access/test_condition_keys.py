@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from dwd.api.rest.authentication import _facts
+from dwd.api.rest.authentication import _build_request_facts
 from dwd.api.rest.options import RestOptions
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import run_to_completion
@@ -157,5 +157,5 @@ def test_rest_sees_the_client_of_a_trusted_proxy(
 ) -> None:
     options = RestOptions(tls_proxy=tls_proxy, proxies=TrustedProxies([ip_network("10.0.0.1")]))
     head = SimpleNamespace(headers={"x-forwarded-for": "192.0.2.7"}, query={})
-    facts = _facts(head, options.find_client(peer, head.headers), 0)
+    facts = _build_request_facts(head, options.find_client(peer, head.headers), 0)
     assert (facts.address, facts.proxy_tls) == (address, proxy_tls)

@@ -13,7 +13,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import CreateBucket, CreateUser
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.migrations.commands import SetVersion
-from dwd.meta.core.shard.answer import answer
+from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.commands import CreateUpload, PutObject
 from dwd.meta.core.shard.queries import ListUploads
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -47,7 +47,7 @@ def kinds(node: JobNode) -> Sequence[JobKind]:
 def check(cluster: JobCluster, row: JobRow) -> None:
     written = [one for one in cluster.log if isinstance(one.command, PutObject) and one.command.key == "b"]
     assert (held(cluster), len(written)) == (["b"], 2)
-    uploads: Any = answer(cluster.machines[owner("u")].tx, ListUploads(bucket="bkt"))
+    uploads: Any = run_query(cluster.machines[owner("u")].tx, ListUploads(bucket="bkt"))
     assert uploads.uploads == ()
     assert (
         row.result.replace("about ", "") == "deleted 5 objects in bucket bkt; 1 was written during the job and was kept"

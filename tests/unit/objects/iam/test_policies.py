@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.api.admin.rpc.browsing import _keys_of
+from dwd.api.admin.rpc.browsing import _find_signing_key
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.features.sql.core.ranges import ALL
 from dwd.features.sql.tables.buckets import bucket_rows
@@ -236,7 +236,7 @@ async def test_headers_of_a_new_bucket_or_object_need_the_rights_of_what_they_se
 async def test_links_are_signed_with_a_key_without_limits(world: World) -> None:
     await world.key("owner", id="app", secret="long enough")
     await world.key("owner", expires_unix_ms=2**42)
-    assert (await _keys_of(world.context, "owner")).access_key == "app"
+    assert (await _find_signing_key(world.context, "owner")).access_key == "app"
 
 
 async def test_secret_of_a_key_can_be_verified(world: World) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from dwd.objects.s3protocol.ascii_headers import ascii_header
+from dwd.objects.s3protocol.ascii_headers import encode_ascii_header
 
 
 @pytest.mark.parametrize(
@@ -19,7 +19,7 @@ from dwd.objects.s3protocol.ascii_headers import ascii_header
     ],
 )
 def test_disposition_keeps_its_type_and_file_name(stored: str, sent: str) -> None:
-    assert ascii_header("Content-Disposition", stored) == sent
+    assert encode_ascii_header("Content-Disposition", stored) == sent
 
 
 @pytest.mark.parametrize(
@@ -32,4 +32,4 @@ def test_disposition_keeps_its_type_and_file_name(stored: str, sent: str) -> Non
     ],
 )
 def test_only_metadata_becomes_encoded_words(name: str, stored: str, sent: str) -> None:
-    assert ascii_header(name, stored) == sent
+    assert encode_ascii_header(name, stored) == sent

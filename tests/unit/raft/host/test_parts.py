@@ -281,7 +281,7 @@ class TestPeerLane:
         lane, sent = self.lane()
         lane.send(GROUP, [self.append(1, commit=1)])
         lane.send(GROUP, [self.append(1, entry(2, 1), commit=1)])
-        lane._tell_news()
+        lane._send_commit_updates()
         assert [len(parcel.entries) for parcel in sent()] == [1]
 
     async def test_news_of_a_commit_is_told_when_nothing_follows(self) -> None:

@@ -145,7 +145,9 @@ async def test_buckets_of_one_name_stay_apart_until_one_is_deleted(tmp_path: Pat
             await site.put(site.region.name, b"x")
         await world.federate()
         await world.eventually(lambda: eu.parts.accounts.has_same_accounts(us.region, deadline=soon()))
-        await until(lambda: any(one.code == "geo.bucket_unknown" for one in eu.parts.sender.route_errors().values()))
+        await until(
+            lambda: any(one.code == "geo.bucket_unknown" for one in eu.parts.sender.get_route_errors().values())
+        )
         assert [one.name for one in (await us.meta.read(SumAccounts(), deadline=soon())).unsettled] == [BUCKET]
         assert (await eu.get("us"), await us.get("eu")) == (None, None)
         await us.delete("us")

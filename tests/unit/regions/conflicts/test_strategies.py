@@ -283,6 +283,6 @@ async def test_keep_all_does_not_bring_back_a_deleted_loser(tmp_path: Path, dele
 @pytest.mark.parametrize("answer", [b"\n<HTML>", gzip.compress(b"a b")], ids=["page", "gzip"])
 def test_page_or_gzip_is_a_merge_only_when_a_side_is_one_too(answer: bytes) -> None:
     webhook = Webhook(name="shop", url="")
-    hook._require_merge(webhook, answer, [b"a", answer])
+    hook._reject_proxy_response(webhook, answer, [b"a", answer])
     with pytest.raises(Conflict, match="neither version"):
-        hook._require_merge(webhook, answer, [b"a", b"b"])
+        hook._reject_proxy_response(webhook, answer, [b"a", b"b"])

@@ -421,7 +421,7 @@ async def test_a_dead_letter_does_not_make_later_writes_count_against_a_return(t
     mark = (await standing()).mark
     hold_objects(two, "us")
     await us.put("later", b"x")
-    assert [(await standing(mark=one)).is_settled for one in (mark, 0)] == [True, False]
+    assert [(await standing(mark=one)).is_caught_up for one in (mark, 0)] == [True, False]
 
 
 @pytest.mark.slow

@@ -181,7 +181,7 @@ async def test_writes_are_refused_when_lag_is_too_long_or_unknown(
 
 
 def test_the_pause_grows_from_half_the_rpo() -> None:
-    assert [levels.pause_seconds(lag, 60) for lag in (0, 30, 45, 60, math.inf)] == [0, 0, 0.5, 1, 1]
+    assert [levels.compute_write_delay(lag, 60) for lag in (0, 30, 45, 60, math.inf)] == [0, 0, 0.5, 1, 1]
 
 
 async def test_status_follows_a_version_when_the_bucket_has_rules(world: World) -> None:

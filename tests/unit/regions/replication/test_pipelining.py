@@ -88,7 +88,7 @@ async def test_no_block_follows_the_window_when_the_region_is_fenced(
     gate = await fill_window(world)
     monkeypatch.setattr(object_replicator, "awaited_count", Mock())
     gate.set_result(None)
-    await until(eu.parts.sender.route_errors)
+    await until(eu.parts.sender.get_route_errors)
     assert (await us.get("k"), len(list_pieces(world))) == (None, 3 + WINDOW)
 
 
@@ -161,7 +161,7 @@ async def test_cursor_does_not_pass_a_lost_page_when_later_pages_arrive(
         await eu.put(key, b"x")
     eu.workers.resume(Sender.name)
     await world.eventually(lambda: us.get("c"))
-    assert (eu.rows("SELECT cursor FROM feeds"), eu.parts.sender.route_errors()) == (cursor, {})
+    assert (eu.rows("SELECT cursor FROM feeds"), eu.parts.sender.get_route_errors()) == (cursor, {})
     gate.set_exception(CUT)
     await world.converge()
     assert await us.get("a") == b"x"

@@ -255,10 +255,13 @@ def test_a_region_that_starts_alone_is_unconfirmed_until_a_peer_answers(tmp_path
         federation = us.meta.view.federation()
         (warning,) = us.parts.warnings()
         assert "disks of region us are unconfirmed" in warning
-        assert (us.regions.why_not_ready(), us.regions.why_diverted(federation)) == ("", warning if witness else "")
+        assert (us.regions.why_not_ready(), us.regions.explain_diversion(federation)) == (
+            "",
+            warning if witness else "",
+        )
         net.heal(eu, us)
         await caught_up(us)
-        assert (list(us.parts.warnings()), us.regions.why_diverted(federation)) == ([], "")
+        assert (list(us.parts.warnings()), us.regions.explain_diversion(federation)) == ([], "")
         assert keys(eu) == keys(us) == {"alone"}
 
     in_two_regions(scenario, third="witness" if witness else "")(tmp_path)

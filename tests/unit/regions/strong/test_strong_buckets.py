@@ -110,7 +110,7 @@ async def test_a_pact_waits_for_earlier_writes_and_shards_refuse_who_has_not_hea
     await make_strong(world)
     assert await eu.get("k") == b"earlier"
 
-    row, pact = eu.meta.view.bucket(BUCKET), eu.meta.view.pact(BUCKET)
+    row, pact = eu.meta.view.bucket(BUCKET), eu.meta.view.get_strong_config(BUCKET)
     assert row
     assert pact
     with pytest.raises(Unavailable, match="turned on or off"):

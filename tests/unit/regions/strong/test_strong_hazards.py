@@ -177,7 +177,7 @@ async def test_turning_strong_on_returns_only_when_no_node_can_be_unaware_of_it(
     eu = three.sites[0]
     async with asyncio.TaskGroup() as group:
         turning = group.create_task(configure(eu, consistency="strong", freshness_seconds=3600))
-        await until(lambda: (pact := eu.meta.view.pact(BUCKET)) and pact.state is PactState.ACTIVE)
+        await until(lambda: (pact := eu.meta.view.get_strong_config(BUCKET)) and pact.state is PactState.ACTIVE)
         await eu.put("k", b"1")
         assert (await configure(eu, consistency="strong", freshness_seconds=3600)).strong.state == "active"
         assert turning.cancel()

@@ -30,7 +30,7 @@ def restart(site: Site) -> None:
 async def relearned(world: World, site: Site, node: vote_recovery.VoteRecovery | None = None) -> None:
     async def is_sure() -> bool:
         site.workers.wake(vote_recovery.VoteRecovery.name)
-        pact = world.sites[0].meta.view.pact(BUCKET)
+        pact = world.sites[0].meta.view.get_strong_config(BUCKET)
         return pact is not None and not await (node or site.parts.strong._memory).find_blocker(pact)
 
     await world.eventually(is_sure)

@@ -78,7 +78,7 @@ async def test_deleted_keys_are_counted_and_bounded_until_the_pact_ends(eu: Site
     await put(us, "a", "b", "earlier")
     await delete(us, "a", "b", "new")
 
-    await eu.parts.strong.turn_off(eu.meta.view.pact(BUCKET), deadline=eu.soon())
+    await eu.parts.strong.turn_off(eu.meta.view.get_strong_config(BUCKET), deadline=eu.soon())
     await eu.parts.strong.finish_transition(BUCKET, patience_seconds=10, deadline=eu.soon())
     await make_strong(eu)
     await put(us, "new")

@@ -97,8 +97,8 @@ def test_worker_tells_no_loss_when_a_series_ends_and_begins_again(monkeypatch: p
     monkeypatch.setattr(metrics, "_instruments", {})
     requests, tally = metrics.counter("dwd.test.requests", "requests", labels=("bucket",)), IncrementTracker()
     requests.add(9, bucket="a")
-    tally.take()
+    tally.collect_increments()
     requests.remove_series("bucket", {"a"})
-    assert tally.take().counters == []
+    assert tally.collect_increments().counters == []
     requests.add(2, bucket="a")
-    assert [gained for *_, gained in tally.take().counters] == [2]
+    assert [gained for *_, gained in tally.collect_increments().counters] == [2]

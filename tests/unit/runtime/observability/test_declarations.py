@@ -66,9 +66,9 @@ def test_fresh_process_lists_and_queries_every_metric_when_their_modules_are_not
     """Otherwise `dwctl metrics` would deny a metric until something has loaded its module."""
     code = """
 import sys
-from dwd.features.metrics.api.queries import _checked, list_metrics, pb, to_promql
+from dwd.features.metrics.api.queries import _parse_and_check_query, list_metrics, pb, to_promql
 for one in list_metrics(pb.ListMetricsRequest()).metrics:
-    assert one.prometheus_name in to_promql(_checked(pb.MetricQuery(metric=one.prometheus_name)))
+    assert one.prometheus_name in to_promql(_parse_and_check_query(pb.MetricQuery(metric=one.prometheus_name)))
     print(one.name)
 assert "dwd.features.sql" not in sys.modules
 """

@@ -62,7 +62,10 @@ def _redact_field(field: Any, value: Any) -> object:
         if field.name == "arguments":
             return _redact_arguments(value)
         names = sorted(value)[:ITEMS_MAX]
-        return {_text(name): REDACTED if _SECRET.search(str(name)) else _text(value[name]) for name in names}
+        return {
+            _redact_string(name): REDACTED if _SECRET.search(str(name)) else _redact_string(value[name])
+            for name in names
+        }
     if not field.is_repeated:
         return _redact_value(field, value)
     items = [_redact_value(field, item) for item in value[:ITEMS_MAX]]
@@ -71,7 +74,7 @@ def _redact_field(field: Any, value: Any) -> object:
 
 def _redact_arguments(arguments: Mapping[str, str]) -> dict[str, str]:
     names = sorted((AUDITED_ARGUMENTS | AUDITED_JOB_ARGUMENTS).intersection(arguments))
-    audited = {name: _text(arguments[name], name) for name in names}
+    audited = {name: _redact_string(arguments[name], name) for name in names}
     others = len(arguments) - len(audited)
     return {**audited, REDACTED: f"{others} more"} if others else audited
 
@@ -80,7 +83,7 @@ def _redact_value(field: Any, value: Any) -> object:
     if isinstance(value, Message):
         return _redact_message(value)
     if isinstance(value, str | bytes):
-        return _text(value, field.name) if _is_audited(field) else REDACTED
+        return _redact_string(value, field.name) if _is_audited(field) else REDACTED
     if field.enum_type is not None and value in field.enum_type.values_by_number:
         return field.enum_type.values_by_number[value].name
     return str(value) if isinstance(value, float) else value
@@ -90,7 +93,7 @@ def _is_audited(field: Any) -> bool:
     return (field.name in AUDITED or field.name in AUDITED_FIELDS) and not field.GetOptions().debug_redact
 
 
-def _text(value: object, name: str = "") -> str:
+def _redact_string(value: object, name: str = "") -> str:
     """Truncates and redacts a value. A URL keeps only its scheme and host, because a webhook's path is secret."""
     if not isinstance(value, str):
         return str(value) if isinstance(value, int) else REDACTED

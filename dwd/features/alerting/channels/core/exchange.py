@@ -15,7 +15,7 @@ from email.utils import parsedate_to_datetime
 from dwd.base.frozen import frozen
 from dwd.base.redaction import REDACTED
 from dwd.features.alerting.channels.core.channel import Secrets
-from dwd.features.alerting.channels.core.message_text import fit_text, one_line
+from dwd.features.alerting.channels.core.message_text import collapse_whitespace, fit_text
 from dwd.features.alerting.channels.core.notification import Delivered, Outcome, Refused, Retry
 
 ANSWER_BYTES_MAX = 32 * 1024
@@ -86,7 +86,7 @@ def redact_reply(text: str, secrets: Secrets) -> str:
     pieces = {secrets.key, secrets.url, path, *(segment for segment in re.split(r"[/?&=]", path) if len(segment) >= 6)}
     for piece in sorted(pieces - {""}, key=len, reverse=True):
         text = text.replace(piece, "\0")
-    return fit_text(one_line(_TOKEN.sub("\0", text).replace("\0", REDACTED)), QUOTE_BYTES_MAX)
+    return fit_text(collapse_whitespace(_TOKEN.sub("\0", text).replace("\0", REDACTED)), QUOTE_BYTES_MAX)
 
 
 def _extract_error_message(answer: Answer) -> str:

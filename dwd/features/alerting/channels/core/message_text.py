@@ -37,13 +37,13 @@ def fit_text(text: str, bytes_max: int, escapes: Mapping[int, str] = _NO_ESCAPES
     return text[:fits].translate(escapes) + ELLIPSIS
 
 
-def one_line(text: str) -> str:
+def collapse_whitespace(text: str) -> str:
     return " ".join(text.split())
 
 
 def headline(notification: Notification) -> str:
     """Returns a line such as "[Critical] Node n2 is down" or "[Resolved] Node n2 is down"."""
-    title = one_line(notification.title)
+    title = collapse_whitespace(notification.title)
     if notification.action is Action.MESSAGE:
         return title
     states = {Action.ACKNOWLEDGE: "Acknowledged", Action.RESOLVE: "Resolved"}
@@ -87,11 +87,11 @@ def alert_lines(notification: Notification) -> list[str]:
 
 def format_origin(notification: Notification) -> str:
     """Returns the line that says which cluster sent the notification, and when."""
-    return f"dwd cluster {one_line(notification.cluster)}, {format_time(notification.at_unix_ms)}"
+    return f"dwd cluster {collapse_whitespace(notification.cluster)}, {format_time(notification.at_unix_ms)}"
 
 
 def _format_alert_line(alert: AlertLine) -> str:
     labels = "".join(f" {name}={value}" for name, value in sorted(alert.labels.items()))
     since = f" (since {format_time(alert.since_unix_ms)})" if alert.since_unix_ms else ""
     explanation = f": {alert.explanation}" if alert.explanation else ""
-    return fit_text(one_line(f"{alert.rule}{labels}{explanation}{since}"), LINE_BYTES_MAX)
+    return fit_text(collapse_whitespace(f"{alert.rule}{labels}{explanation}{since}"), LINE_BYTES_MAX)

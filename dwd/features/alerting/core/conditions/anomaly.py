@@ -73,7 +73,7 @@ class Anomaly(SignalCondition):
         return replace(self, z=limit)
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.query_over(self.span),)
+        return (self.signal.build_query(self.span),)
 
     def judge(self, readings: Readings) -> ConditionResult:
         if readings.silent:  # the past would lack that node's share, while the others carry it now

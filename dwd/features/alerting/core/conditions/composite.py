@@ -125,10 +125,10 @@ class Absence:
         return self
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.query_over(), *self.expected.needs())
+        return (self.signal.build_query(), *self.expected.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
-        present, expected = self.signal.latest_values(readings), self.expected.judge(readings)
+        present, expected = self.signal.get_latest_values(readings), self.expected.judge(readings)
         missing = (labels for labels in expected.holding if labels not in present)
         return ConditionResult(
             instances=tuple(Instance(labels=labels, value=1, explanation=f"{self.says}.") for labels in missing),

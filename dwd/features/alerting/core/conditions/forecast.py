@@ -39,7 +39,7 @@ class Forecast(SignalCondition):
         return replace(self, within_seconds=limit)
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.query_over(self.span),)
+        return (self.signal.build_query(self.span),)
 
     def judge(self, readings: Readings) -> ConditionResult:
         instances, clear, doubts = [], [], []

@@ -50,7 +50,7 @@ class Threshold(SignalCondition):
         return replace(self, bound=limit)
 
     def judge(self, readings: Readings) -> ConditionResult:
-        values = self.signal.latest_values(readings)
+        values = self.signal.get_latest_values(readings)
         beyond = {labels: value for labels, value in values.items() if self.comparison.compare(value, self.bound)}
         instances = _make_instances(beyond, self.says, self.signal.unit, self.limit)
         return self.signal.build_result(readings, instances, values.keys() - beyond.keys())
@@ -113,10 +113,10 @@ class Ratio:
         return replace(self, bound=limit)
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.part.query_over(), self.whole.query_over())
+        return (self.part.build_query(), self.whole.build_query())
 
     def judge(self, readings: Readings) -> ConditionResult:
-        parts, wholes = self.part.latest_values(readings), self.whole.latest_values(readings)
+        parts, wholes = self.part.get_latest_values(readings), self.whole.get_latest_values(readings)
         shares = {key: parts[key] / whole for key, whole in wholes.items() if whole >= self.whole_min and key in parts}
         beyond = {labels: share for labels, share in shares.items() if self.comparison.compare(share, self.bound)}
         instances = _make_instances(beyond, self.says, Unit.SHARE, self.bound)

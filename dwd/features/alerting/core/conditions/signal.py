@@ -69,13 +69,13 @@ class Signal:
             return LIVE_SECONDS
         return SAMPLED_SECONDS * max(1, self.query.window_seconds // (JUDGEMENTS_IN_WINDOW * SAMPLED_SECONDS))
 
-    def query_over(self, span: Span = NOW) -> Need:
+    def build_query(self, span: Span = NOW) -> Need:
         return Need(self.query, span)
 
     def series(self, readings: Readings, span: Span = NOW) -> dict[Labels, Series]:
-        return {_to_alert_labels(result): result for result in readings.series[self.query_over(span)]}
+        return {_to_alert_labels(result): result for result in readings.series[self.build_query(span)]}
 
-    def latest_values(self, readings: Readings) -> dict[Labels, float]:
+    def get_latest_values(self, readings: Readings) -> dict[Labels, float]:
         """Returns the latest value of each series."""
         return {labels: series.last for labels, series in self.series(readings).items() if series.last is not None}
 
@@ -146,4 +146,4 @@ class SignalCondition:
         return self.signal.every_seconds
 
     def needs(self) -> tuple[Need, ...]:
-        return (self.signal.query_over(),)
+        return (self.signal.build_query(),)

@@ -90,7 +90,7 @@ class Draft:
         self.events: list[RecordEvent] = []
         self.spent_bytes = 0
 
-    def next_number(self, kind: str) -> int:
+    def allocate_number(self, kind: str) -> int:
         number = self.head.numbers.get(kind, 0) + 1
         self.head = replace(self.head, numbers={**self.head.numbers, kind: number})
         return number

@@ -68,7 +68,7 @@ def update_incidents(draft: Draft, config: AlertContext) -> Work[None]:
     fired = {alert.number: alert for alert in draft.alerts.values() if alert.number and alert.rule in config.rules}
     unmuted: set[int] = set()
     for count, alert in enumerate(fired.values(), start=1):
-        if alert.state is State.FIRING and not muting.why_muted(alert):
+        if alert.state is State.FIRING and not muting.find_mute_reason(alert):
             unmuted.add(alert.number)
         if not count % PIECE:
             yield
@@ -161,7 +161,7 @@ def _compute_update_delay_ms(updates: int) -> int:
 
 
 def _open_incident(draft: Draft, config: AlertContext, group: Group) -> Incident:
-    number = draft.next_number("incident")
+    number = draft.allocate_number("incident")
     key = outbox.dedup_key(config.cluster_id, group.rule, number)
     return Incident(number=number, dedup_key=key, group=group, alerts=(), opened_steady_ms=draft.steady_ms)
 

@@ -67,7 +67,7 @@ def end_outage(draft: Draft, config: AlertContext, outage: Outage) -> None:
     if outage.alert.since_unix_ms <= draft.head.outage_ended_unix_ms:
         return
     draft.head = replace(draft.head, outage_ended_unix_ms=draft.unix_ms)
-    fired = replace(outage.alert, number=draft.next_number("alert"))
+    fired = replace(outage.alert, number=draft.allocate_number("alert"))
     lasted_ms = max(0, draft.unix_ms - fired.fired_unix_ms)
     ended = replace(fired, state=State.RESOLVED, resolved_unix_ms=draft.unix_ms, resolved_after_ms=lasted_ms)
     events.add_state_events(draft, (fired, states.store_alert(draft, ended)), config.rules)

@@ -59,11 +59,11 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
     """Adds a delivery for each channel. A trigger replaces a waiting trigger, and inherits its back-off."""
     number = 0
     for channel in channels:
-        number = number or draft.next_number("message")
+        number = number or draft.allocate_number("message")
         channel_queue = [queued for queued in draft.deliveries.values() if queued.channel == channel]
         last = next((queued for queued in reversed(channel_queue) if queued.dedup_key == message.dedup_key), None)
         delivery = Delivery(
-            number=draft.next_number("delivery"),
+            number=draft.allocate_number("delivery"),
             channel=channel,
             message=number,
             dedup_key=message.dedup_key,

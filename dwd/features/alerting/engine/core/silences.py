@@ -52,7 +52,7 @@ class Muter:
             for inhibition in inhibits:
                 self._inhibitors.setdefault(inhibition.rule, []).append((inhibition.equal, firsts[inhibition.equal]))
 
-    def why_muted(self, alert: Alert) -> str:
+    def find_mute_reason(self, alert: Alert) -> str:
         """Returns a short description of what mutes the alert, or an empty string."""
         labels = alert.all_labels() if self._silences else {}
         for silence in self._silences:
@@ -101,7 +101,7 @@ def add_silence(draft: Draft, wanted: Silence) -> Silence:
         )
     # A window that began in the past would excuse failures after the fact.
     starts = max(wanted.starts_unix_ms, draft.unix_ms)
-    silence = replace(wanted, number=draft.next_number("silence"), starts_unix_ms=starts)
+    silence = replace(wanted, number=draft.allocate_number("silence"), starts_unix_ms=starts)
     draft.silences[silence.number] = silence
     scope = " ".join(map(str, silence.matchers)) or "all alerts"
     span = f"from {format_time(starts)} until {format_time(silence.ends_unix_ms)}"

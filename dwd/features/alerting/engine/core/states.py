@@ -159,7 +159,7 @@ def store_alert(draft: Draft, alert: Alert) -> Alert:
     draft.spent_bytes += ALERT_BYTES + len(json.dumps((alert.labels, alert.explanation, alert.comment)))
     if alert.state is State.RESOLVED:
         draft.alerts.pop(alert.key, None)
-        draft.history[draft.next_number("history")] = alert
+        draft.history[draft.allocate_number("history")] = alert
     else:
         draft.alerts[alert.key] = alert
     return alert
@@ -209,7 +209,7 @@ def _mark_firing(draft: Draft, rule: Rule, alert: Alert) -> Alert:
     return replace(
         alert,
         state=State.FIRING,
-        number=draft.next_number("alert"),
+        number=draft.allocate_number("alert"),
         severity=rule.severity,
         fired_unix_ms=draft.unix_ms,
         fired_steady_ms=draft.steady_ms,

@@ -128,7 +128,7 @@ class RequestAuditor:
 
     def require_space(self, request: Request) -> None:
         """Raises Busy audit.full if the audit log has no space for the request's record."""
-        if not self._is_limited(request) or request.canary or not _needs_record(request):
+        if not self._is_log_full_for(request) or request.canary or not _needs_record(request):
             return
         if request.effect is Effect.DELETE and not is_anonymous(request) and self._is_disk_low():
             return  # only deletes can free the disk
@@ -158,7 +158,7 @@ class RequestAuditor:
 
         Under strict auditing, raises Unavailable if the record cannot be made durable.
         """
-        if _is_coalesced(request) or request.begun or request.effect is Effect.LOOK:
+        if _can_be_summarized(request) or request.begun or request.effect is Effect.LOOK:
             return
         if request.audit is Audit.STRICT:
             await self._record_or_refuse(request, outcome_of(request))
@@ -177,7 +177,7 @@ class RequestAuditor:
                 self._record_key_use(request, use)
         if not (request.refused or _needs_record(request)):
             return
-        if _is_coalesced(request):
+        if _can_be_summarized(request):
             self._record_refusal(request)
         elif not request.recorded:
             self._audit.note(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
@@ -198,7 +198,7 @@ class RequestAuditor:
         for event in (*self._known.close(), *self._anonymous.close()):
             self._audit.note(event)
 
-    def _is_limited(self, request: Request) -> bool:
+    def _is_log_full_for(self, request: Request) -> bool:
         return self._refused() >= (Limit.ANONYMOUS if is_anonymous(request) else Limit.EVERYBODY)
 
     async def _record_or_refuse(self, request: Request, outcome: Outcome) -> None:
@@ -229,11 +229,11 @@ class RequestAuditor:
             self._audit.note(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
             return
         counts = self._known if request.who else self._anonymous
-        if event := counts.add(request, self._clock.unix_ms(), brief=self._is_limited(request)):
+        if event := counts.add(request, self._clock.unix_ms(), brief=self._is_log_full_for(request)):
             self._audit.note(event)
 
 
-def _is_coalesced(request: Request) -> bool:
+def _can_be_summarized(request: Request) -> bool:
     """Returns whether the request is a refusal that may be merged into a summary count.
 
     Failed anonymous requests count as refusals, because anybody can cause them.

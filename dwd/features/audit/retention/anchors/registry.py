@@ -114,7 +114,7 @@ class Anchors:
         if newest < kept.value.anchored:
             raise Corrupt("audit.anchor_lost", f"the anchor accepted root {kept.value.anchored} but no longer has it")
 
-    def lag_readings(self) -> list[tuple[float, dict[str, str]]]:
+    def measure_lags(self) -> list[tuple[float, dict[str, str]]]:
         """Returns how many seconds each anchor lags behind the audit log, for the ANCHOR_BEHIND gauge. Does no I/O."""
         now, waiting = self._clock.unix_ms(), self._waiting_since_ms if self._reader.leads() else {}
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]

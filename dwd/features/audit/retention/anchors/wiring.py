@@ -57,5 +57,5 @@ def anchors_of(context: FeatureContext) -> Anchors:
 
 
 def workers(context: FeatureContext) -> tuple[Anchors]:
-    context.stack.callback(ANCHOR_BEHIND.watch(anchors_of(context).lag_readings))
+    context.stack.callback(ANCHOR_BEHIND.watch(anchors_of(context).measure_lags))
     return (anchors_of(context),)

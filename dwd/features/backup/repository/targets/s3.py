@@ -124,7 +124,7 @@ class S3Target:
 
     async def retain(self, path: str, until_unix_ms: int) -> None:
         async with self._request(path) as key:
-            await self._bucket.retain(key, until_unix_ms)
+            await self._bucket.set_retention(key, until_unix_ms)
 
     async def hold(self, path: str, *, held: bool) -> None:
         async with self._request(path) as key:

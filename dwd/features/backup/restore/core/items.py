@@ -57,7 +57,7 @@ class Item:
         return SoughtVersion(slot=Slot(key=self.slot.key, name=LATEST))
 
     @property
-    def weight(self) -> int:
+    def command_bytes(self) -> int:
         """The item's approximate size in a command, in bytes."""
         content = self.content
         texts = len(self.slot.key.encode()) + len(content.headers) + len(content.sealing) + len(content.checksum)
@@ -82,7 +82,7 @@ class Chooser:
             if is_hidden_version(name.version):
                 key = f"{self._spec.key_for(name.key)}.conflict-{name.version - DISPLACED:016x}"
                 content = replace(saved.content, modified=Stamp(name.version - DISPLACED))
-                yield replace(self._item(saved, name), slot=Slot(key=key, name=NULL_VERSION), content=content)
+                yield replace(self._make_item(saved, name), slot=Slot(key=key, name=NULL_VERSION), content=content)
             return
         if self._newest and (self._newest.name.bucket, self._newest.name.key) != (name.bucket, name.key):
             yield from self.finish()
@@ -91,21 +91,21 @@ class Chooser:
         if newer and not is_hidden_version(name.version):
             older, self._newest = self._newest, saved
         if older and which is VersionChoice.ALL:
-            yield self._item(older)
+            yield self._make_item(older)
 
     def finish(self) -> Iterator[Item]:
         """Yields the latest version of the last key."""
         newest, self._newest = self._newest, None
         if newest and (self._spec.versions is VersionChoice.ALL or not newest.content.marker):
-            yield self._item(newest, replace(newest.name, version=DRAFTED))
+            yield self._make_item(newest, replace(newest.name, version=DRAFTED))
 
-    def _item(self, saved: SavedVersion, resume: VersionName | None = None) -> Item:
+    def _make_item(self, saved: SavedVersion, resume: VersionName | None = None) -> Item:
         bucket, key = self._spec.bucket_for(saved.name.bucket), self._spec.key_for(saved.name.key)
         slot = Slot(key=key, name=saved.name.version)
         return Item(saved=saved, bucket=bucket, slot=slot, content=saved.content, resume=resume)
 
 
-def fitted(item: Item, row: BucketRow, which: VersionChoice) -> Item:
+def fit_to_bucket(item: Item, row: BucketRow, which: VersionChoice) -> Item:
     """Returns the item without any version ID or object lock that the destination bucket cannot store.
 
     Raises InvalidArgument instead if all versions were requested.

@@ -181,10 +181,10 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
             await record(self._context.meta, event, deadline=self._context.deadline())
         reply = encode_class_changes(changes)
         if protects:
-            reply.warnings.extend(self._regions_warning(changes))
+            reply.warnings.extend(self._build_region_warnings(changes))
         return reply
 
-    def _regions_warning(self, changes: Sequence[Change]) -> list[str]:
+    def _build_region_warnings(self, changes: Sequence[Change]) -> list[str]:
         """Returns a warning that names the other regions where the data can be deleted until the change arrives.
 
         Placing a hold does not wait for other regions, so that a lost region cannot block it.

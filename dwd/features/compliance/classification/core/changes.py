@@ -56,7 +56,7 @@ def apply_label(old: Classification, at: Selector, data_class: DataClass | None,
         message = f"a bucket can have at most {LABELS_MAX} labels"
         raise InvalidArgument("classification.too_many", message, hint="classify by tag, or by a shorter prefix")
     new, tags = replace(old, labels=labels), dict([at.tag] if at.tag else [])
-    before, after = old.classes_of(at.prefix, tags), new.classes_of(at.prefix, tags)
+    before, after = old.classify_object(at.prefix, tags), new.classify_object(at.prefix, tags)
     if hold := old.find_hold(before - after):
         raise SafetyRefused(
             "classification.held",
@@ -95,7 +95,7 @@ def with_retention(old: Classification, retention: Retention) -> Classification:
     return replace(old, retentions=(*others, retention) if retention.seconds else others)
 
 
-def shortens(old: Classification, retention: Retention) -> bool:
+def shortens_retention(old: Classification, retention: Retention) -> bool:
     return retention.seconds < old.retention_seconds(retention.data_class)
 
 

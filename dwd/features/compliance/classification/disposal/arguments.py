@@ -74,4 +74,4 @@ def parse_disposal(arguments: Mapping[str, str]) -> Disposal:
 
 
 def _classes(classification: Classification, row: ObjectRow | UploadRow) -> Classes:
-    return classification.classes_of(row.key, decode_headers(row.headers).tags if row.headers else {})
+    return classification.classify_object(row.key, decode_headers(row.headers).tags if row.headers else {})

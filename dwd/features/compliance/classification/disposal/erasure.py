@@ -100,7 +100,7 @@ async def wait_for_collector(
         query = waiting
         while rows := (await listing.meta.read_group(group, query, deadline=listing.soon())).rows:
             blocks = tuple(row.stored.block for row in rows)
-            if ask_pins is not None and await _end_pins(ask_pins, blocks, owners) == set(blocks):
+            if ask_pins is not None and await _release_pins(ask_pins, blocks, owners) == set(blocks):
                 query = replace(query, after=blocks[-1])
                 await job.report()
                 continue
@@ -108,7 +108,7 @@ async def wait_for_collector(
             await job.wait(LOOK_SECONDS)
 
 
-async def _end_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequence[str]) -> set[BlockId]:
+async def _release_pins(ask_pins: AskPins, blocks: tuple[BlockId, ...], owners: Sequence[str]) -> set[BlockId]:
     """Releases the pins that reads of these buckets hold on the blocks.
 
     A pin delays garbage collection. Returns the blocks that other buckets are known to pin.

@@ -73,7 +73,7 @@ class DisposalKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
         """Plans the disposal. Raises SafetyRefused disposal.held, and the errors of the jobs that empty buckets."""
         require_control_version(self.objects, VERSION)
-        disposal, listing = self._read(arguments)
+        disposal, listing = self._parse_arguments(arguments)
         bucket = await listing.bucket()
         require_bulk_deletable(listing.meta.view, bucket)
         require_no_hold(disposal, classification := classification_of(listing.meta.view, bucket))
@@ -104,7 +104,7 @@ class DisposalKind:
 
         Raises Conflict disposal.nothing, disposal.incomplete, disposal.reclassified or emptying.another_bucket.
         """
-        disposal, listing = self._read(job.arguments)
+        disposal, listing = self._parse_arguments(job.arguments)
         stock = Stock(job, listing, disposal)
         try:
             await (self._build_inventory, self._delete, self._collect_garbage, self._certify)[job.step](job, stock)
@@ -122,11 +122,11 @@ class DisposalKind:
 
     async def cancelled(self, job: RunningJob) -> None:
         """Removes the job's inventory records when the job is cancelled or done. Deleted data stays deleted."""
-        disposal, listing = self._read(job.arguments)
+        disposal, listing = self._parse_arguments(job.arguments)
         await Stock(job, listing, disposal).clear()
 
     async def _build_inventory(self, job: RunningJob, stock: Stock) -> None:
-        disposal, listing = self._read(job.arguments)
+        disposal, listing = self._parse_arguments(job.arguments)
         if job.cursor:
             inventory = from_json(Inventory, job.cursor)
         else:
@@ -153,7 +153,7 @@ class DisposalKind:
         await stock.keep(inventory)
 
     async def _delete(self, job: RunningJob, stock: Stock) -> None:
-        (_, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
+        (_, listing), inventory = self._parse_arguments(job.arguments), await _require_inventory(stock)
         await stock.load()
         if not job.cursor:
             if inventory.kept or inventory.stricter or inventory.unnoted:
@@ -184,7 +184,7 @@ class DisposalKind:
 
     async def _add_delete_markers(self, job: RunningJob, stock: Stock, inventory: Inventory) -> None:
         """Adds a delete marker wherever deleting the current version would expose a retained one."""
-        _, listing = self._read(job.arguments)
+        _, listing = self._parse_arguments(job.arguments)
         page, going = Page(rows=(), more=True, key=""), ""
         while page.more:
             bucket = await self._require_bucket(job, listing)
@@ -208,7 +208,7 @@ class DisposalKind:
         It repeats both steps until the number of referenced blocks and the set of shards stop changing. One round may
         miss bytes if a copy of an object is deleted meanwhile, or if a shard splits or merges.
         """
-        (_, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
+        (_, listing), inventory = self._parse_arguments(job.arguments), await _require_inventory(stock)
         owners = (listing.spec.bucket, *inventory.lenders)
         rewrites, before = erasure.can_rewrite(listing, owners), None
         while True:
@@ -232,7 +232,7 @@ class DisposalKind:
         is that a purge misses data that is deleted after the purge began. A later search would find no reference to
         such data, and would wrongly report it as erased.
         """
-        _, listing = self._read(job.arguments)
+        _, listing = self._parse_arguments(job.arguments)
         if job.cursor:
             traces = from_json(proof.Traces, job.cursor)
         else:
@@ -245,7 +245,7 @@ class DisposalKind:
         return replace(traces, unpurged=unable, with_orphans=with_orphans)
 
     async def _certify(self, job: RunningJob, stock: Stock) -> None:
-        (disposal, listing), inventory = self._read(job.arguments), await _require_inventory(stock)
+        (disposal, listing), inventory = self._parse_arguments(job.arguments), await _require_inventory(stock)
         traces, place = await self._purge(job, stock, inventory), disposal.place
         backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
         remains = proof.describe_remaining(
@@ -304,7 +304,7 @@ class DisposalKind:
     def _certificates(self) -> Certificates:
         return Certificates(self.objects.meta, self.objects.clock)
 
-    def _read(self, arguments: Mapping[str, str]) -> tuple[Disposal, Listing]:
+    def _parse_arguments(self, arguments: Mapping[str, str]) -> tuple[Disposal, Listing]:
         disposal = parse_disposal(arguments)
         return disposal, Listing(meta=self.objects.meta, clock=self.objects.clock, spec=disposal.place)
 

@@ -42,24 +42,26 @@ class AccessChecks:
 
     async def verify_anonymous(self, scope: Scope) -> str:
         answer = await self.canary.s3(
-            Persona.STRANGER, await pick_test_bucket(self.view, scope), read(), plain=self._lacks_tls
+            Persona.STRANGER, await pick_test_bucket(self.view, scope), build_get_request(), plain=self._lacks_tls
         )
         return answer.require(CheckId.ANONYMOUS, "an unsigned read")
 
     async def verify_unique_user(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.SHARED_KEY, await pick_test_bucket(self.view, scope), read())
+        answer = await self.canary.s3(Persona.SHARED_KEY, await pick_test_bucket(self.view, scope), build_get_request())
         return answer.require(CheckId.UNIQUE_USER, "a read with an unassigned key")
 
     async def verify_least_privilege(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.GRANTED, await pick_test_bucket(self.view, scope), read())
+        answer = await self.canary.s3(Persona.GRANTED, await pick_test_bucket(self.view, scope), build_get_request())
         return answer.require("objects.access_denied", "a read by a user without permission on the bucket")
 
     async def verify_purpose(self, scope: Scope) -> str:
         bucket, research = (
             await pick_test_bucket(self.view, scope),
-            replace(read(), headers={PURPOSE_HEADER: Purpose.RESEARCH}),
+            replace(build_get_request(), headers={PURPOSE_HEADER: Purpose.RESEARCH}),
         )
-        _ = (await self.canary.s3(Persona.PERSON, bucket, read())).require(CheckId.PURPOSE, "a read without a grant")
+        _ = (await self.canary.s3(Persona.PERSON, bucket, build_get_request())).require(
+            CheckId.PURPOSE, "a read without a grant"
+        )
         answer = await self.canary.s3(Persona.GRANTED, bucket, research)
         return answer.require(CheckId.PURPOSE, "a read without a grant, or for another purpose,")
 
@@ -100,8 +102,10 @@ class AccessChecks:
         )
         with self.canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys, self.lockout_trial(keys.access_key):
             for _ in range(limit):
-                await self.canary.send(replace(keys, secret_key=NAME), bucket, read(), plain=self._lacks_tls)
-            answer = await self.canary.send(keys, bucket, read(), plain=self._lacks_tls)
+                await self.canary.send(
+                    replace(keys, secret_key=NAME), bucket, build_get_request(), plain=self._lacks_tls
+                )
+            answer = await self.canary.send(keys, bucket, build_get_request(), plain=self._lacks_tls)
         return answer.require(LOCKED_OUT, f"the correct secret after {limit} wrong ones")
 
     @property
@@ -110,6 +114,6 @@ class AccessChecks:
         return self.canary.endpoint.pin is None
 
 
-def read() -> Request:
+def build_get_request() -> Request:
     """Returns a GET request for an object that does not exist."""
     return Request(method="GET", key=self_test_key())

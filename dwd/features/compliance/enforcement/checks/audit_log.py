@@ -16,7 +16,7 @@ from dwd.features.audit.recording.core.queries import Query
 from dwd.features.audit.recording.hook.request_auditor import RequestAuditor
 from dwd.features.audit.recording.ports import AuditLog, AuditReader
 from dwd.features.audit.retention.settings import HOT_PERIOD, RETENTION_YEARS
-from dwd.features.compliance.enforcement.checks.access import read
+from dwd.features.compliance.enforcement.checks.access import build_get_request
 from dwd.features.compliance.enforcement.checks.buckets import pick_test_bucket
 from dwd.features.compliance.enforcement.core.baseline import find_changed_keys
 from dwd.features.compliance.enforcement.core.catalogue import violation
@@ -55,9 +55,9 @@ class AuditChecks:
         with self._simulate_audit_outage():
             delete = await self.canary.s3(Persona.GRANTED, bucket, S3Request(method="DELETE", key=self_test_key()))
             _ = delete.require(CheckId.AUDIT_ACCESS, "a deletion that could not be recorded")
-            unrecorded = await self.canary.s3(Persona.OWNER, bucket, read())
+            unrecorded = await self.canary.s3(Persona.OWNER, bucket, build_get_request())
         proof = unrecorded.require(CheckId.AUDIT_ACCESS, "access that could not be recorded")
-        recorded = await self.canary.s3(Persona.OWNER, bucket, read())
+        recorded = await self.canary.s3(Persona.OWNER, bucket, build_get_request())
         _ = await self.reader.head(fresh=True)
         query = Query(since_ms=began - SKEW_MS, bucket=bucket, request_id=recorded.request_id, newest_first=True)
         if not (records := (await self.reader.query(query, limit=1)).records):

@@ -48,7 +48,7 @@ class ClassChecks:
 
     async def verify_classification(self, scope: Scope) -> str:
         async for row in buckets_of(self.view, scope):
-            if not self.view.classification(row.name).classes_of(self_test_key(), {}):
+            if not self.view.classification(row.name).classify_object(self_test_key(), {}):
                 with expect_refusal("a write without a class", UNCLASSIFIED):
                     await self._write(row.name, Label(data_class=DataClass.PUBLIC), b"canary")
                 return f"a write without a class was rejected ({UNCLASSIFIED})"
@@ -142,10 +142,10 @@ class ClassChecks:
         Classified locations come first, because SOC 2 rejects unclassified writes before the scan for card numbers.
         """
         async for bucket, classification, label in self._iter_labels(scope):
-            if DataClass.PCI not in classification.classes_of(label.prefix + self_test_key(), _tags(label)):
+            if DataClass.PCI not in classification.classify_object(label.prefix + self_test_key(), _tags(label)):
                 yield bucket, label
         async for row in buckets_of(self.view, scope):
-            if not self.view.classification(row.name).classes_of(self_test_key(), {}):
+            if not self.view.classification(row.name).classify_object(self_test_key(), {}):
                 yield row.name, Label(data_class=DataClass.PUBLIC)
 
     async def _write(self, bucket: str, label: Label, data: bytes) -> None:

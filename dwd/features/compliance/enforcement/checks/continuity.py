@@ -36,9 +36,7 @@ class ContinuityChecks:
 
     async def probe_backups(self, scope: Scope) -> CheckFinding | None:
         """Returns a violation unless some policy for the scope has a recent, verified backup."""
-        findings = [
-            self._check_policy(name, repo) for name, repo in self.safeguards.backup_policies_covering(scope.bucket)
-        ]
+        findings = [self._check_policy(name, repo) for name, repo in self.safeguards.iter_backup_policies(scope.bucket)]
         if not findings:
             return violation(
                 f"no backup policy covers {describe_scope(scope)}", "create one with `dwctl backup policy set`"
@@ -47,7 +45,7 @@ class ContinuityChecks:
 
     async def verify_backups(self, scope: Scope) -> str:
         """Tests that removing the last backup policy is refused. The call is only checked, never executed."""
-        names = [name for name, _ in self.safeguards.backup_policies_covering(scope.bucket)]
+        names = [name for name, _ in self.safeguards.iter_backup_policies(scope.bucket)]
         answer = await self.canary.call("Backups/RemoveBackupPolicy", {"name": _require_first(names)})
         return answer.require(CheckId.BACKUPS, "removing the last backup policy")
 

@@ -51,7 +51,7 @@ class CryptoChecks:
 
     async def probe_key_age(self, _: Scope) -> CheckFinding | None:
         for age in self.ages.iter_oldest_ages():
-            if age.too_old:
+            if age.is_too_old:
                 return _make_age_violation(age)
         return self.elsewhere(CheckId.KEY_AGE)
 
@@ -92,7 +92,7 @@ class CryptoChecks:
 def own_violations(ages: KeyAges, *, signature_v2: bool) -> dict[str, CheckFinding]:
     """Returns the violations in this node's own configuration, by check. Other nodes cannot detect them."""
     violations: dict[str, CheckFinding] = {CheckId.ALGORITHMS: _WEAK_SIGNATURES} if signature_v2 else {}
-    if (age := ages.of_certificate()).too_old:
+    if (age := ages.of_certificate()).is_too_old:
         violations[CheckId.KEY_AGE] = _make_age_violation(age)
     return violations
 

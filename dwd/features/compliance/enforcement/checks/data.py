@@ -8,11 +8,11 @@ from dwd.base.formats.compliance import CheckFinding, CheckId, Scope, State
 from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import join_first_few
-from dwd.features.compliance.enforcement.checks.access import read
+from dwd.features.compliance.enforcement.checks.access import build_get_request
 from dwd.features.compliance.enforcement.checks.buckets import buckets_of, pick_test_bucket
 from dwd.features.compliance.enforcement.checks.plaintext import PlaintextSearch
 from dwd.features.compliance.enforcement.core.catalogue import violation
-from dwd.features.compliance.enforcement.safeguards import OUTLETS, how_to_encrypt
+from dwd.features.compliance.enforcement.safeguards import OUTLETS, format_encryption_hint
 from dwd.features.compliance.enforcement.self_test_client import NAME, Persona, SelfTestClient, self_test_key
 from dwd.meta.core.control.rows import Encryption
 from dwd.meta.view import ControlView
@@ -33,20 +33,22 @@ class DataChecks:
     canary: SelfTestClient
 
     async def verify_tls(self, scope: Scope) -> str:
-        answer = await self.canary.s3(Persona.GRANTED, await pick_test_bucket(self.view, scope), read(), plain=True)
+        answer = await self.canary.s3(
+            Persona.GRANTED, await pick_test_bucket(self.view, scope), build_get_request(), plain=True
+        )
         return answer.require(CheckId.TLS, "a signed read over plain HTTP")
 
     async def probe_encryption(self, scope: Scope) -> CheckFinding | None:
         async for row in buckets_of(self.view, scope):
             if row.at_rest.encryption is Encryption.OFF:
-                return violation(f"encryption is off for bucket {row.name}", how_to_encrypt(row.name))
+                return violation(f"encryption is off for bucket {row.name}", format_encryption_hint(row.name))
         return await PlaintextSearch(self.objects).probe(scope)
 
     async def verify_encryption(self, scope: Scope) -> str:
         bucket = await pick_test_bucket(self.view, scope)
         answer = await self.canary.call("Keys/SetBucketAtRest", {"name": bucket, "encryption": "off"})
         proof = answer.require(CheckId.ENCRYPTION, "turning encryption off")
-        return f"{proof}, and {await PlaintextSearch(self.objects).prove(scope)}"
+        return f"{proof}, and {await PlaintextSearch(self.objects).verify_no_plaintext(scope)}"
 
     async def probe_egress(self, scope: Scope) -> CheckFinding | None:
         outward = {
@@ -71,7 +73,9 @@ class DataChecks:
         _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a mirror")
         _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "creating a share link")
         with canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys:
-            _ = (await canary.send(keys, bucket, read(), presigned=True)).require(CheckId.EGRESS, "a presigned link")
+            _ = (await canary.send(keys, bucket, build_get_request(), presigned=True)).require(
+                CheckId.EGRESS, "a presigned link"
+            )
             answer = await canary.send(keys, bucket, unblock)
         return answer.require(CheckId.EGRESS, "a mirror, a link, or unblocking public access")
 

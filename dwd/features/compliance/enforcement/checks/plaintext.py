@@ -51,7 +51,7 @@ class PlaintextSearch:
             return violation(_describe_plaintext(search), _STORE_AGAIN)
         return None if search.clean_ms else CheckFinding(state=State.NOT_ASSESSED, why=_UNFINISHED, hint=_WAIT)
 
-    async def prove(self, scope: Scope) -> str:
+    async def verify_no_plaintext(self, scope: Scope) -> str:
         """Advances the search, and describes the last complete search that found no plaintext.
 
         Raises NotRefused if plaintext was found, and Unavailable until a search has finished.

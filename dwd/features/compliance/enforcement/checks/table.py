@@ -55,7 +55,7 @@ def build_checks(
         canary=canary,
         access=grant_store(context),
         sessions=sessions,
-        lockout_trial=intrusion_worker(context).lockout_trial,
+        lockout_trial=intrusion_worker(context).simulate_lockouts,
     )
     audit = AuditChecks(
         view=view,

@@ -58,7 +58,9 @@ async def build_compliance_report(context: FeatureContext, scope: Scope, period:
     if not scope.bucket and (late := await _list_late_scopes(store, scope, period)):
         assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {join_first_few(late, 20)}")
     history = await read_audited_history(context, scope, period)
-    samples = {evidence.name: await _samples(context, evidence.name, scope, period) for evidence in assessment.evidence}
+    samples = {
+        evidence.name: await _collect_samples(context, evidence.name, scope, period) for evidence in assessment.evidence
+    }
     draft = await asyncio.to_thread(
         build_period_report, assessment, history.spans, samples, period=period, origin=origin
     )
@@ -104,7 +106,7 @@ async def _list_late_scopes(store: CheckStore, scope: Scope, period: Period) -> 
     ]
 
 
-async def _samples(context: FeatureContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
+async def _collect_samples(context: FeatureContext, name: str, scope: Scope, period: Period) -> tuple[Sample, ...]:
     evidence, samples = load_control_library().evidence[name], list[Sample]()
     try:
         async with asyncio.timeout(SEARCH_SECONDS):
@@ -174,7 +176,7 @@ async def stream_evidence_package(
 async def _generate_members(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncIterator[Member]:
-    yield Member(name=TRAIL, content=partial(_audit, context, period))
+    yield Member(name=TRAIL, content=partial(_stream_audit_export, context, period))
     for name, source in SOURCES.items():
         async for member in source(context, period, load_control_library().evidence[name].path):
             yield member
@@ -186,7 +188,7 @@ async def _generate_members(
             yield member_from_bytes(f"reports/{framework}.{form}", content)
 
 
-async def _audit(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
+async def _stream_audit_export(context: FeatureContext, period: Period) -> AsyncGenerator[bytes, None]:
     query = Query(since_ms=period.from_unix_ms, until_ms=period.to_unix_ms)
     async with aclosing(export(retention_context(context).history, query)) as pieces:
         async for piece in pieces:

@@ -73,7 +73,7 @@ class Review:
     holders: int
 
 
-def reason_to_spare(entry: Entry, staying: Iterable[Entry]) -> str:
+def find_reason_to_keep(entry: Entry, staying: Iterable[Entry]) -> str:
     """Returns why the access must not be revoked, or "" if it may be.
 
     `staying` lists the accounts that keep their access. An admin is revoked only if another admin of the same kind
@@ -93,7 +93,7 @@ def decide_overdue_entries(entries: Sequence[Entry], accounts: Iterable[Entry]) 
     """Returns the decision and reason for each undecided holder. `accounts` are the currently active accounts."""
     leaving = {(entry.holder, entry.created) for entry in entries if entry.decision in UNSETTLED}
     admins = [entry for entry in accounts if entry.admin and (entry.holder, entry.created) not in leaving]
-    reasons = {entry.holder: reason_to_spare(entry, admins) for entry in entries if entry.decision in UNDECIDED}
+    reasons = {entry.holder: find_reason_to_keep(entry, admins) for entry in entries if entry.decision in UNDECIDED}
     return {
         holder: (Decision.SPARED, why) if why else (Decision.EXPIRING, "not attested in time")
         for holder, why in reasons.items()

@@ -113,10 +113,10 @@ def layout_not_applied(facts: Facts) -> Iterator[DoctorFinding]:
     "Its objects cannot be read or written once the cached key expires.",
     Source.WORKERS,
 )
-def vault(facts: Facts) -> Iterator[DoctorFinding]:
+def check_vault(facts: Facts) -> Iterator[DoctorFinding]:
     for worker in facts.workers:
         if worker.name == VAULT_WORKER and worker.error and not worker.paused:
             yield critical(worker.node, worker.error, "dwctl keyring list # unseal Vault, or replace the credentials")
 
 
-CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied, vault)
+CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied, check_vault)

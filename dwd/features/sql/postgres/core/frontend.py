@@ -279,7 +279,7 @@ def _read_formats(cursor: Cursor, most: int) -> tuple[bool, ...]:
     return tuple(map(bool, codes))
 
 
-def _is_portal(cursor: Cursor) -> bool:
+def _read_is_portal(cursor: Cursor) -> bool:
     kind = cursor.read_bytes(1)
     if kind not in {b"S", b"P"}:
         raise protocol_error("Describe and Close must specify a statement (S) or a portal (P)")
@@ -290,7 +290,7 @@ _READERS: Mapping[bytes, Callable[[Cursor], Message]] = {
     QUERY: lambda cursor: Query(text=cursor.text()),
     b"P": _read_parse,
     b"B": _read_bind,
-    b"D": lambda cursor: Describe(is_portal=_is_portal(cursor), name=cursor.text()),
+    b"D": lambda cursor: Describe(is_portal=_read_is_portal(cursor), name=cursor.text()),
     b"E": lambda cursor: Execute(portal=cursor.text(), rows_max=max(cursor.read_number(), 0)),
-    b"C": lambda cursor: Close(is_portal=_is_portal(cursor), name=cursor.text()),
+    b"C": lambda cursor: Close(is_portal=_read_is_portal(cursor), name=cursor.text()),
 }

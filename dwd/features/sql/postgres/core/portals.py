@@ -181,7 +181,7 @@ class Portal:
     def consume_rows(self, rows_max: int, *, send: bool) -> Steps[int]:
         """Sends or skips the next rows of a portal that has started, and returns their number."""
         taken = 0
-        while taken < rows_max and (yield from self._has_rows()):
+        while taken < rows_max and (yield from self._ensure_rows()):
             count, end = self._left, len(self._rows)
             if taken + count > rows_max:
                 count = min(rows_max - taken, ROWS_COUNTED_MAX)
@@ -236,7 +236,7 @@ class Portal:
             sent += batch.rows
         yield backend.COPY_DONE + backend.encode_command_complete("COPY", sent)
 
-    def _has_rows(self) -> Steps[bool]:
+    def _ensure_rows(self) -> Steps[bool]:
         while not self._left:
             batch = yield from self._next_batch()
             self._rows, self._at, self._left = (batch.data, 0, batch.rows) if batch else (b"", 0, 0)

@@ -87,7 +87,7 @@ class Session:
                 yield from self._sync()
 
     def _sync(self) -> Steps[None]:
-        self._transaction.settle()
+        self._transaction.commit_implicit()
         if self._transaction.status is Status.IDLE:
             yield from self._end_portals(commit=True)
         yield self.encode_ready()

@@ -31,7 +31,7 @@ class _Values:
 
 
 class Transaction:
-    """Tracks a session's transaction. Without BEGIN it is implicit, and `settle` ends it at the next Sync."""
+    """Tracks a session's transaction. Without BEGIN it is implicit, and `commit_implicit` ends it at the next Sync."""
 
     def __init__(self, initial: Mapping[str, str], time_zones: Mapping[str, str]) -> None:
         self.status = Status.IDLE
@@ -68,7 +68,7 @@ class Transaction:
         self.status, self._values = Status.IDLE, self._committed
         self._savepoints.clear()
 
-    def settle(self) -> None:
+    def commit_implicit(self) -> None:
         """Commits the implicit transaction. A transaction that was opened with BEGIN is left as it is."""
         if self.status is Status.IDLE:
             self.end(commit=True)

@@ -43,16 +43,16 @@ class ArrowEncoder:
         named = batch.rename_columns(self._names)
         self._writer = self._writer or pa.ipc.new_stream(self._sink, named.schema)
         self._writer.write_batch(named)
-        return self._written()
+        return self._drain_buffer()
 
     def finish(self) -> bytes:
         if self._writer is None:
             empty = self._selected.limit(0).to_arrow_table().rename_columns(self._names)
             self._writer = pa.ipc.new_stream(self._sink, empty.schema)
         self._writer.close()
-        return self._written()
+        return self._drain_buffer()
 
-    def _written(self) -> bytes:
+    def _drain_buffer(self) -> bytes:
         """Returns the bytes that were written since the last call, and clears the buffer."""
         written = self._sink.getvalue()
         self._sink.seek(0)

@@ -43,7 +43,7 @@ class JsonEncoder:
         pieces: list[Values] = []
         for column, is_text in zip(batch.columns, self._texts, strict=True):
             pieces.append("," if pieces else "[")
-            pieces += _quoted(_escape(column), pc.is_valid(column)) if is_text else [quote_non_finite(column)]
+            pieces += _add_quotes(_escape(column), pc.is_valid(column)) if is_text else [quote_non_finite(column)]
         return join_row_pieces([*pieces, "]\n"], null="null")
 
     def finish(self) -> bytes:
@@ -103,11 +103,11 @@ def _join_csv(columns: list[Values], before: Values) -> memoryview:
         matches: Values = pc.match_substring_regex(column, _NEEDS_QUOTES)
         special = matches.fill_null(False)
         pieces.append("," if pieces else before)
-        pieces += _quoted(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
+        pieces += _add_quotes(pc.replace_substring(column, '"', '""'), special) if pc.any(special).as_py() else [column]
     return join_row_pieces([*pieces, "\r\n"], null="")
 
 
-def _quoted(texts: Values, which: Values) -> list[Values]:
+def _add_quotes(texts: Values, which: Values) -> list[Values]:
     """Returns three row pieces: opening quotes, `texts` and closing quotes.
 
     The quotes are empty in the rows where `which` is false.

@@ -49,7 +49,7 @@ def bind_files(query: Query, checked: Checked) -> bool:
     for pattern, matches in by_pattern.items():
         hidden = next((file.path for file in matches if _HIDDEN.search(file.path)), None)
         if hidden and not _HIDDEN.search(pattern):
-            query.notify(f"the pattern also matches hidden files such as {hidden}; [!._]* excludes such names")
+            query.add_notice(f"the pattern also matches hidden files such as {hidden}; [!._]* excludes such names")
     usage, sampled = Usage(checked.text), False
     for read in reads:
         files = list(dict.fromkeys(file for pattern in read.patterns for file in by_pattern[pattern]))

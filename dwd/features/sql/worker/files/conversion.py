@@ -50,7 +50,7 @@ class Conversion:
         if self.lenient:
             checked = case_when(self.build_readable_condition(), checked)
         cast = self.text.try_cast(self.type) if cast is None else cast
-        plain = self._is_plain(cast)
+        plain = self._build_fast_path_test(cast)
         return checked if plain is None else case_when(plain | self.text.isnull(), cast, checked)
 
     def build_readable_condition(self) -> Expression:
@@ -64,7 +64,7 @@ class Conversion:
         wider = DOUBLE if self.type.id in _NUMERIC else self.type
         return readable if self.declared else readable | self.text.try_cast(wider).isnotnull()
 
-    def _is_plain(self, cast: Expression) -> Expression | None:
+    def _build_fast_path_test(self, cast: Expression) -> Expression | None:
         notation = self.notation
         if self.declared and self.type.id in INTEGERS:
             return cast.cast(VARCHAR) == self.text
@@ -126,15 +126,17 @@ def group_conversions(conversions: Iterable[Conversion]) -> list[list[Conversion
 
 def build_checked_casts(batch: Sequence[Conversion]) -> Expression:
     place = call("list_extract", [conversion.label for conversion in batch], col("read#index"))
-    return _for_each(batch, lambda conversion: conversion.build_checked_cast(place))
+    return _build_list_transform(batch, lambda conversion: conversion.build_checked_cast(place))
 
 
 def build_readable_filter(conversions: Iterable[Conversion]) -> Expression:
-    lists = (_for_each(batch, Conversion.build_readable_condition) for batch in group_conversions(conversions))
+    lists = (
+        _build_list_transform(batch, Conversion.build_readable_condition) for batch in group_conversions(conversions)
+    )
     return ~call("greatest", *(call("list_contains", flags, expression(value=False)) for flags in lists))
 
 
-def _for_each(batch: Sequence[Conversion], convert: Callable[[Conversion], Expression]) -> Expression:
+def _build_list_transform(batch: Sequence[Conversion], convert: Callable[[Conversion], Expression]) -> Expression:
     body = convert(replace(batch[0], name="NAME", text=col("read#text")))
     texts = call("list_value", *(conversion.text for conversion in batch))
     return call("list_transform", texts, LambdaExpression(("read#text", "read#index"), body))

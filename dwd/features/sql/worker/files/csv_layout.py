@@ -71,7 +71,7 @@ class _Row:
     cells: list[str]
 
     @property
-    def filled(self) -> int:
+    def filled_cell_count(self) -> int:
         return sum(map(bool, self.cells))
 
 
@@ -195,7 +195,7 @@ def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     if not _is_evident_header(rows[index:]) or len(rows[index].cells) < width:
         for later in range(index + 1, min(len(rows), TITLE_ROWS_MAX)):
             above = rows[index:later]
-            narrower = all(row.filled < rows[later].filled for row in above)
+            narrower = all(row.filled_cell_count < rows[later].filled_cell_count for row in above)
             gap = rows[later].start > above[-1].end
             suspect = (gap or narrower) if later <= SHORT_TITLE_ROWS else (gap and narrower)
             if suspect and _is_evident_header(rows[later:]):
@@ -207,7 +207,7 @@ def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     if not index:
         return 0
     apart = rows[index].start > rows[index - 1].end or rows[index - 1].cells[0].startswith("#")
-    names = rows[index].filled > 1 and not any(map(is_typed, rows[index].cells))
+    names = rows[index].filled_cell_count > 1 and not any(map(is_typed, rows[index].cells))
     if all(row.cells[0].startswith("# ") for row in rows[:index]) and names:
         return index
     titles = certain and not any(is_typed(row.cells[0]) for row in rows[:index])

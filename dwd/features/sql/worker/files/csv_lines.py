@@ -127,9 +127,9 @@ class LineNormalizer:
         rest = skipped = b""
         for chunk in chain.from_iterable(map(split_chunks, chunks)):
             data = rest + chunk
-            end = self._end_of_rows(data)
+            end = self._find_end_of_rows(data)
             if end:
-                start = self._end_of_first_row(data) if skipped else 0
+                start = self._find_end_of_first_row(data) if skipped else 0
                 yield self._normalize(data[start:end], on_skip)
                 skipped = b""
             rest = data[end:]
@@ -138,7 +138,7 @@ class LineNormalizer:
                     raise _row_too_long_error(path, rest, line_bytes_max)
                 skipped, rest = skipped or rest, self._shorten_partial_row(rest)
         if skipped:
-            if not self._end_of_rows(rest + b"\n"):  # a quote that never ends would hide all later rows
+            if not self._find_end_of_rows(rest + b"\n"):  # a quote that never ends would hide all later rows
                 raise _row_too_long_error(path, skipped, line_bytes_max)
         elif rest := rest.removesuffix(b"\x1a"):  # the end of a file in DOS
             yield self._normalize(rest.removesuffix(b"\r") + self._newline, on_skip)
@@ -150,18 +150,18 @@ class LineNormalizer:
             return self._quote + (last[1] or row[last.end() :])
         return b"x" + row[last.end() if last else 0 :][-8:]
 
-    def _end_of_first_row(self, data: bytes) -> int:
+    def _find_end_of_first_row(self, data: bytes) -> int:
         offset = next(token.start() for token in self._tokens.finditer(data) if not token[1])
         return offset + 1 + data.startswith(b"\r\n", offset)
 
-    def _end_of_rows(self, data: bytes) -> int:
-        end = _line_start(data, len(data) - data.endswith(b"\r"))
+    def _find_end_of_rows(self, data: bytes) -> int:
+        end = _find_line_start(data, len(data) - data.endswith(b"\r"))
         while self._quote and (last := data.rfind(self._quote, 0, end)) >= 0:
             known = self._outside.search(data, max(0, last - LOOK_BACK_BYTES), end)
             values = self._quoted.finditer(data, known.end() if known else 0, end)
             if (unclosed := next((value for value in values if not value[1]), None)) is None:
                 break
-            end = _line_start(data, unclosed.start())
+            end = _find_line_start(data, unclosed.start())
         return end
 
     def _normalize(self, rows: bytes, on_skip: Callable[[], None] | None) -> bytes:
@@ -266,7 +266,7 @@ def _has_only_crlf(rows: bytes) -> bool:
     return as_many and rows.endswith(b"\n") and not _LONE_RETURN.search(rows)
 
 
-def _line_start(data: bytes, before: int) -> int:
+def _find_line_start(data: bytes, before: int) -> int:
     start = data.rfind(b"\n", 0, before) + 1
     return max(start, data.rfind(b"\r", start, before) + 1)
 

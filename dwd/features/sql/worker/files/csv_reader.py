@@ -90,7 +90,7 @@ def _group_files(source: Source) -> list[_Group]:
                 if head.layout not in groups:
                     groups[head.layout] = _Group(source, head.layout, head.newline, file)
                 if head.notice:
-                    source.query.notify(head.notice)
+                    source.query.add_notice(head.notice)
                 groups[head.layout].add_file_sample(file, head, chunks)
         if len(groups) == 1:
             break
@@ -241,7 +241,7 @@ class _Group:
 
     def _notify(self, name: str, text: str) -> None:
         if self._source.usage.needs(name):
-            self._source.query.notify(f"column {name!r} of {self.first.path} {text}")
+            self._source.query.add_notice(f"column {name!r} of {self.first.path} {text}")
 
     def build_relation(self, number: int, scans: int, types: Mapping[str, str]) -> DuckDBPyRelation:
         source, dialect = self._source, self._layout.dialect
@@ -310,7 +310,7 @@ class _Group:
         if head.header_line and not head.distinct and "keep_repeated_headers" not in self._options:
             blocks = reject_repeated_header(blocks, head.header_line + self._newline, file.path)
         if "keep_totals" not in self._options:
-            blocks = reject_totals_row(blocks, self._layout.dialect, file.path, self._source.query.notify)
+            blocks = reject_totals_row(blocks, self._layout.dialect, file.path, self._source.query.add_notice)
         yield from blocks
 
     def _read_blocks(self, file: File, head: Head, chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -327,7 +327,7 @@ class _Group:
             f"empty rows or repeated headers of {file.path} are skipped; see keep_empty_rows and keep_repeated_headers"
         )
         stated = self._options.keys() & {"keep_empty_rows", "keep_repeated_headers", "keep_totals"}
-        on_skip = None if stated else partial(self._source.query.notify, notice)
+        on_skip = None if stated else partial(self._source.query.add_notice, notice)
         return normalizer.normalize_blocks(chunks, file.path, self._line_bytes_max, lenient=lenient, on_skip=on_skip)
 
 

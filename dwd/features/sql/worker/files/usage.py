@@ -35,10 +35,10 @@ class Usage:
                 or node.get("type") in ("PIVOT", "SHOW_REF")
                 or node.get("ref_type") == "NATURAL"
                 or node.get("column_name_alias")
-                or any(name.lower() in tables for name in _path(node)[-1:])
+                or any(name.lower() in tables for name in _get_name_parts(node)[-1:])
             ):
                 return None
-        return frozenset(name for node in self._nodes for name in _names(node))
+        return frozenset(name for node in self._nodes for name in _list_column_names(node))
 
     def needs(self, column: str) -> bool:
         return self.columns is None or column.lower() in self.columns
@@ -47,7 +47,7 @@ class Usage:
     def filtered(self) -> frozenset[str]:
         """The columns used in WHERE, HAVING and join conditions."""
         clauses = (node[key] for node in self._nodes for key in ("where_clause", "condition", "having") if key in node)
-        return frozenset(name for clause in clauses for node in walk_nodes(clause) for name in _names(node))
+        return frozenset(name for clause in clauses for node in walk_nodes(clause) for name in _list_column_names(node))
 
     def depends_on_order(self, column: str) -> bool:
         """Returns whether the statement uses the uncast column in sorting, range comparisons or arithmetic."""
@@ -91,12 +91,17 @@ class Usage:
 
     @cached_property
     def _ordered_names(self) -> frozenset[str]:
-        names = {name for node in self._nodes for part in _find_ordered(node) for name in _column(part)}
-        names.update(name for node, _ in self._positional_sort_targets for name in _column(node))
+        names = {
+            name
+            for node in self._nodes
+            for part in _find_ordered_operands(node)
+            for name in _get_referenced_column(part)
+        }
+        names.update(name for node, _ in self._positional_sort_targets for name in _get_referenced_column(node))
         for node in self._nodes:
             alias, value = (node["key"], node.get("value")) if "key" in node else (node.get("alias"), node)
             if str(alias).lower() in names and isinstance(value, dict) and "class" in value:
-                names.update(_column(value))
+                names.update(_get_referenced_column(value))
                 if any(
                     part.get("class") == "CAST" or part.get("function_name", "").lower() in _PARSERS
                     for part in walk_nodes(value)
@@ -109,23 +114,23 @@ class Usage:
         return list(walk_nodes(parse(self._text, lambda _: 0)))
 
 
-def _names(node: Node) -> list[str]:
-    return [name.lower() for name in (*_path(node), *node.get("using_columns", ()))]
+def _list_column_names(node: Node) -> list[str]:
+    return [name.lower() for name in (*_get_name_parts(node), *node.get("using_columns", ()))]
 
 
-def _path(node: Node) -> list[str]:
+def _get_name_parts(node: Node) -> list[str]:
     """Returns the parts of a column's name. In `price.round()` they are parsed as the function's schema."""
     qualifiers = node.get("qualified_name", {}).get("path", ())[:-1] if "function_name" in node else ()
     return list(node.get("column_names", qualifiers))
 
 
-def _column(node: Node) -> list[str]:
+def _get_referenced_column(node: Node) -> list[str]:
     if node.get("class") == "STAR":
         return [_ALL]
     return [name.lower() for name in node.get("column_names", ())[-1:]]
 
 
-def _find_ordered(node: Node) -> Iterator[Node]:
+def _find_ordered_operands(node: Node) -> Iterator[Node]:
     function, selected = node.get("function_name", "").lower(), node.get("select_list", ())
     if _BY_MAGNITUDE.fullmatch(function):
         yield from arguments(node)

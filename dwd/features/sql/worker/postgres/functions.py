@@ -33,15 +33,15 @@ def _build_oid_lookup(variable: LiteralString) -> LiteralString:
     return f"map_keys(getvariable('{variable}'))[list_position(map_values(getvariable('{variable}')), {_BARE})]::BIGINT"
 
 
-def _oid_or_error(*variables: LiteralString) -> LiteralString:
+def _build_oid_or_error(*variables: LiteralString) -> LiteralString:
     lookups = ", ".join(_build_oid_lookup(variable) for variable in variables)
     return f"coalesce(try_cast(a AS BIGINT), {lookups}, error(a || ' does not exist'))"
 
 
-def _name_or_oid(*variables: LiteralString) -> LiteralString:
+def _build_name_oid_conversion(*variables: LiteralString) -> LiteralString:
     """Returns SQL that converts a name to its oid, or an oid to its name, depending on the value."""
     name = f"getvariable('{variables[0]}')[a::VARCHAR]"
-    return f"CASE WHEN try_cast(a AS BIGINT) IS NULL THEN {_oid_or_error(*variables)}::VARCHAR ELSE {name} END"
+    return f"CASE WHEN try_cast(a AS BIGINT) IS NULL THEN {_build_oid_or_error(*variables)}::VARCHAR ELSE {name} END"
 
 
 _MACROS: Mapping[str, LiteralString] = {
@@ -58,12 +58,12 @@ _MACROS: Mapping[str, LiteralString] = {
     "pg_is_in_recovery": "() AS false",
     "pg_encoding_to_char": "(a) AS CASE WHEN a = 6 THEN 'UTF8' ELSE '' END",
     # The casts to regclass and its kin become calls of these.
-    "regclass_oid": f"(a) AS {_oid_or_error('relations')}",
-    "regclass_name": f"(a) AS {_name_or_oid('relations')}",
-    "regtype_oid": f"(a) AS {_oid_or_error('types', 'type_names')}",
-    "regtype_name": f"(a) AS {_name_or_oid('types', 'type_names')}",
-    "regnamespace_oid": f"(a) AS {_oid_or_error('schemas')}",
-    "regnamespace_name": f"(a) AS {_name_or_oid('schemas')}",
+    "regclass_oid": f"(a) AS {_build_oid_or_error('relations')}",
+    "regclass_name": f"(a) AS {_build_name_oid_conversion('relations')}",
+    "regtype_oid": f"(a) AS {_build_oid_or_error('types', 'type_names')}",
+    "regtype_name": f"(a) AS {_build_name_oid_conversion('types', 'type_names')}",
+    "regnamespace_oid": f"(a) AS {_build_oid_or_error('schemas')}",
+    "regnamespace_name": f"(a) AS {_build_name_oid_conversion('schemas')}",
     "regproc_oid": f"(a) AS {_BARE}",
     "regproc_name": "(a) AS a::VARCHAR",
     "regproc_number": "(a) AS getvariable('functions')[a]::BIGINT",

@@ -40,7 +40,7 @@ class Rewriter:
         self._is_translated = statement.semantics is Dialect.POSTGRES
         self._tokens = [token for token in tokenize(statement.text) if token.kind is not Kind.COMMENT]
         self._at = partial(token_at, self._tokens)
-        self._partners = _partners(self._tokens)
+        self._partners = _match_brackets(self._tokens)
         self.values = dict(statement.parameters)
         self.names = {token.name for token in self._tokens}
         """The names of all functions that the edited text may call."""
@@ -192,7 +192,7 @@ def _needs_cast(kind: PgType, value: Value) -> bool:
     return value is None or not (scalar.name == "numeric" or type(value) is _EXACT.get(kind.name))
 
 
-def _partners(lexemes: list[Token]) -> dict[int, int]:
+def _match_brackets(lexemes: list[Token]) -> dict[int, int]:
     """Maps the index of each bracket to the index of its matching bracket."""
     partners, opened = {}, []
     for index, token in enumerate(lexemes):

@@ -50,16 +50,18 @@ class PostgresEncoder:
         columns = zip(
             map(_nested_to_json, columns_of(relation), relation.types), self._types, self._binary, strict=True
         )
-        return relation.project(*(_prepare(column, str(kind), binary=binary) for column, kind, binary in columns))
+        return relation.project(
+            *(_prepare_column(column, str(kind), binary=binary) for column, kind, binary in columns)
+        )
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
         fields: list[Values] = []
         lengths: Values = pa.scalar(4 + 2 + 4 * batch.num_columns, pa.int32())
         for values in self.encode_columns(batch):
             sizes: Values = pc.binary_length(values)
-            fields += (_big_endian(sizes.fill_null(-1)), values)
+            fields += (_to_big_endian(sizes.fill_null(-1)), values)
             lengths = pc.add(lengths, sizes.fill_null(0))
-        return join_row_pieces([b"D", _big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
+        return join_row_pieces([b"D", _to_big_endian(lengths), batch.num_columns.to_bytes(2), *fields], null=b"")
 
     def encode_columns(self, batch: pa.RecordBatch) -> list[Values]:
         """Returns the bytes of each value, column by column."""
@@ -97,11 +99,11 @@ def _holds_json(kind: DuckDBPyType) -> bool:
     return str(replace_json_types(kind)) != str(kind)
 
 
-def _prepare(column: Expression, source: str, *, binary: bool) -> Expression:
+def _prepare_column(column: Expression, source: str, *, binary: bool) -> Expression:
     """Returns the expression that prepares a column of DuckDB type `source` for encoding."""
     kind = type_of(source)
     if kind.element is not None:
-        element = _prepare(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
+        element = _prepare_column(ColumnExpression("element"), source.rpartition("[")[0], binary=binary)
         return call("list_transform", column, LambdaExpression("element", element))
     value = column if kind.name == "numeric" else column.cast(sqltype(kind.duckdb))
     if not binary or kind.name in _FROM_TEXT:
@@ -133,10 +135,10 @@ def _encode_values(values: Values, kind: PgType, *, binary: bool) -> Values:
         values = _shift_epoch(values.view(pa.int32()), EPOCH_DAYS)
     elif kind.name.startswith("timestamp"):
         values = _shift_epoch(values.view(pa.int64()), EPOCH_MICROSECONDS)
-    return pc.if_else(values.is_valid(), _big_endian(values), pa.scalar(None, pa.binary()))
+    return pc.if_else(values.is_valid(), _to_big_endian(values), pa.scalar(None, pa.binary()))
 
 
-def _big_endian(numbers: Values) -> Values:
+def _to_big_endian(numbers: Values) -> Values:
     """Returns each number's big-endian bytes. The bytes of a NULL are undefined."""
     width = numbers.type.byte_width
     swapped = array.array(_ARRAY_CODES[width])
@@ -162,7 +164,7 @@ def _shift_epoch(counts: Values, epoch: int) -> Values:
         raise Failure.OUT_OF_RANGE.error("a date is too early for the binary format", hint="cast it to text") from None
 
 
-def _numeric(text: str) -> bytes:
+def _encode_numeric(text: str) -> bytes:
     whole, _, fraction = text.lstrip("-").partition(".")
     before, after = -(-len(whole) // 4), -(-len(fraction) // 4)
     padded = whole.rjust(4 * before, "0") + fraction.ljust(4 * after, "0")
@@ -215,5 +217,5 @@ _AS_TEXT: Mapping[str, Callable[[Expression], Expression]] = {
     "float4": _format_float,
     "float8": _format_float,
 }
-_FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _numeric, "interval": _encode_interval}
+_FROM_TEXT: Mapping[str, Callable[[str], bytes]] = {"numeric": _encode_numeric, "interval": _encode_interval}
 """The types whose binary form is made from their text."""

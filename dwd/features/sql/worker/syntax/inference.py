@@ -147,12 +147,12 @@ class TypedTree:
         scope, path = self.scopes.get_scope(node), tuple(map(fold_case, node["column_names"]))
         if "scope" not in node:  # the variable of a template
             return ""
-        if owner := next((level for level in scope.chain() if path[0] in level.variables), None):
+        if owner := next((level for level in scope.iter_outward() if path[0] in level.variables), None):
             elements = owner.elements if path == owner.variables[:1] else None
             return self.type_of(elements).rpartition("[")[0] if elements else ""
         table = scope.source or {}
         name = fold_case(table.get("table_name", ""))
-        is_plain = "column_name_alias" not in table and not any(level.with_queries for level in scope.chain())
+        is_plain = "column_name_alias" not in table and not any(level.with_queries for level in scope.iter_outward())
         is_own = path[:-1] in {(), (fold_case(table.get("alias", name)),)}
         if is_plain and is_own and (type_name := self._columns_of(name).get(path[-1])):
             return type_name
@@ -175,7 +175,7 @@ class TypedTree:
     def _wrap_in_scope(self, scope: Scope, expression: Node) -> Node:
         """Returns a query that selects `expression` in `scope`, omitting the WITH queries that it does not need."""
         needed, chain = _table_names(expression), []
-        for level in scope.chain():
+        for level in scope.iter_outward():
             needed |= _table_names(level.source or {})
             entries: list[Node] = []
             for entry in reversed(level.with_queries):

@@ -29,7 +29,7 @@ class Scope:
     elements: Node | None = None
     """For a lambda's scope, the list expression over which the lambda's first parameter iterates."""
 
-    def chain(self) -> Iterator[Scope]:
+    def iter_outward(self) -> Iterator[Scope]:
         scope: Scope | None = self
         while scope:
             yield scope
@@ -38,13 +38,13 @@ class Scope:
     def find_with_query(self, source: Node) -> Node:
         """Returns the entry of the WITH query that a source names, or an empty node."""
         name = "" if source.get("schema_name") else fold_case(source.get("table_name", ""))
-        visible = (entry for scope in self.chain() for entry in reversed(scope.with_queries))
+        visible = (entry for scope in self.iter_outward() for entry in reversed(scope.with_queries))
         return next((entry for entry in visible if fold_case(entry["key"]) == name), {})
 
     def query_of(self, expression: Node) -> Node:
         """Returns a query that selects only `expression`, with the tables and WITH queries of this scope visible."""
         query = select(expression)
-        for scope in self.chain():
+        for scope in self.iter_outward():
             if scope.source or scope.with_queries:
                 source = scope.source or {"type": "EMPTY"}
                 query = select(expression, from_table=source, cte_map={"map": list(scope.with_queries)})
@@ -82,7 +82,7 @@ class Scopes:
         """Follows a column or a scalar subquery to the expression that computes it, if the query has one."""
         return [node, *self._trace_definitions(node)][-1]
 
-    def union_peers(self, node: Node) -> list[Node]:
+    def find_union_peers(self, node: Node) -> list[Node]:
         """Returns the expressions that supply this column in the later branches of a set operation, or later VALUES
         rows.
         """
@@ -94,7 +94,7 @@ class Scopes:
         The nearest scope for which `has_column` is true is chosen.
         """
         *table, name = map(fold_case, use["column_names"][-2:])
-        chain = list(takewhile(lambda scope: name not in scope.variables, self.get_scope(use).chain()))
+        chain = list(takewhile(lambda scope: name not in scope.variables, self.get_scope(use).iter_outward()))
         if any(self._find_column(scope, "".join(table), name) for scope in chain[1:]):
             source = next(filter(has_column, chain), chain[0])
             use["source_scope"] = next(index for index, scope in enumerate(self._scopes) if scope is source)

@@ -74,7 +74,7 @@ class Conditions:
         if node["class"] == "BETWEEN":
             ends = ((_AT_LEAST, node["lower"]), (_AT_MOST, node["upper"]))
             tests = [self._parse_comparison(node["input"], how, end) for how, end in ends]
-            if None in tests and self._text_column(node["input"]):  # the collation of one end holds for both
+            if None in tests and self._resolve_text_column(node["input"]):  # the collation of one end holds for both
                 return EVERY_ROW
             parts = [_to_filter(test, negated=negated) for test in tests]
             return union_filters(parts) if negated else intersect_filters(*parts)
@@ -97,7 +97,7 @@ class Conditions:
         return self._parse_match(name, given) if name in _BEGINS | _LIKE and given[1:] else None
 
     def _parse_match(self, name: str, given: list[Node]) -> Test | None:
-        if (column := self._text_column(given[0])) is None or (
+        if (column := self._resolve_text_column(given[0])) is None or (
             texts := self._constants.evaluate_texts(given[1:])
         ) is None:
             return None
@@ -129,11 +129,11 @@ class Conditions:
         return column, merge_ranges(ranges[how]), True
 
     def _parse_membership(self, left: Node, texts: Callable[[], list[str] | None]) -> Test | None:
-        if (column := self._text_column(left)) is None or (values := texts()) is None:
+        if (column := self._resolve_text_column(left)) is None or (values := texts()) is None:
             return None
         return column, merge_ranges(point(text.encode()) for text in values), True
 
-    def _text_column(self, node: Node) -> Column | None:
+    def _resolve_text_column(self, node: Node) -> Column | None:
         column = self._resolve(node)
         return None if column is None or column.type == TIME else column
 

@@ -62,7 +62,7 @@ def plan_scan(table: Table, tree: Node, constants: Constants) -> Scan:
     every = tuple(column.name for column in table.columns)
     if len(uses) != sum(node.get("resolved") == table.name for node in walk_nodes(tree)):
         return Scan(table=table.name, columns=every, named=named)
-    names = {name.lower() for node in walk_nodes(tree) for name in _names(node)}
+    names = {name.lower() for node in walk_nodes(tree) for name in _list_identifiers(node)}
     whole = any(_needs_every_column(use, tree) for use in uses)
     return Scan(
         table=table.name,
@@ -117,7 +117,7 @@ def _is_distinct(use: _Use) -> bool:
     )
 
 
-def _names(node: Node) -> list[str]:
+def _list_identifiers(node: Node) -> list[str]:
     """Returns every identifier in a node that may name a column."""
     return [
         *node.get("column_names", ()),

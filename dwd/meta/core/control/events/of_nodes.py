@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from dwd.base import subjects
 from dwd.base.ids import DeviceId, NodeId, hex_id
-from dwd.meta.core.absences import AbsenceKind, key_of
+from dwd.meta.core.absences import AbsenceKind, absence_setting_name
 from dwd.meta.core.control import commands
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import Cause, RecordEvent, Severity
@@ -84,7 +84,9 @@ def liveness_events(reader: Reader, command: commands.SetNodeLiveness) -> Iterat
     node = subjects.node(row[0])
     if command.liveness is Liveness.DOWN:
         announced = (
-            kind for absence, kind in _ANNOUNCED.items() if read_setting(reader, key_of(absence, command.node))
+            kind
+            for absence, kind in _ANNOUNCED.items()
+            if read_setting(reader, absence_setting_name(absence, command.node))
         )
         yield replace(node_down_event(row[0]), causes=tuple(Cause(about=node, kinds=(kind,)) for kind in announced))
     else:
@@ -151,9 +153,9 @@ def absence_events(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]
     """
     for node, name in list(reader.rows("SELECT node, name FROM nodes")):
         about = (subjects.node(name),)
-        if command.name == key_of(AbsenceKind.RELIEF, node) and command.value:
+        if command.name == absence_setting_name(AbsenceKind.RELIEF, node) and command.value:
             yield RecordEvent(kind="failover.relieved", text=f"{name} hands over all that it leads", about=about)
-        elif command.name != key_of(AbsenceKind.FAILOVER, node):
+        elif command.name != absence_setting_name(AbsenceKind.FAILOVER, node):
             continue
         elif not command.value:
             yield RecordEvent(kind="failover.ended", text=f"{name} leads and serves clients again", about=about)

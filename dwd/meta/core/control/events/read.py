@@ -26,7 +26,7 @@ EFFECTS_MAX = 100
 _COLUMNS = "event, unix_ms, kind, text, about, severity, cause, asked_by"
 
 
-def answer(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
+def run_query(reader: Reader, query: EventQuery) -> EventsAnswer | EventAnswer:
     if isinstance(query, GetEvent):
         return _read_causal_chain(reader, query.event) if table.is_supported(reader) else EventAnswer()
     return list_events(reader, query)

@@ -92,7 +92,7 @@ def is_supported(reader: Reader) -> bool:
     return has_version(reader, VERSION)
 
 
-def check(event: RecordEvent) -> None:
+def validate_event(event: RecordEvent) -> None:
     """Raises InvalidArgument for an event that may not be appended."""
     kinds = (event.kind, *(kind for cause in event.causes for kind in cause.kinds))
     if not all(is_kind(kind) for kind in kinds):
@@ -211,7 +211,7 @@ def _sanitize_text(text: str, characters_max: int) -> str:
 
 def record_event(control: Control, command: RecordEvent, at: At, fence: Fence | None) -> Receipt:
     """Applies RecordEvent, or raises DwError before the first write."""
-    check(command)
+    validate_event(command)
     if fence is not None and not command.key:
         command = replace(command, key="\n".join((subjects.job(fence.job), command.kind, *command.about)))
     existing = find_by_key(control.tx, command.key)

@@ -22,5 +22,5 @@ def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
             table.apply_edit(control, edit)
             if accounts.is_replicated(control.tx):
                 only = [attribute.name for attribute in edit.attributes] if edit.verb is Verb.UPDATE else None
-                regions.share(control, edit.kind, edit.name, at, only)
+                regions.replicate_entity(control, edit.kind, edit.name, at, only)
     return Receipt(index=at.index, stamp=at.stamp)

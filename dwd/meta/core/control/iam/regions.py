@@ -36,7 +36,7 @@ def find_account(reader: Reader, kind: Entity, name: str) -> Account:
     return accounts.find(reader, of_kind, _PREFIXES.get(kind, "") + name)
 
 
-def was_key_shared(reader: Reader, name: str) -> bool:
+def was_key_replicated(reader: Reader, name: str) -> bool:
     """Returns whether an access key with this ID is replicated between regions, or ever was."""
     return accounts.is_replicated(reader) and bool(find_account(reader, Entity.KEY, name).notes.seen)
 
@@ -64,7 +64,7 @@ def build_field_changes(
     return {_NOTE + key: attributes.get(key) for key in changed}
 
 
-def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str] | None = None) -> None:
+def replicate_entity(control: Control, kind: Entity, name: str, at: At, only: Iterable[str] | None = None) -> None:
     """Copies a local change of an IAM entity into the record that is replicated to other regions."""
     account, changes = find_account(control.tx, kind, name), build_field_changes(control.tx, kind, name, only)
     if kind.has_own_table:
@@ -72,11 +72,11 @@ def share(control: Control, kind: Entity, name: str, at: At, only: Iterable[str]
     accounts.edit(control, account, changes, at)
 
 
-def share_existing(control: Control, at: At) -> None:
+def start_replication(control: Control, at: At) -> None:
     """Records the existing IAM entities for replication when a cluster becomes a region. Skips users and keys."""
     for kind in _PREFIXES:
         for name in table.list_names(control.tx, kind):
-            share(control, kind, name, at)
+            replicate_entity(control, kind, name, at)
 
 
 def apply_replicated(control: Control, account: Account) -> None:

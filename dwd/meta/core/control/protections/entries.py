@@ -44,7 +44,7 @@ def describe_removed(before: Classification, after: Classification) -> Iterator[
     """
     for label in before.labels:
         if is_downgrade(
-            frozenset({label.data_class}), after.classes_of(label.prefix, dict([label.tag] if label.tag else []))
+            frozenset({label.data_class}), after.classify_object(label.prefix, dict([label.tag] if label.tag else []))
         ):
             yield label.description
     for retention in before.retentions:

@@ -51,7 +51,7 @@ def find_affected(reader: Reader, command: commands.ClusterCommand) -> list[Clas
     """Returns the protections that a command will affect, in their state before the command is applied."""
     affected: list[Classified | Switched] = [
         Classified(name=name, before=before, seen=seen)
-        for name, seen in _affected_names(command)
+        for name, seen in _iter_affected_buckets(command)
         if has_version(reader, RECORDS_VERSION) and (before := stored.read(reader, name)) is not None
     ]
     if isinstance(command, ChangeSettings) and has_version(reader, RECORDS_VERSION):
@@ -84,7 +84,7 @@ def finish_change(control: Control, one: Classified | Switched, at: At) -> None:
         stored.record_ended_protections(control, one.name, describe_removed(one.before, after), at)
 
 
-def _affected_names(command: commands.ClusterCommand) -> Iterator[tuple[str, bool]]:
+def _iter_affected_buckets(command: commands.ClusterCommand) -> Iterator[tuple[str, bool]]:
     if isinstance(command, commands.CreateBucket | commands.FinishDeleteBucket):
         yield command.name, False
     elif isinstance(command, SetBucketDocument) and command.kind == CLASSIFICATION:
@@ -111,7 +111,7 @@ def _change_all_buckets(control: Control, before: Classification, after: Classif
                 item for item in old.holds if not (item.everywhere and (item.name, item.data_class) in released)
             )
             _store_and_replicate(control, name, old, _add_inherited(old, replace(old, holds=holds), after), at)
-    regions.share(control, ALL_BUCKETS, before, after, at)
+    regions.replicate_classification(control, ALL_BUCKETS, before, after, at)
 
 
 def _add_inherited(before: Classification, after: Classification, cluster: Classification) -> Classification:
@@ -131,4 +131,4 @@ def _add_inherited(before: Classification, after: Classification, cluster: Class
 
 def _store_and_replicate(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
     regions.replicate_documents(control, name, stored.write(control, name, after, at), at)
-    regions.share(control, name, before, after, at)
+    regions.replicate_classification(control, name, before, after, at)

@@ -79,13 +79,15 @@ def list_protected_names(reader: Reader) -> list[str]:
 def start_replication(control: Control, at: At) -> None:
     """Starts replicating all existing protections. It is called when the cluster becomes a region of a federation."""
     for name in (ALL_BUCKETS, *stored.list_classified_buckets(control.tx)) if is_replicated(control.tx) else ():
-        share(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
+        replicate_classification(control, name, UNCLASSIFIED, stored.read(control.tx, name) or UNCLASSIFIED, at)
     for (key,) in list(control.tx.rows("SELECT name FROM settings WHERE value = 'on' ORDER BY 1")):
         if scope := parse_framework_key(key):
             replicate_framework(control, scope.bucket or ALL_BUCKETS, scope.framework, at, on=True)
 
 
-def share(control: Control, name: str, before: Classification, after: Classification, at: At) -> None:
+def replicate_classification(
+    control: Control, name: str, before: Classification, after: Classification, at: At
+) -> None:
     """Replicates a local change of classification to the other regions, by recording it in the replicated accounts."""
     tx = control.tx
     if not is_replicated(tx) or before == after == UNCLASSIFIED:
@@ -128,7 +130,7 @@ def apply_account(control: Control, old: Account, new: Account, at: At) -> None:
     name = new.name.removeprefix(PROTECTIONS)
     for framework in Framework:
         was_noted, is_noted = (bool(account.notes.values(_FRAMEWORK + framework)) for account in (old, new))
-        is_on = _is_on(control.tx, name, framework)
+        is_on = _is_framework_enabled(control.tx, name, framework)
         if is_noted != is_on and (is_noted or was_noted):
             _switch_framework(control, name, framework, at, on=is_noted)
         elif is_noted and not was_noted:  # it was enabled here below version 19, and the other region has not seen that
@@ -147,7 +149,7 @@ def update_classification(control: Control, name: str, at: At, *, record: bool =
     """
     tx = control.tx
     if unreadable := [
-        document for document in _find_uncovered_documents(tx, name) if stored.try_decode(document) is None
+        document for document in _find_unapplied_documents(tx, name) if stored.try_decode(document) is None
     ]:
         if stored.read_document(tx, name) != unreadable[-1]:
             stored.write_document(control, name, CLASSIFICATION, unreadable[-1], at)
@@ -175,7 +177,8 @@ def find_unapplied_account(reader: Reader, name: str) -> Account | None:
     """
     account = read_protection_account(reader, name)
     lacks_framework = any(
-        account.notes.values(_FRAMEWORK + framework) and not _is_on(reader, name, framework) for framework in Framework
+        account.notes.values(_FRAMEWORK + framework) and not _is_framework_enabled(reader, name, framework)
+        for framework in Framework
     )
     return account if lacks_framework or stored.read(reader, name) != _compute_classification(reader, name) else None
 
@@ -191,7 +194,7 @@ def _diff_notes(
     """
     cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.read_cluster_wide(reader)
     old, new, noted = split_classification(before), split_classification(after), {note.name for note in notes.kept}
-    earlier = split_classification(_merge_readable(_find_uncovered_documents(reader, name)))
+    earlier = split_classification(_merge_readable(_find_unapplied_documents(reader, name)))
     copies = split_classification(Classification(holds=cluster.holds))
     changes: dict[str, str | None] = dict.fromkeys(sorted((old.keys() - new.keys()) & noted))
     newly_protected = {hold.data_class for hold in after.holds if hold not in before.holds}
@@ -218,7 +221,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
     """Computes the classification of `name` from its accounts and the cluster-wide protections."""
     notes = read_protection_account(reader, name).notes
     noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))
-    own = _merge_readable((*noted, *_find_uncovered_documents(reader, name)))
+    own = _merge_readable((*noted, *_find_unapplied_documents(reader, name)))
     cluster, classes = stored.read_cluster_wide(reader), own.possible_classes()
     retentions = tuple(
         retention
@@ -230,7 +233,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
     return merge_classifications(own, Classification(retentions=retentions, holds=holds))
 
 
-def _find_uncovered_documents(reader: Reader, name: str) -> Iterator[bytes]:
+def _find_unapplied_documents(reader: Reader, name: str) -> Iterator[bytes]:
     """Yields the whole classification documents that must still be applied from the bucket's own account.
 
     A document is skipped once its protections have also arrived as individual notes in the protection account.
@@ -258,7 +261,7 @@ def _make_setting_key(name: str, framework: Framework) -> str:
     return ENABLED[framework].key(bucket="" if name == ALL_BUCKETS else name)
 
 
-def _is_on(reader: Reader, name: str, framework: Framework) -> bool:
+def _is_framework_enabled(reader: Reader, name: str, framework: Framework) -> bool:
     return settings.read_setting(reader, _make_setting_key(name, framework)) == "on"
 
 

@@ -57,7 +57,7 @@ def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
     if len({record.path for record in command.records}) < len(command.records):
         raise InvalidArgument("meta.record_twice", "one command changes a record once")
     for event in command.events:
-        events.check(event)
+        events.validate_event(event)
     _ = _set_all(control, command.records, at)
     for event in command.events:
         _ = record_event(control, event, at, None)

@@ -41,7 +41,7 @@ def start_replication(control: Control, own: RegionId, at: At) -> None:
     ):
         for (name,) in list(control.tx.rows(statement)):
             record_creation(control, name, at)
-    iam.share_existing(control, at)
+    iam.start_replication(control, at)
     named_keys.start_replication(control, at)
 
 

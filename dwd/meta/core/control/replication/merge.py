@@ -78,7 +78,7 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
         case AccountKind.KEY:
             _update_key_row(control, new, _resolve_key_conflict(control, old, new, command), at)
         case AccountKind.BUCKET:
-            _make_bucket(control, new, command, at)
+            _create_bucket_row(control, new, command, at)
             if accounts.identity_of(control.tx, new.name) == new.identity:
                 update_bucket_row(control, new, at)
 
@@ -150,7 +150,7 @@ def _update_key_row(control: Control, key: Account, box: bytes, at: At) -> None:
         tx.run("INSERT INTO access_keys VALUES (?, ?, ?, ?, ?)", (key.name, name, box, standing, at.stamp))
 
 
-def _make_bucket(control: Control, bucket: Account, command: MergeAccount, at: At) -> None:
+def _create_bucket_row(control: Control, bucket: Account, command: MergeAccount, at: At) -> None:
     """Creates the local row for a replicated bucket, unless the bucket is deleted or its name is taken.
 
     A different local bucket with the same name is never treated as the replicated bucket.

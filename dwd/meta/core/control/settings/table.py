@@ -64,7 +64,7 @@ def change_settings(control: Control, command: ChangeSettings, at: At) -> Receip
     for key, value in wanted.items():
         check_name(key, "a setting's name")
         if value and not _outlives_its_bucket(tx, key):
-            _require_owner(tx, split_key(key)[1])
+            _require_scope_exists(tx, split_key(key)[1])
     require_room(tx, sum(bool(after) - bool(read_setting(tx, key)) for key, after in wanted.items()))
     return Receipt(index=at.index, stamp=at.stamp, count=write_version(control, command, at))
 
@@ -145,7 +145,7 @@ def _outlives_its_bucket(reader: Reader, key: str) -> bool:
     return scope is not None and bool(scope.bucket) and has_version(reader, RECORDS_VERSION)
 
 
-def _require_owner(reader: Reader, scope: Scope) -> None:
+def _require_scope_exists(reader: Reader, scope: Scope) -> None:
     if scope.node is not None and reader.row("SELECT 1 FROM nodes WHERE node = ?", (scope.node,)) is None:
         raise NotFound("meta.no_such_node", f"node {hex_id(scope.node)} is not of this cluster")
     if scope.bucket and reader.row("SELECT 1 FROM buckets WHERE name = ?", (scope.bucket,)) is None:

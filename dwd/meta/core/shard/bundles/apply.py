@@ -61,7 +61,7 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
     shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
     _check_new(shard, stored, at)
     moving = _find_remaining_members(shard, command)
-    _check_claims(shard, command, [row for row, _ in moving])
+    _check_remote_references(shard, command, [row for row, _ in moving])
 
     alone = len(command.members) == 1 and command.members[0].length == stored.length
     if not alone:
@@ -95,7 +95,7 @@ def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[me
     return remaining
 
 
-def _check_claims(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
+def _check_remote_references(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
     """Checks that other shards can still find the members after the move. Raises Busy or Conflict.
 
     A shard that references a member finds it by the key that owns the bundle, so that key must not change.

@@ -91,7 +91,7 @@ def set_storage_class(shard: Shard, name: BlockId, storage_class: str) -> None:
 def remove(shard: Shard, row: MemberRow, at: At) -> bool:
     """Removes a member from its bundle. Returns True if it was the last; the caller must then release the block."""
     if last := remove_without_tombstone(shard, row):
-        _spend(shard.tx, row.bundle, at)
+        _record_tombstone(shard.tx, row.bundle, at)
     return last
 
 
@@ -112,7 +112,7 @@ def remove_without_tombstone(shard: Shard, row: MemberRow) -> bool:
     return True
 
 
-def _spend(tx: Tx, bundle: BlockId, at: At) -> None:
+def _record_tombstone(tx: Tx, bundle: BlockId, at: At) -> None:
     """Records a tombstone for an emptied bundle, and deletes a few expired ones."""
     tx.run("INSERT INTO spent_bundles VALUES (?)", (bundle,))
     too_old = stamp_from_unix_ms(max(0, stamp_ms(at.stamp) - ORPHAN_GRACE_SECONDS * 1000))

@@ -112,7 +112,7 @@ def _build_page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:
     images: list[VersionImage] = []
     weight = number = 0
     for row in rows[:limit]:
-        number, image = row[0], _image(reader, row)
+        number, image = row[0], _decode_image(reader, row)
         images.append(image)
         weight += _ITEM_BYTES + len(row[3]) + len(image.inline or b"")
         if image.content is not None:
@@ -123,7 +123,7 @@ def _build_page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:
     return ImagesAnswer(images=tuple(images), more=len(images) < len(rows), last_number=number)
 
 
-def _image(reader: Reader, row: Row) -> VersionImage:
+def _decode_image(reader: Reader, row: Row) -> VersionImage:
     _, stamp, bucket, key, version, versioned, modified, marker, mode, until, held = row[:11]
     if versioned is None:
         return VersionImage(bucket=bucket, key=key.decode(), version=version, stamp=stamp)

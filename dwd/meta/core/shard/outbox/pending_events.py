@@ -69,7 +69,7 @@ def discard_draft_event(shard: Shard, bucket: str, key: bytes, dot: int) -> None
 
     If the key has no other drafts, this emits the delayed event of a replicated write, if there is one.
     """
-    if not schema.exists(shard.tx):
+    if not schema.is_supported(shard.tx):
         return
     shard.tx.run(f"DELETE {_OF_KEY} AND replicated = 0 AND dot = ?", (bucket, key, dot))
     was_last = shard.tx.changed() and not _has_drafts(shard, bucket, key)

@@ -18,7 +18,7 @@ HEAD_BYTES_MAX = 128 * KIB
 
 def answer(reader: Reader, query: commands.OutboxQuery) -> object:
     """Runs an outbox query. Raises Conflict if the shard was downgraded to a version without the outbox."""
-    if not schema.exists(reader):
+    if not schema.is_supported(reader):
         raise Conflict("meta.version_needed", f"the outbox needs version {OUTBOX_VERSION} of its shard")
     match query:
         case commands.ListSubscriptions():
@@ -26,7 +26,7 @@ def answer(reader: Reader, query: commands.OutboxQuery) -> object:
         case commands.ListQueues():
             return _list_queues(reader, query)
         case commands.PeekQueue():
-            return _head(reader, query)
+            return _peek_queue(reader, query)
         case _:
             assert_never(query)
 
@@ -54,7 +54,7 @@ def _list_queues(reader: Reader, query: commands.ListQueues) -> commands.QueuesP
     return commands.QueuesPage(queues=tuple(queues))
 
 
-def _head(reader: Reader, query: commands.PeekQueue) -> QueueHead:
+def _peek_queue(reader: Reader, query: commands.PeekQueue) -> QueueHead:
     limit, size, events = max(1, min(query.limit, PAGE_MAX)), 0, list[QueuedEvent]()
     statement = (
         "SELECT position, key, stamp, details FROM outbox WHERE bucket = ? AND webhook = ?"

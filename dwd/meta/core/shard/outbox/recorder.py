@@ -58,7 +58,7 @@ class Outbox:
         """Returns whether the bucket has notification rules."""
         if self._watched is None:
             statement = "SELECT bucket FROM subscriptions WHERE length(rules) > 0"
-            self._watched = {row[0] for row in self._tx.rows(statement)} if schema.exists(self._tx) else set()
+            self._watched = {row[0] for row in self._tx.rows(statement)} if schema.is_supported(self._tx) else set()
         return bucket in self._watched
 
     def add(self, bucket: str, key: bytes, change: ObjectChange) -> None:

@@ -81,6 +81,6 @@ MIGRATION = Migration(
 )
 
 
-def exists(reader: Reader) -> bool:
+def is_supported(reader: Reader) -> bool:
     """Returns whether the shard's current schema version has the outbox tables."""
     return has_version(reader, OUTBOX_VERSION)

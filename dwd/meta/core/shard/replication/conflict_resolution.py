@@ -52,7 +52,7 @@ def make_changed_error() -> Conflict:
 def close_conflict(shard: Shard, command: CloseConflict, at: At) -> Receipt:
     """Applies CloseConflict, or raises one of its errors before the first write."""
     bucket, key = command.bucket, command.key.encode()
-    shard.admit(bucket, key + command.suffix.encode(), command.bucket_epoch)
+    shard.check_local_write(bucket, key + command.suffix.encode(), command.bucket_epoch)
     slot = Slot(key=command.key, name=conflict_version_id(command.dot))
     record, version = read_conflicts.find(shard.tx, bucket, slot), slots.find(shard.tx, bucket, slot)
     if record is None or version is None:
@@ -124,7 +124,7 @@ def _write_chosen_object(
     if fresh:
         blocks.add(shard, fresh, bucket, key, "")
     else:
-        objects.share(shard, new)
+        objects.add_data_reference(shard, new)
     if _needs_resolution_write(command) and record.current is not None:
         restored = record.loser if command.keep is Keep.LOSER else None
         ruling = build_resolution(record.current, entries.next_change_id(shard, bucket, at), restored=restored)

@@ -85,13 +85,15 @@ def list_acked_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
     Each row is (feed position, Merkle tree leaf, key, version ID).
     """
     statement = f"SELECT changed, leaf, key, slot {_TOMBSTONES} AND changed <= ?2 AND NOT {_IS_OWED}"
-    return list(reader.rows(f"{statement} ORDER BY changed LIMIT ?3", (bucket, _slowest(reader, bucket), limit)))
+    return list(
+        reader.rows(f"{statement} ORDER BY changed LIMIT ?3", (bucket, _read_slowest_cursor(reader, bucket), limit))
+    )
 
 
 def has_unsent_deletions(reader: Reader, bucket: str) -> bool:
     """Returns whether some region has not heard of a deletion that was made here."""
     statement = f"SELECT 1 {_TOMBSTONES} AND source = 0"
-    if reader.row(f"{statement} AND changed > ?2", (bucket, _slowest(reader, bucket))):
+    if reader.row(f"{statement} AND changed > ?2", (bucket, _read_slowest_cursor(reader, bucket))):
         return True
     owing = reader.row("SELECT 1 FROM debts WHERE bucket = ?", (bucket,))
     return bool(owing and reader.row(f"{statement} AND {_IS_OWED}", (bucket,)))
@@ -118,7 +120,7 @@ def _read_cursor(reader: Reader, bucket: str, region: RegionId) -> Stamp | None:
     return None if row is None else Stamp(row[0])
 
 
-def _slowest(reader: Reader, bucket: str) -> int:
+def _read_slowest_cursor(reader: Reader, bucket: str) -> int:
     """Returns the feed cursor of the region that is furthest behind, or INTEGER_MAX if the bucket has no feeds."""
     cursors: list[int] = [row[0] for row in reader.rows("SELECT cursor FROM feeds WHERE bucket = ?", (bucket,))]
     return min(cursors, default=INTEGER_MAX)

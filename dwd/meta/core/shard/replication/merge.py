@@ -52,7 +52,7 @@ def merge_remote(shard: Shard, command: MergeRemote, at: At) -> Receipt:
         return Receipt(index=at.index, stamp=at.stamp, existed=True)
     if local is None and not remote.deleted and command.vouched < horizon:
         raise make_maybe_deleted_error()
-    content = None if remote.deleted else _checked_content(shard, command, version, at)
+    content = None if remote.deleted else _validate_content(shard, command, version, at)
     if local is not None and version is not None and not is_hidden_version(slot.name):
         _require_unlocked(version, local, remote, at)
 
@@ -146,7 +146,7 @@ def _apply_edits(
     entries.put(shard, command.bucket, slot, merged, at, old=old, size=content.size, etag=content.etag, source=source)
 
 
-def _checked_content(shard: Shard, command: MergeRemote, found: versions.Version | None, at: At) -> Content:
+def _validate_content(shard: Shard, command: MergeRemote, found: versions.Version | None, at: At) -> Content:
     """Validates the remote version's data, timestamp and quota, and returns its metadata."""
     content, key = command.content, command.key.encode()
     if content is None:

@@ -50,7 +50,7 @@ def apply_notes_to_headers(headers: bytes, notes: Notes) -> bytes:
 
 def lock_of(notes: Notes) -> Lock:
     """Returns the object lock that the notes describe: the retention that ends last, and any legal hold."""
-    until_unix_ms, mode = max(_retentions(notes), default=(0, LockMode.NONE))
+    until_unix_ms, mode = max(_parse_retentions(notes), default=(0, LockMode.NONE))
     return Lock(mode=mode, until_unix_ms=until_unix_ms, hold=any(note.name == HOLD for note in notes.kept))
 
 
@@ -59,7 +59,7 @@ def compliance_until(notes: Notes) -> int:
 
     This applies even if `lock_of` reports a longer retention in governance mode.
     """
-    return max((until for until, mode in _retentions(notes) if mode is LockMode.COMPLIANCE), default=0)
+    return max((until for until, mode in _parse_retentions(notes) if mode is LockMode.COMPLIANCE), default=0)
 
 
 def make_compliance_note(notes: Notes, now_unix_ms: int) -> str | None:
@@ -87,7 +87,7 @@ def check(headers: bytes, notes: Notes) -> None:
         raise InvalidArgument("geo.malformed", "the tags or the lock of a version cannot be read")
 
 
-def _retentions(notes: Notes) -> list[tuple[int, LockMode]]:
+def _parse_retentions(notes: Notes) -> list[tuple[int, LockMode]]:
     """Parses the end time (Unix ms) and the mode of each retention in the notes."""
     pairs = (note.value.split() for note in notes.kept if note.name in _DATED)
     return [(int(until), LockMode(int(mode))) for mode, until in pairs]

@@ -119,7 +119,7 @@ def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     tx.run("UPDATE main.bounds SET start = ?, end = ?", bounds)
     sessions.merge_sessions(tx, list(tx.rows("SELECT session, used, lowest, results FROM other.sessions")))
     tx.run(_ANSWERS, tx.row("SELECT coalesce(max(number), 0) FROM main.answered") or ())
-    _take_back(Shard(tx), bounds)
+    _make_foreign_refs_local(Shard(tx), bounds)
     return index
 
 
@@ -141,7 +141,7 @@ def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
     return LogIndex(after + len(ids) + 1)
 
 
-def _take_back(shard: Shard, bounds: Bounds) -> None:
+def _make_foreign_refs_local(shard: Shard, bounds: Bounds) -> None:
     """Turns cross-shard references into ordinary references, for blocks that the merged shard now owns.
 
     The owner of such a block holds one extra reference to it, called a claim, on behalf of other shards. The rows in

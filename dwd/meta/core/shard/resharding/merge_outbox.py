@@ -30,7 +30,7 @@ def merge_tables(tx: Tx, cut: bytes, at: At) -> None:
 
     `at` is the child's first log index and timestamp.
     """
-    if not schema.exists(tx):
+    if not schema.is_supported(tx):
         return
     bucket = cut.partition(b"\0")[0].decode()
     in_both = all(

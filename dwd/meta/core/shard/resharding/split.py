@@ -53,7 +53,7 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
         tx.run("UPDATE holds SET broken = 1")
     for table, condition in _BY_BUCKET.items():
         tx.run_many(f"DELETE FROM {table} WHERE bucket = ? AND {condition}", _find_buckets_outside(tx, table, bounds))
-    if outbox.exists(tx):
+    if outbox.is_supported(tx):
         tx.run_many("DELETE FROM subscriptions WHERE bucket = ?", _find_buckets_outside(tx, "subscriptions", bounds))
     tx.run_many(
         "UPDATE buckets SET epoch = 0, sealed = 0, objects = 0, bytes = 0, uploads = 0 WHERE bucket = ?",

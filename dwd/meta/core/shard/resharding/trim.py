@@ -184,7 +184,7 @@ def _trim_upload(shard: Shard, row: Row, _at: At) -> int:
     return 0
 
 
-def _trim_leased_list(shard: Shard, row: Row, _at: At) -> int:
+def _trim_temporary_list(shard: Shard, row: Row, _at: At) -> int:
     """Discards the temporary block list of an upload that now belongs to the sibling.
 
     No block has to be kept for the sibling, because all the list's blocks were written for the upload's own key. So the
@@ -226,7 +226,7 @@ STAGES = (
     _Ends("displaced", "bucket, key, stamp", _BYTES, _trim_content),
     _Ends("drafts", "bucket, key, stamp", _BYTES, _trim_content),
     _Ends("uploads", "bucket, key, upload", remove=_trim_upload),
-    _Walk("lists", "list", remove=_trim_leased_list, stays=f"held OR ({_OWN})", deletes=False),
+    _Walk("lists", "list", remove=_trim_temporary_list, stays=f"held OR ({_OWN})", deletes=False),
     _Claims(),
     _Walk("claims", "name", remove=_trim_claim, stays="FALSE", deletes=False),
     _Walk("blocks", "place, block", "coalesce(name, block)", _trim_block, deletes=False),

@@ -101,7 +101,7 @@ def _restore_versions(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
 
 def _check(shard: Shard, command: PlaceVersions, placement: VersionPlacement, at: At) -> None:
     content = placement.content
-    shard.admit(command.bucket, placement.slot.key.encode(), command.bucket_epoch)
+    shard.check_local_write(command.bucket, placement.slot.key.encode(), command.bucket_epoch)
     version_notes.check(content.headers, UNEDITED)
     if placement.slot.name not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
         raise InvalidArgument("restore.malformed", "a version is named by the stamp that it was written at")
@@ -120,7 +120,9 @@ def _check(shard: Shard, command: PlaceVersions, placement: VersionPlacement, at
 
 def _should_restore(shard: Shard, command: PlaceVersions, placement: VersionPlacement) -> bool:
     bucket, key = command.bucket, placement.slot.key.encode()
-    if trackers.is_touched(shard.tx, command.job, bucket, key, LATEST if placement.over else placement.slot.name):
+    if trackers.was_changed_by_others(
+        shard.tx, command.job, bucket, key, LATEST if placement.over else placement.slot.name
+    ):
         return False
     if placement.repairs:
         row = read_objects.head_object(

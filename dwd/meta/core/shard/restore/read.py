@@ -60,7 +60,7 @@ def find_existing_version(reader: Reader, bucket: str, slot: Slot, modified: int
 
 def _inspect_version(reader: Reader, query: InspectVersions, sought: SoughtVersion, since: int) -> InspectedVersion:
     bucket, slot = query.bucket, sought.slot
-    touched = trackers.is_touched(reader, query.job, bucket, slot.key.encode(), slot.name)
+    touched = trackers.was_changed_by_others(reader, query.job, bucket, slot.key.encode(), slot.name)
     version = find_existing_version(reader, bucket, slot, sought.modified)
     if version is None:
         return InspectedVersion(touched=touched)

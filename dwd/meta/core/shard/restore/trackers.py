@@ -90,7 +90,7 @@ def read_start_index(reader: Reader, job: int) -> int:
     return int((reader.row("SELECT since FROM vigils WHERE job = ?", (job,)) or (0,))[0])
 
 
-def is_touched(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> bool:
+def was_changed_by_others(reader: Reader, job: int, bucket: str, key: bytes, name: int) -> bool:
     """Returns whether anyone else changed the version during the job's restore. LATEST matches any version."""
     statement = "SELECT 1 FROM touches WHERE job = ? AND bucket = ? AND key = ? AND name BETWEEN ? AND ? LIMIT 1"
     names = (0, INTEGER_MAX) if name == LATEST else (name, name)

@@ -146,7 +146,7 @@ def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
 
 def _copy_object(shard: Shard, source: objects.Present) -> objects.NewObject:
     (inline,) = shard.tx.row("SELECT data FROM inline_data WHERE id = ?", (source.inline_id,)) or (None,)
-    objects.share(shard, source)
+    objects.add_data_reference(shard, source)
     return objects.NewObject(
         size=source.size,
         etag=source.etag,

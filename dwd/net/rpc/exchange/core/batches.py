@@ -38,11 +38,11 @@ class Scattered:
         return b"".join(self.pieces)
 
 
-def size_of(entry: Pieces) -> int:
+def count_bytes(entry: Pieces) -> int:
     return sum(map(len, entry))
 
 
-def pieces_of(message: Buffer | Scattered) -> Pieces:
+def get_buffers(message: Buffer | Scattered) -> Pieces:
     return message.pieces if isinstance(message, Scattered) else (message,)
 
 
@@ -55,7 +55,7 @@ class BatchCodec:
         pieces: list[Buffer] = []
         total = 0
         for correlation, entry in entries:
-            total += (size := size_of(entry))
+            total += (size := count_bytes(entry))
             pieces.append(_ENTRY.pack(size, correlation))
             pieces.extend(entry)
         return Scattered(pieces) if self.scatters and total > SCATTERED_BYTES_MIN * len(entries) else b"".join(pieces)

@@ -1,7 +1,7 @@
 """The client's state of a stream: queues requests, matches responses to them, and fails them if the stream breaks.
 
 Invariants:
-* Every accepted request completes exactly once: by its response, its deadline, `give_up` or the end of the stream.
+* Every accepted request completes exactly once: by its response, its deadline, `abandon_matching` or the stream's end.
 * Requests in flight and the bytes reserved for their responses never exceed `window_bytes`, except for a single larger
   request.
 * A request that is canceled while it is queued is not sent.
@@ -126,7 +126,7 @@ class ClientCore(Generic[Q, T, W]):
         return self._outbox.entries
 
     @property
-    def finished(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether the stream may end, because no request is pending and none will follow."""
         return self._state is State.RETIRED and not self._waiting
 
@@ -165,7 +165,7 @@ class ClientCore(Generic[Q, T, W]):
         self.next_deadline = min(self.next_deadline, deadline)
         return pending
 
-    def take(self, now: float) -> list[tuple[int, Q]]:
+    def pop_batch(self, now: float) -> list[tuple[int, Q]]:
         """Dequeues the requests for the next message, and marks them as sent.
 
         The result is empty if the flow control window is full or no requests are queued.
@@ -223,16 +223,16 @@ class ClientCore(Generic[Q, T, W]):
             lambda entry: entry.deadline <= now or (entry.sent_at == NEVER and entry.waiter.done())
         )
 
-    def give_up(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
+    def abandon_matching(self, chosen: Callable[[Pending[Q, T, W]], bool]) -> list[Pending[Q, T, W]]:
         """Removes and returns the requests for which `chosen` is true, except those that were canceled."""
         return self._remove_matching(lambda pending: not pending.waiter.done() and chosen(pending))
 
     def retire(self) -> None:
-        """Notes that no more requests follow. `finished` becomes true after the last response."""
+        """Notes that no more requests follow. `is_finished` becomes true after the last response."""
         if self._state is State.OPEN:
             self._state = State.RETIRED
 
-    def break_off(self) -> list[Pending[Q, T, W]]:
+    def mark_broken(self) -> list[Pending[Q, T, W]]:
         """Marks the stream as broken, and returns the requests whose callers are still waiting.
 
         The peer may have received any request whose `sent` is true.

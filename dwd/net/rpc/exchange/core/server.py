@@ -100,13 +100,13 @@ class ServerCore(Generic[R, A]):
         return self._state is State.OPEN and not self._backlog and self._held < self._limits.window_bytes
 
     @property
-    def finished(self) -> bool:
+    def is_finished(self) -> bool:
         """Whether the stream has ended, or may end because no more requests follow and every response was sent."""
         if self._state is State.OPEN:
             return False
         return self._state is State.ENDED or not (self._open or self._answers or self._sending is not None)
 
-    def received(self, requests: Sequence[tuple[int, R, int, int]]) -> list[Call[R]]:
+    def add_requests(self, requests: Sequence[tuple[int, R, int, int]]) -> list[Call[R]]:
         """Registers the requests of one received message.
 
         Each is given as (correlation ID, request, size, bytes reserved for the response). Returns the requests that
@@ -151,7 +151,7 @@ class ServerCore(Generic[R, A]):
         self._answers.append((call.correlation, answer, size))
         return True
 
-    def take(self) -> list[tuple[int, A]]:
+    def pop_batch(self) -> list[tuple[int, A]]:
         """Dequeues the responses for the next message. Call `sent` once the transport has accepted that message."""
         taken: list[tuple[int, A]] = []
         size = 0
@@ -165,7 +165,7 @@ class ServerCore(Generic[R, A]):
         return taken
 
     def sent(self) -> None:
-        """Records that the responses from `take` were sent, which frees their share of the flow control window."""
+        """Records that the responses from `pop_batch` were sent, which frees their share of the flow control window."""
         self._held -= self._sending or 0
         self._sending = None
 

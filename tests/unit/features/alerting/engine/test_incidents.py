@@ -114,7 +114,10 @@ async def test_alert_is_sent_when_it_outlasts_its_silence(cluster: AlertCluster)
     cluster.hold(DISK, disk="12")
     await sleep(55)
     snapshot = await cluster.service.snapshot()
-    assert (snapshot.muting.why_muted(snapshot.alerts[0]), cluster.receivers["chat"].messages) == ("silence s1", [])
+    assert (snapshot.muting.find_mute_reason(snapshot.alerts[0]), cluster.receivers["chat"].messages) == (
+        "silence s1",
+        [],
+    )
     await sleep(10)
     assert (cluster.receivers["chat"].actions, (await cluster.stored()).silences) == (["trigger"], {})
 
@@ -186,10 +189,10 @@ async def test_open_alert_reaches_a_new_channel_when_those_of_its_policy_are_gon
     cluster.receivers.clear()
     cluster.hold(DISK, disk="1")
     await sleep(SETTLED)
-    assert "Disk" in (await cluster.service.snapshot()).unrouted_rules()
+    assert "Disk" in (await cluster.service.snapshot()).list_unrouted_rules()
     chat = cluster.receivers["chat"] = Receiver(channel=CHAT)
     await sleep(5)
-    assert (chat.actions, (await cluster.service.snapshot()).unrouted_rules()) == (["trigger"], ())
+    assert (chat.actions, (await cluster.service.snapshot()).list_unrouted_rules()) == (["trigger"], ())
 
 
 @story

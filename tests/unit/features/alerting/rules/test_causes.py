@@ -323,7 +323,7 @@ async def test_operator_who_stays_away_is_named_until_revoked(alerts: Bench, tmp
         await meta.control(ann, deadline=soon())
         membership = Membership(NodeId(1), {})
         membership.update_operators(meta.view.operators())
-        network.OPERATORS_LEFT.watch(lambda: network._operators_left(membership, now_ms))
+        network.OPERATORS_LEFT.watch(lambda: network._measure_operator_expiry(membership, now_ms))
         alerts.report(lambda: control.operator_gauges(meta.view.operators().operators, now_ms))
         now_ms += 15 * DAY * 1000
         await alerts.is_quiet("OperatorCertificateEnding")
@@ -336,7 +336,7 @@ async def test_operator_who_stays_away_is_named_until_revoked(alerts: Bench, tmp
 @proves("NodeLinkBroken")
 async def test_link_is_named_while_a_detour_is_in_use(alerts: Bench) -> None:
     routes = {}
-    network.DETOURS.watch(lambda: network._detours(routes, Membership(NodeId(1), {})))
+    network.DETOURS.watch(lambda: network._measure_detours(routes, Membership(NodeId(1), {})))
     await alerts.is_quiet("NodeLinkBroken")
     routes[NodeId(2)] = Route(via=NodeId(3))
     await alerts.fires("NodeLinkBroken")

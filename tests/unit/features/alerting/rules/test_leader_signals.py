@@ -50,13 +50,13 @@ async def test_new_leader_knows_how_long_a_job_has_stood_still(context: Any) -> 
 
 async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     watch, answer = StateWatch(context, waiting_jobs=()), pb.RaftStatusReply()
-    monkeypatch.setattr(raft_status, "_ask", AsyncMock(return_value={NodeId(1): answer}))
+    monkeypatch.setattr(raft_status, "_fetch_node_statuses", AsyncMock(return_value={NodeId(1): answer}))
     shards = [one.group for one in context.meta.view.topology().shard_map.ranges]
     assert await reported(watch, gauges.LEADERLESS) == 0
     await context.meta.control(add_node(2), deadline=soon())
     await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())
     with monkeypatch.context() as silent:
-        silent.setattr(raft_status, "_ask", AsyncMock(return_value={}))
+        silent.setattr(raft_status, "_fetch_node_statuses", AsyncMock(return_value={}))
         assert await reported(watch, gauges.LEADERLESS) == 0
     assert await reported(watch, gauges.LEADERLESS) == len(shards) > 0
     assert await reported(watch, gauges.UNCOUNTED) == len(shards)
@@ -66,7 +66,7 @@ async def test_shard_without_a_living_replica_is_leaderless(context: Any, monkey
 
 async def test_dead_shards_are_counted_when_a_node_stays_silent(context: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     watch, ask = StateWatch(context, waiting_jobs=()), AsyncMock()
-    monkeypatch.setattr(raft_status, "_ask", ask)
+    monkeypatch.setattr(raft_status, "_fetch_node_statuses", ask)
     shards = [pb.RaftReplica(group=one.group) for one in context.meta.view.topology().shard_map.ranges]
     await context.meta.control(add_node(2), deadline=soon())
     await context.meta.control(SetNodeLiveness(node=NodeId(2), liveness=Liveness.DOWN), deadline=soon())

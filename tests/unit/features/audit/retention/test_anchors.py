@@ -200,7 +200,7 @@ async def test_silent_anchor_holds_up_no_other_and_one_that_lost_a_root_says_so(
 
 @proves("AuditAnchorBehind")
 async def test_anchor_alarms_while_it_lacks_a_root_for_hours(alerts: Bench, kept: Kept, tmp_path: Path) -> None:  # noqa: F811
-    ANCHOR_BEHIND.watch(kept.anchors.lag_readings)
+    ANCHOR_BEHIND.watch(kept.anchors.measure_lags)
     with timestamp_authority(tmp_path / "tsa") as authority:
         await kept.anchors.add("tsa", stamping(authority))
         kept.clock.advance(86_400)

@@ -113,4 +113,4 @@ async def test_export_without_a_quorum_says_so_and_is_no_evidence(trail: MemoryA
     context: Any = FakeContext(components={retention_context: SimpleNamespace(history=history)})
     period: Any = SimpleNamespace(from_unix_ms=1, to_unix_ms=99)
     with pytest.raises(Unavailable, match="no quorum"):
-        await anext(reports._audit(context, period))
+        await anext(reports._stream_audit_export(context, period))

@@ -92,7 +92,7 @@ async def test_segments_of_two_nodes_that_sealed_at_once_give_each_record_once(k
     before = await exported(kept.history)
     await kept.retention.archiver.archive_segment(2)
     stale = await kept.archive.open()
-    await kept.archive._change(stale, replace(stale.value, sealed=0))
+    await kept.archive._replace_state(stale, replace(stale.value, sealed=0))
     await kept.settle(91)
     assert len(await entries(kept)) == 5
     assert await exported(kept.history) == before
@@ -220,7 +220,9 @@ async def test_segments_are_deleted_and_recorded_when_expired_and_not_held(tmp_p
         assert not await kept.retention.archiver._expiry.delete_next_expired(await kept.trail.head())
         await kept.archive.set_hold("")
         held = await kept.archive.open()
-        await kept.archive._change(held, replace(held.value, relock_after=None))  # relocking goes by the shard's clock
+        await kept.archive._replace_state(
+            held, replace(held.value, relock_after=None)
+        )  # relocking goes by the shard's clock
         await kept.settle(2)
         assert [one.target for one in kept.trail.acts if one.action == archiver.EXPIRY_ACTION] == [expiring.key]
         assert [one.key.partition("-")[0][-2:] for one in await entries(kept)] == ["03"]

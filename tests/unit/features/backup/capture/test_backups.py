@@ -147,7 +147,7 @@ async def scene(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterato
     monkeypatch.setattr(backups, "peer_of", lambda _: "ann")
     monkeypatch.setattr(Archiver, "idle_seconds", 0.02)
     monkeypatch.setattr(archiver, "RETRY_SECONDS", 0.02)
-    monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.0)
+    monkeypatch.setattr(JobRunner, "_compute_backoff", lambda *_: 0.0)
     monkeypatch.setattr(holds, "CHANGES_A_PAGE", 3)
     monkeypatch.setattr(tree_builder, "ROWS_A_PAGE", 3)
     monkeypatch.setattr(archiver, "SEGMENT_BYTES", 1)
@@ -336,7 +336,7 @@ async def test_pace_rests_only_for_busy_clients_and_for_its_bandwidth(
 async def test_idle_archiver_writes_nothing(scene: Scene) -> None:
     await scene.set(continuous=True)
     await scene.run()
-    policy, track = (await Archiver(scene.parts)._wanted())["p"]
+    policy, track = (await Archiver(scene.parts)._list_continuous_policies())["p"]
     one, meta = archiver.Shipper(scene.parts, "p", policy, track), scene.parts.meta
     await one.archive_changes(Stamp(0))
     before = (scene.files(""), [meta.position(shard) for shard in meta.shards()])
@@ -420,8 +420,8 @@ def test_run_names_the_strong_buckets_whose_last_writes_it_may_lack() -> None:
     parts = Mock()
     parts.meta.view.bucket_pages.return_value = [[SimpleNamespace(name=name) for name in ("local", "strong")]]
     parts.meta.view.replication = lambda name: Replication(consistency=Consistency(name))
-    assert "writes to strong that" in RunKind(parts)._of_strong_buckets("")
-    assert not RunKind(parts)._of_strong_buckets("local")
+    assert "writes to strong that" in RunKind(parts)._warn_of_strong_buckets("")
+    assert not RunKind(parts)._warn_of_strong_buckets("local")
 
 
 async def test_rpo_keeps_the_date_of_a_change_of_control_that_a_long_run_has_missed(

@@ -117,7 +117,7 @@ def flip(file: Path) -> None:
 @pytest.fixture
 async def keep(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Keep]:
     monkeypatch.setattr(repositories, "peer_of", lambda _: "ann")
-    monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.01)
+    monkeypatch.setattr(JobRunner, "_compute_backoff", lambda *_: 0.01)
     monkeypatch.setattr(prune_job, "WAIT_SECONDS", 0.02)
     async with dr_node(tmp_path / "node", backup_kinds) as node:
         made = Keep(node, tmp_path / "repo")

@@ -118,14 +118,14 @@ async def test_a_prune_spares_the_packs_of_a_segment_that_a_frozen_archiver_may_
 async def test_a_long_visit_keeps_its_claim(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(repo_lock, "RENEW_SECONDS", 0.01)
     ends: set[int] = set()
-    change = repo_lock._change
+    change = repo_lock._update_lock
 
     async def noted(*arguments: Any) -> repo_lock.RepoLock:
         changed = await change(*arguments)
         ends.update(changed.visitors.values())
         return changed
 
-    monkeypatch.setattr(repo_lock, "_change", noted)
+    monkeypatch.setattr(repo_lock, "_update_lock", noted)
     async with repo_lock.repo_lease(keep.parts, "r", "archiver"):
         await until(lambda: len(ends) > 1)
     assert not (await repo_lock.read_claims(keep.parts, "r")).visitors
@@ -270,6 +270,6 @@ async def test_reader_without_a_cluster_is_told_of_a_prune(keep: Keep, tmp_path:
     for _ in range(2):
         await keep.back_up("a")
     sink = Mock()
-    async with Opened(str(keep.directory), identity, sink)._reading():
+    async with Opened(str(keep.directory), identity, sink)._open_for_reading():
         await keep.done("backup.prune", repo="r")
     assert "pruned" in sink.note.call_args.args[0]

@@ -26,8 +26,8 @@ async def test_runs_and_the_archive_go_on_when_a_row_is_damaged(
         image = sound(*arguments)
         return DAMAGE[what](image) if image.key.startswith("bad") else image
 
-    sound = read._image
-    monkeypatch.setattr(read, "_image", damaged)
+    sound = read._decode_image
+    monkeypatch.setattr(read, "_decode_image", damaged)
     await keep.retain(continuous=True)
     await keep.put("bad", b"small")
     await keep.put("good")

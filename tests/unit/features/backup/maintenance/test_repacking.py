@@ -62,9 +62,9 @@ async def test_pack_is_rewritten_once_when_the_last_tree_gives_no_sizes(
     async def unchanged(gathering: TreeBuilder) -> Any:
         return gathering._cursor
 
-    written = Draft._written
+    written = Draft._write_page
     with monkeypatch.context() as patch:
-        patch.setattr(Draft, "_written", as_of_old)
+        patch.setattr(Draft, "_write_page", as_of_old)
         patch.setattr(TreeBuilder, "repack", unchanged)
         await keep.back_up()
         await keep.put("large", b"")

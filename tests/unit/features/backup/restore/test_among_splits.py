@@ -26,7 +26,7 @@ BODIES = {key: key.encode() * 40_000 for key in "abyz"}
 
 @pytest.fixture(autouse=True)
 async def filled(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.0)
+    monkeypatch.setattr(JobRunner, "_compute_backoff", lambda *_: 0.0)
     for key, body in BODIES.items():
         await site.put(key, body)
 

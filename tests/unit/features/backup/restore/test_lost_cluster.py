@@ -125,7 +125,7 @@ async def test_everything_comes_back_and_what_reaches_out_waits_for_the_take_ove
     await lost.meta.control(SetRecord(path="audit.anchor/far", body=b"{}"), deadline=soon())
     await lost.back_up()
     ledger = EngineStore(new.meta, CLOCK, CLOCK.unix_ms)
-    await ledger.change(lambda draft: draft.next_number("alert"))
+    await ledger.change(lambda draft: draft.allocate_number("alert"))
 
     tasks = "\n".join((await read_restore_record(new.parts, await restored(new))).remaining)
 

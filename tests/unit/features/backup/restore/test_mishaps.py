@@ -34,7 +34,7 @@ CONTINUOUS = Policy(repo="vault", continuous=True, urgent=True)
 async def continuous(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Archiver, "idle_seconds", 0.02)
     monkeypatch.setattr(flush, "WAIT_SECONDS", 2 * PATIENCE_SECONDS)
-    monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.0)
+    monkeypatch.setattr(JobRunner, "_compute_backoff", lambda *_: 0.0)
     await policies(site.parts).put("all", CONTINUOUS)
     await site.back_up()
 

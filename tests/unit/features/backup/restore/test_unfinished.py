@@ -346,8 +346,8 @@ async def test_restore_makes_the_bucket_again_when_it_starts_just_before_a_delet
 ) -> None:
     await site.put("k", b"1", headers=HELD)
     await site.back_up()
-    monkeypatch.setattr(JobRunner, "_pause_seconds", lambda *_: 0.01)
-    tried, settle = asyncio.Event(), RestoreKind._settle
+    monkeypatch.setattr(JobRunner, "_compute_backoff", lambda *_: 0.01)
+    tried, settle = asyncio.Event(), RestoreKind._restore_control_state
 
     async def settling(*arguments: Any) -> None:
         try:
@@ -355,7 +355,7 @@ async def test_restore_makes_the_bucket_again_when_it_starts_just_before_a_delet
         finally:
             tried.set()
 
-    monkeypatch.setattr(RestoreKind, "_settle", settling)
+    monkeypatch.setattr(RestoreKind, "_restore_control_state", settling)
     begun = await fresh.meta.control(BeginDeleteBucket(name="photos"), deadline=soon())
     job = await fresh.start()
     await tried.wait()

@@ -69,7 +69,7 @@ async def test_old_keys_are_found_and_old_access_keys_refused_under_iso_27001(no
     await node.meta.control(CreateAccessKey(access_key="OLD", user="u", sealed_secret=sealed), deadline=soon())
     request = Request(door=Interface.S3, credential="OLD", bucket="bkt")
     clock.set_unix_ms(CLOCK.unix_ms() + 731 * DAY_MS)
-    assert [one.kind for one in ages.iter_oldest_ages() if one.too_old] == ["keyring", "access key"]
+    assert [one.kind for one in ages.iter_oldest_ages() if one.is_too_old] == ["keyring", "access key"]
     ages.check(request)
 
     await setting(node, "compliance.iso27001@bucket/bkt")

@@ -416,6 +416,6 @@ async def test_stock_is_not_taken_while_an_earlier_restore_runs(node: ObjectNode
 async def test_earlier_restore_counts_only_when_it_overwrote_during_the_disposal(node: ObjectNode) -> None:
     await start_restore(node)
     restore = await start_restore(node, overwrite="yes")
-    _, listing = Disposing(node).kind._read({"bucket": "bkt", "reason": "done"})
+    _, listing = Disposing(node).kind._parse_arguments({"bucket": "bkt", "reason": "done"})
     for began, named in ((0, [job_name(restore)]), (2**63 - 1, [])):
         assert [one async for one in find_concurrent_restores(listing, JobId(restore + 1), Stamp(began))] == named

@@ -126,7 +126,7 @@ class Meta(TwoShards):
         return owner(key)
 
     def bucket(self, name: str) -> Any:
-        return cast("Any", read.answer(self._node.cluster.machines[CONTROL_GROUP].tx, GetBucket(name=name))).bucket
+        return cast("Any", read.run_query(self._node.cluster.machines[CONTROL_GROUP].tx, GetBucket(name=name))).bucket
 
     async def list_versions(self, query: ListVersions, *, deadline: float) -> Any:
         return await listings.list_versions(query, self._node.shards(), self._ask)

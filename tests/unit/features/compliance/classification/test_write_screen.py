@@ -118,7 +118,7 @@ async def test_detectors_propose_once_and_only_when_asked(node: ObjectNode) -> N
     (found,) = await proposals.all()
     assert (found.prefix, found.data_class, found.key) == ("lab/", "phi", "lab/a")
     assert b"Doe" not in node.meta.view.records(f"{KIND}/")[0].body
-    assert not node.meta.view.classification("bkt").classes_of("lab/a", {})
+    assert not node.meta.view.classification("bkt").classify_object("lab/a", {})
 
     await proposals.close(found, dismissed_by="operator/ann")
     await put(node, "lab/c", HL7)

@@ -105,7 +105,7 @@ class Past:
 
 @pytest.fixture
 async def past(clinic: Clinic, monkeypatch: pytest.MonkeyPatch) -> Past:
-    monkeypatch.setattr(reports, "_samples", AsyncMock(return_value=()))
+    monkeypatch.setattr(reports, "_collect_samples", AsyncMock(return_value=()))
     made = Past(clinic)
     await made.play()
     return made

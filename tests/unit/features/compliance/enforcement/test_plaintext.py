@@ -33,7 +33,7 @@ async def test_older_version_in_plaintext_is_found(clinic: Clinic) -> None:
     await encrypt(clinic, "lobby")
     await put(clinic, "lobby", "k")
     with pytest.raises(NotRefused, match="lobby contains objects written before"):
-        await search.prove(lobby)
+        await search.verify_no_plaintext(lobby)
     assert (await search.probe(lobby)).state is State.VIOLATED
 
 
@@ -46,12 +46,12 @@ async def test_search_of_several_steps_proves_nothing_until_it_has_ended(clinic:
         await encrypt(clinic, bucket)
         await put(clinic, bucket, "new")
     with pytest.raises(Unavailable, match="search for unencrypted objects is still running"):
-        await search.prove(EVERYWHERE)
+        await search.verify_no_plaintext(EVERYWHERE)
     states = [(await search.probe(EVERYWHERE)).state for _ in range(20)]
     assert (states[0], states[-1]) == (State.NOT_ASSESSED, State.VIOLATED)
     await put(clinic, "wards", "old")
     assert [await search.probe(EVERYWHERE) for _ in range(10)][-1] is None
-    assert "all 3 versions" in await search.prove(EVERYWHERE)
+    assert "all 3 versions" in await search.verify_no_plaintext(EVERYWHERE)
 
 
 async def test_result_goes_when_the_framework_is_disabled(clinic: Clinic, monkeypatch) -> None:
@@ -60,10 +60,10 @@ async def test_result_goes_when_the_framework_is_disabled(clinic: Clinic, monkey
     await clinic.enable(EVERYWHERE)
     await assessor.assess(EVERYWHERE)
     with pytest.raises(Unavailable):
-        await search.prove(EVERYWHERE)
+        await search.verify_no_plaintext(EVERYWHERE)
     for _ in range(20):
         await search.probe(EVERYWHERE)
-    assert "no plaintext" in await search.prove(EVERYWHERE)
+    assert "no plaintext" in await search.verify_no_plaintext(EVERYWHERE)
     await assessor.close(EVERYWHERE)
     with pytest.raises(Unavailable):
-        await search.prove(EVERYWHERE)
+        await search.verify_no_plaintext(EVERYWHERE)

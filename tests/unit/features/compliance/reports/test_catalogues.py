@@ -117,4 +117,4 @@ def test_every_command_that_a_catalogue_names_exists() -> None:
     offers = " ".join(one.offered for whole in load_control_library().catalogues.values() for one in whole.controls)
     for line in (*re.findall(r"`([^`]+)`", offers), *(one.command for one in load_control_library().evidence.values())):
         words = shlex.split(line)[1:]
-        assert " ".join(tree.find(root(), words).path) == " ".join(words).partition(" --")[0]
+        assert " ".join(tree.resolve_command(root(), words).path) == " ".join(words).partition(" --")[0]

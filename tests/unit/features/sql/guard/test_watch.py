@@ -92,7 +92,7 @@ def test_both_corpora_meet_the_aims() -> None:
 
 def test_looks_at_a_bounded_part_of_the_values(monkeypatch: pytest.MonkeyPatch) -> None:
     seen: list[str] = []
-    monkeypatch.setattr(watch, "_in_value", lambda text: seen.append(text) or set())
+    monkeypatch.setattr(watch, "_scan_value", lambda text: seen.append(text) or set())
     detect_injections(Statement(text="select $a", parameters={"a": ("x" * 100_000,) * 100}))
     assert sum(map(len, seen)) == watch.VALUES_CHARACTERS_MAX
 

@@ -21,7 +21,7 @@ from tests.unit.features.upgrade.offline.samples import run
 def test_image_is_whole_when_the_daemon_writes_and_checkpoints_meanwhile(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    take = Images._take
+    take = Images._clone_or_copy
 
     def take_and_write(images: Images, source: BinaryIO, name: str) -> Path:
         image = take(images, source, name)
@@ -34,7 +34,7 @@ def test_image_is_whole_when_the_daemon_writes_and_checkpoints_meanwhile(
         daemon.execute("CREATE TABLE first (n); CREATE TABLE second (n)")
         daemon.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_TRUNCATE)
         daemon.execute("INSERT INTO first VALUES (1)")
-        monkeypatch.setattr(Images, "_take", take_and_write)
+        monkeypatch.setattr(Images, "_clone_or_copy", take_and_write)
         with open_image_directory(tmp_path / "images") as images:
             assert run(images.snapshot_database(tmp_path / "live.db", "image.db"), "SELECT n FROM first") == [(1,)]
 

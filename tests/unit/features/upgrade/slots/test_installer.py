@@ -22,7 +22,7 @@ from dwd.base.json_form import to_json
 from dwd.features.upgrade.slots import environment, installer
 from dwd.features.upgrade.slots.core.activation import ActivationRecord
 from dwd.features.upgrade.slots.core.manifest import Manifest, Wheel, message_to_sign
-from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, in_use
+from dwd.features.upgrade.slots.release_directory import ReleaseDirectory, lock_against_removal
 from dwd.net.keys.signing_keys import read_signing_key
 from dwd.node.commands.slot import app
 from tests.unit.features.upgrade.slots.conftest import NEW, NEXT, OLD, Machine
@@ -318,7 +318,7 @@ def test_package_keeps_a_slot_that_is_in_use(tmp_path: Path, action: str) -> Non
     home.mkdir(parents=True)
     command = ["sh", str(Path(__file__).parents[5] / "deploy/debian/slot.prerm"), action]
     variables = {**os.environ, "DPKG_ROOT": str(tmp_path), "DPKG_MAINTSCRIPT_PACKAGE": "dwd-1.1.0"}
-    with in_use(home):
+    with lock_against_removal(home):
         assert subprocess.run(command, env=variables, check=False).returncode == 1
     subprocess.run(command, env=variables, check=True)
 
@@ -339,7 +339,7 @@ def test_prune_explains_each_slot_that_it_keeps(machine: Machine, node: tuple[ob
         "kept 2.0.0: newer than the active release",
     ]
     machine.link.write(ActivationRecord(release="2.0.0", previous="1.1.0"))
-    with in_use(machine.release_dir.locate_slot(OLD).path):
+    with lock_against_removal(machine.release_dir.locate_slot(OLD).path):
         assert slot("prune", *node)["kept"]["1.0.0"].startswith("a process is running from")
 
 

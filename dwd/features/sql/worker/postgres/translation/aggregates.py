@@ -31,9 +31,14 @@ def _translate_collection(context: Context, value: Node, *separator: Node) -> No
         require_one_dimension(context, value)
     rest = (constant("") if context.is_null(part) else part for part in separator)
     node = call(context.node["function_name"], value, *rest, like=context.node)
-    if node.get("distinct") and node["class"] == "FUNCTION" and not _orders(node) and value["class"] != "CONSTANT":
+    if (
+        node.get("distinct")
+        and node["class"] == "FUNCTION"
+        and not _get_order_keys(node)
+        and value["class"] != "CONSTANT"
+    ):
         if any(
-            part.get("distinct") and _orders(part) for part in walk_nodes(value)
+            part.get("distinct") and _get_order_keys(part) for part in walk_nodes(value)
         ):  # each level would double the query
             raise unsupported_error("nesting aggregates with DISTINCT", "give the outer one an ORDER BY")
         order = {"type": "ASCENDING", "null_order": "ORDER_DEFAULT", "expression": value}
@@ -43,20 +48,20 @@ def _translate_collection(context: Context, value: Node, *separator: Node) -> No
 
 def _translate_percentile(context: Context, _: Node) -> None:
     """Casts the ORDER BY values of a percentile to DOUBLE. DuckDB would round the result to the input's scale."""
-    for order in _orders(context.node):
+    for order in _get_order_keys(context.node):
         if context.kind(order["expression"]) in {"decimal", "real"}:
             order["expression"] = cast(order["expression"], "DOUBLE")
 
 
 def _translate_mode(context: Context) -> Node | None:
     """Translates mode() so that, as in PostgreSQL, the first value in sort order wins a tie."""
-    if len(orders := _orders(context.node)) != 1:
+    if len(orders := _get_order_keys(context.node)) != 1:
         return None
     values = call("list", copy_tree(orders[0]["expression"]), like=context.node)
     return call("list_mode", call("list_reverse_sort" if orders[0]["type"] == "DESCENDING" else "list_sort", values))
 
 
-def _sum_floats(context: Context, _: Node) -> Node:
+def _translate_float_sum(context: Context, _: Node) -> Node:
     """Marks a sum or average of floats for an overflow check.
 
     The check wraps the call in another expression, so it is omitted where that is not allowed, as in PIVOT.
@@ -70,7 +75,7 @@ def _may_split(context: Context) -> bool:
     return is_free and not context.node.get("distinct") and may_repeat(context.node)
 
 
-def _sum_numerics(context: Context, value: Node) -> Node:
+def _translate_numeric_sum(context: Context, value: Node) -> Node:
     """Translates sum and avg to Kahan summation, whose rounding error does not grow with the number of rows."""
     name, like = f"f{context.node['function_name'].lower()}", context.node
     if not _may_split(context):
@@ -102,7 +107,7 @@ def _translate_lag_lead(context: Context, value: Node, offset: Node, default: No
     return call(context.node["function_name"], cast(value, common), offset, default, like=context.node)
 
 
-def _orders(node: Node) -> list[Node]:
+def _get_order_keys(node: Node) -> list[Node]:
     return list(node.get("order_bys", {}).get("orders", ()))
 
 
@@ -110,8 +115,8 @@ RULES: Rules = {
     "array_agg string_agg(_, _?)": _translate_collection,
     "quantile_cont(_)": _translate_percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
-    "sum avg(float)": _sum_floats,
-    "sum avg(numeric)": _sum_numerics,
+    "sum avg(float)": _translate_float_sum,
+    "sum avg(numeric)": _translate_numeric_sum,
     "avg(int|decimal)": lambda context, _: as_numeric(context.node),
     "variance stddev var_pop var_samp stddev_pop stddev_samp(int|decimal)": _translate_variance,
     "lag lead(_, _, _)": _translate_lag_lead,

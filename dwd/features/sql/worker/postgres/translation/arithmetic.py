@@ -129,7 +129,7 @@ def _round_to_digits(context: Context, value: Node, digits: Node) -> Node:
     return cast(call(name, value, digits), f"DECIMAL(38,{scale})")
 
 
-def _check_power(context: Context, *given: Node) -> Node:
+def _translate_power(context: Context, *given: Node) -> Node:
     result: LiteralString = "pow($1, $2)" if given[1:] else "exp($1)"
     check = f"(NOT isfinite({result}) OR {result} = 0 AND $1 <> 0) AND isfinite($1::DOUBLE) AND isfinite($2::DOUBLE)"
     sql = f"CASE WHEN {check} THEN '#range: a power is out of range or not a real number'::DOUBLE ELSE $3 END"
@@ -147,7 +147,7 @@ RULES: Rules = {
     "round trunc floor ceil ceiling(int)": lambda context, _: as_kind("decimal", context.node),
     "sign(_)": lambda context, _: as_kind("decimal", context.node),
     "round trunc(int|decimal|numeric, _)": _round_to_digits,
-    "^ pow power(_, _)": _check_power,
-    "exp(_)": _check_power,
+    "^ pow power(_, _)": _translate_power,
+    "exp(_)": _translate_power,
     "width_bucket(_, _, _, _)": _translate_width_bucket,
 }

@@ -8,7 +8,11 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, template_rule, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, coerce_untyped
-from dwd.features.sql.worker.postgres.translation.text_forms import element_variable, for_each, format_as_text
+from dwd.features.sql.worker.postgres.translation.text_forms import (
+    build_list_transform,
+    element_variable,
+    format_as_text,
+)
 from dwd.features.sql.worker.postgres.translation.times import as_instant
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
 
@@ -82,7 +86,7 @@ def _unify_types(context: Context, left: Node, right: Node) -> list[Node]:
     ]
 
 
-def _concatenate(context: Context, *given: Node) -> Node:
+def _translate_concatenation(context: Context, *given: Node) -> Node:
     lists = (
         side if context.kind(side) in {"array", ""} else call("list_value", side)
         for side in _unify_types(context, *given)
@@ -97,7 +101,7 @@ def _translate_contains(context: Context, *given: Node) -> Node:
 
 
 def _join_elements(context: Context, given: Node, separator: Node, null: Node | None = None) -> Node:
-    texts = for_each(
+    texts = build_list_transform(
         given,
         fill(
             "coalesce($1, $2)",
@@ -121,8 +125,8 @@ def _translate_series(context: Context, *given: Node) -> Node | None:
 
 
 RULES: Rules = {
-    "|| array_cat(array, _)": _concatenate,
-    "|| array_cat(_, array)": _concatenate,
+    "|| array_cat(array, _)": _translate_concatenation,
+    "|| array_cat(_, array)": _translate_concatenation,
     "@> <@(array|text, array|text)": _translate_contains,
     "&&(array|text, array|text)": lambda context, *given: call("list_has_any", *_unify_types(context, *given)),
     "array_length(_, _)": template_rule("nullif(array_length($1, $2), 0)::INT"),

@@ -14,7 +14,12 @@ from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, parse_literal
 from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_numeric, round_digits
-from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE, as_text, element_variable, for_each
+from dwd.features.sql.worker.postgres.translation.text_forms import (
+    FREE_SCALE,
+    as_text,
+    build_list_transform,
+    element_variable,
+)
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
@@ -211,6 +216,6 @@ def _to_array(context: Context, node: Node) -> Node | None:
         variable = element_variable(context.type_of(child))
         converted = translate_cast(context, scalar | {"child": variable})
         if converted and not (converted.get("child") is variable and context.kind(converted) == "text"):
-            return for_each(child, converted)
+            return build_list_transform(child, converted)
     plain = null.get("type_expr", element)
     return node | {"child": child, "type_expr": node["type_expr"] | {"children": [plain]}}

@@ -44,10 +44,10 @@ class ColumnNames:
             if node.get("type") == "TABLE_FUNCTION":
                 self._name_function(node)
             elif query := node.get("query_node") or node.get("subquery", {}).get("node"):
-                self._select(first_select(query), is_result=False)
-        self._select(first_select(self._context.tree), is_result=True)
+                self._name_select_list(first_select(query), is_result=False)
+        self._name_select_list(first_select(self._context.tree), is_result=True)
 
-    def _select(self, query: Node, *, is_result: bool) -> None:
+    def _name_select_list(self, query: Node, *, is_result: bool) -> None:
         items, source = query["select_list"], query["from_table"]
         if source["type"] == "EXPRESSION_LIST" and source.get("alias") == "valueslist":
             numbers = range(len(source["values"][0]))
@@ -93,10 +93,10 @@ class ColumnNames:
         if node.get("subquery_type") == "SCALAR" and word != "array":
             item = first_select(node["subquery"]["node"])["select_list"][0]
             return name_of(item) or self._derive_name(item)[0], True
-        name = self._own_name(node, word)
+        name = self._derive_own_name(node, word)
         return name or _UNNAMED, (bool(name) and name not in {"interval", "date"}) or kind == "COLUMN_REF"
 
-    def _own_name(self, node: Node, word: str) -> str:
+    def _derive_own_name(self, node: Node, word: str) -> str:
         name, kind = fold_case(node.get("function_name", "")), node["type"]
         if kind == "STRUCT_EXTRACT":
             return str(self._context.value(node["children"][1]))

@@ -81,7 +81,7 @@ class Context(TypedTree):
             if name in INTEGERS or kind in {"float", "json"}:
                 origin = self.scopes.find_definition(node)
                 kind = origin.get("postgres_kind") or self._derive_kind(origin, kind)
-                if united := self.scopes.union_peers(node):
+                if united := self.scopes.find_union_peers(node):
                     kinds = {"*" if item["class"] == "STAR" else self.kind(item) for item in (origin, *united)}
                     kind = "int" if kinds - {""} == {"int"} else kind
                     kind = next((item for item in ("float", "real", "numeric", "decimal") if item in kinds), kind)

@@ -24,8 +24,8 @@ from dwd.features.sql.worker.postgres.translation.json_numbers import (
 )
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import (
+    build_list_transform,
     element_variable,
-    for_each,
     format_as_text,
     join_texts,
 )
@@ -87,7 +87,7 @@ def _translate_arrow(context: Context, document: Node, key: Node) -> Node:
 
 
 def _extract_at_path(context: Context, document: Node, path: Node) -> Node:
-    steps = for_each(
+    steps = build_list_transform(
         cast(coerce_untyped(context, path, "VARCHAR[]"), "VARCHAR[]"), fill(_STEP, element_variable("VARCHAR[]"))
     )
     pointer = fill("array_to_string($1, '')", steps)
@@ -134,7 +134,7 @@ def _unquote(member: Node) -> Node:
     """Builds an expression that converts a `jsonb` value to text. A JSON string loses its quotes."""
     sql: LiteralString = "CASE WHEN json_type($1) IN ('ARRAY', 'OBJECT', 'DOUBLE') THEN $2 ELSE ($1 ->> '$') END"
     value = element_variable("JSON[]")
-    return fill("$1[1]", for_each(call("list_value", member), fill(sql, value, _format_jsonb(value))))
+    return fill("$1[1]", build_list_transform(call("list_value", member), fill(sql, value, _format_jsonb(value))))
 
 
 def _extract_by_keys(context: Context, document: Node, *keys: Node) -> Node | None:
@@ -156,7 +156,7 @@ def _unnest_elements(context: Context, document: Node) -> Node:
     )
     if is_binary:
         part = _unquote(part) if is_text else cast(_format_jsonb(part), "JSON")
-    rows = call("unnest", for_each(parts, part))
+    rows = call("unnest", build_list_transform(parts, part))
     return as_kind("jsonb", rows) if is_binary and not is_text else rows
 
 

@@ -97,7 +97,7 @@ class _GuardInserter:
         is_key = _is_computed_key(query, node)
         if is_key or ((guards or query.get("computed_keys")) and self._is_aggregate_or_window(node)):
             query, guards = query | {"computed_keys": ()}, ()
-        for operand, own in _guarded_operands(node):
+        for operand, own in _pair_operands_with_guards(node):
             self.visit(query, operand, guards + own)
         if "subquery" not in node or not (guards := _take_repeatable(guards)):
             return
@@ -147,7 +147,7 @@ class _GuardInserter:
                 return self._qualify(node)
             if not self._is_aggregate_or_window(node):
                 return call("any_value", copy_tree(node)) if _is_computed_key(query, node) else None
-            if any("scope" in part for part in walk_nodes(node)) or not (outer := self._any_column(query)):
+            if any("scope" in part for part in walk_nodes(node)) or not (outer := self._find_any_column(query)):
                 return copy_tree(node)
             sql: LiteralString = "($1 IS NULL) IS NOT NULL AND $2"
             return copy_tree(node | {"filter": fill(sql, outer, node.get("filter") or fill("true"))})
@@ -163,7 +163,7 @@ class _GuardInserter:
         alias = alias_of(tables[0]) if len(tables) == 1 else ""
         return copy_tree(use | {"column_names": [*filter(None, [alias]), *use["column_names"]]})
 
-    def _any_column(self, query: Node) -> Node | None:
+    def _find_any_column(self, query: Node) -> Node | None:
         scope = self._context.scopes.get_scope(query)
         paths = (
             (alias_of(table), name) for table in tables_of(scope.source) for name in self._context.columns(scope, table)
@@ -198,10 +198,10 @@ class _GuardInserter:
         return self._context.is_aggregate(node) or any(map(self._has_aggregate, operands(node)))
 
     def _is_correlated(self, around: Scope, part: Node) -> bool:
-        scopes, outer = self._context.scopes, set(map(id, around.chain()))
+        scopes, outer = self._context.scopes, set(map(id, around.iter_outward()))
         for use in walk_nodes(part):
             if "scope" in use and "column_names" in use:
-                inner = takewhile(lambda scope: id(scope) not in outer, scopes.get_scope(use).chain())
+                inner = takewhile(lambda scope: id(scope) not in outer, scopes.get_scope(use).iter_outward())
                 if not any(table_of(self._context, scope, use) for scope in inner):
                     return True
         return False
@@ -210,7 +210,7 @@ class _GuardInserter:
         return node.get("class") == "WINDOW" or self._context.is_aggregate(node)
 
 
-def _guarded_operands(node: Node) -> Iterator[tuple[Node, Guards]]:
+def _pair_operands_with_guards(node: Node) -> Iterator[tuple[Node, Guards]]:
     """Yields each operand with the conditions under which PostgreSQL evaluates it."""
     passed: Guards = ()
     if node.keys().isdisjoint({"query_location", "is_guard"}):  # conditions that a rule generated are not guards

@@ -12,9 +12,9 @@ from dwd.features.sql.guard.tree import function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, kind_of
 from dwd.features.sql.worker.postgres.translation.text_forms import (
     as_text,
+    build_list_transform,
     element_variable,
     fields_of,
-    for_each,
     format_by_type,
     join_texts,
 )
@@ -26,12 +26,12 @@ _SORTED: LiteralString = """list_transform(list_sort(list_transform(map_entries(
 """SQL that sorts key-value pairs as `jsonb` does, shorter keys first. A repeated key is an error."""
 
 
-def _is_binary(context: Context) -> bool:
+def _is_jsonb_call(context: Context) -> bool:
     return "jsonb" in context.node["function_name"].lower()
 
 
 def _as_document(context: Context, text: Node) -> Node:
-    return as_kind("jsonb" if _is_binary(context) else "json", cast(text, "JSON"))
+    return as_kind("jsonb" if _is_jsonb_call(context) else "json", cast(text, "JSON"))
 
 
 def _encode(context: Context, value: Node) -> Node:
@@ -61,12 +61,12 @@ def _encode_member(context: Context, value: Node) -> Node:
 
 
 def _encode_array(context: Context, values: Node, array_type: str, comma: str) -> Node:
-    texts = for_each(values, _encode_member(context, element_variable(array_type)))
-    return fill("'[' || $1 || ']'", join_texts(texts, constant(", " if _is_binary(context) else comma)))
+    texts = build_list_transform(values, _encode_member(context, element_variable(array_type)))
+    return fill("'[' || $1 || ']'", join_texts(texts, constant(", " if _is_jsonb_call(context) else comma)))
 
 
 def _encode_object(context: Context, pairs: list[tuple[Node, Node]], colon: str, comma: str) -> Node:
-    if _is_binary(context):
+    if _is_jsonb_call(context):
         known = {(context.constant_text(key) or "").encode(): (key, value) for key, value in pairs}
         if b"" in known:
             return _encode_pairs(context, call("list_value", *(_make_pair(context, *pair) for pair in pairs)))
@@ -82,9 +82,9 @@ def _make_pair(context: Context, key: Node, value: Node) -> Node:
 
 
 def _encode_pairs(context: Context, pairs: Node) -> Node:
-    space = constant("" if _is_binary(context) else " ")
+    space = constant("" if _is_jsonb_call(context) else " ")
     member = fill("""$1 || $2 || ': ' || "#element"[2]""", fill(_KEY, fill('"#element"[1]')), space)
-    members = for_each(fill(_SORTED, pairs) if _is_binary(context) else pairs, member)
+    members = build_list_transform(fill(_SORTED, pairs) if _is_jsonb_call(context) else pairs, member)
     return fill("'{' || $2 || $1 || $2 || '}'", join_texts(members, constant(", ")), space)
 
 

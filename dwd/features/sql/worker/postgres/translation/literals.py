@@ -13,7 +13,7 @@ from dwd.features.sql.postgres.core.parameters import BOOLEANS, parse_array
 from dwd.features.sql.worker.coercion import DIGITS_MAX, NUMBER
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, kind_of
 from dwd.features.sql.worker.postgres.translation.rounding import DIGITS
-from dwd.features.sql.worker.postgres.translation.times import minutes_east
+from dwd.features.sql.worker.postgres.translation.times import parse_zone_offset_minutes
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, literal_of, operands
 
 _MONTH_FIRST = re.compile(r"\s*(\d\d?)[-/. ](\d\d?)[-/. ](\d{4}|\d\d)\b")
@@ -141,7 +141,7 @@ def _normalize_datetime(text: str) -> str:
         text = f"{century}{year}-{month}-{day}{text[match.end() :]}"
     text = _HALF_DAY.sub(lambda clock: f"{int(clock[1]) % 12 + 12 * (clock[3] in 'pP'):02}{clock[2]}", text)
     text = re.sub(r"^(\S++)(.*) BC$", r"\1 (BC)\2", text)
-    if (zone := _ZONE.search(text)) and (east := minutes_east(zone[2])) is not None:
+    if (zone := _ZONE.search(text)) and (east := parse_zone_offset_minutes(zone[2])) is not None:
         hours, minutes = divmod(abs(east), 60)
         seconds = "" if zone[1].count(":") > 1 else ":00"
         text = f"{text[: zone.end(1)]}{seconds}{'-' if east < 0 else '+'}{hours:02}:{minutes:02}"

@@ -21,7 +21,7 @@ def add_overflow_checks(query: Node) -> Node:
     """Returns the query with an overflow check around each expression that is marked with "may_overflow"."""
     if not any(part.get("may_overflow") for part in walk_nodes(query)):
         return query
-    keys = {_outline(key) for part in walk_nodes(query) for key in group_keys(part)}
+    keys = {_fingerprint(key) for part in walk_nodes(query) for key in group_keys(part)}
 
     def collect_chain(node: Node, terms: list[Node]) -> Node:
         """Collects a chain of operators to check once, and appends its operands to `terms`.
@@ -32,7 +32,7 @@ def add_overflow_checks(query: Node) -> Node:
         given = []
         for index, part in enumerate(arguments(node)):
             is_inner = all(item.get("may_overflow") and item.get("is_operator") for item in (node, part))
-            if is_inner and (function_name(node), index) != ("/", 1) and not (keys and _outline(part) in keys):
+            if is_inner and (function_name(node), index) != ("/", 1) and not (keys and _fingerprint(part) in keys):
                 given.append(collect_chain(part, terms))
             else:
                 given.append(map_tree(part, add_check))
@@ -79,6 +79,6 @@ def _find_factors(node: Node, terms: list[Node]) -> list[Node]:
     return [factor for part in arguments(node) for factor in _find_factors(part, terms)]
 
 
-def _outline(node: Node) -> tuple[str, ...]:
+def _fingerprint(node: Node) -> tuple[str, ...]:
     """Returns the names of the operations in an expression that may overflow. Equal expressions give equal results."""
     return tuple(function_name(part) for part in walk_nodes(node) if part.get("may_overflow"))

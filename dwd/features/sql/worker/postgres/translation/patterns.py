@@ -292,7 +292,7 @@ def _convert_piece(piece: str, *, by_line: bool) -> str:
     return _IN_BRACKETS.sub(lambda match: _CLASSES.get(match[0], match[0]), piece)
 
 
-def _number_groups(context: Context, pattern: Node) -> range:
+def _list_group_numbers(context: Context, pattern: Node) -> range:
     """Returns the numbers of the capture groups. If there are none, returns only 0, which is the whole match."""
     count = _PIECE.findall(context.required_text(pattern, "pattern with groups") or "").count("(")
     return range(min(count, 1), count + 1)
@@ -302,7 +302,8 @@ def _extract_all(context: Context, *given: Node) -> Node:
     subject, pattern, flags = _prepare_capture(context, *given)
     options = context.make_string((context.constant_text(flags) or "").replace("g", ""), flags)
     groups = (
-        call("regexp_extract_all", subject, pattern, constant(n), options) for n in _number_groups(context, given[1])
+        call("regexp_extract_all", subject, pattern, constant(n), options)
+        for n in _list_group_numbers(context, given[1])
     )
     template: LiteralString = '[["#group"["#at"] FOR "#group" IN $1] FOR "#at" IN generate_series(1, len($1[1]))]'
     return fill(template, call("list_value", *groups))
@@ -322,7 +323,9 @@ def _translate_matches(context: Context, *given: Node) -> Node | None:
     return fill("unnest($1)" if is_global else "unnest($1[:1])", _extract_all(context, *given))
 
 
-def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, flags: Node | None = None) -> Node:
+def _translate_replace(
+    context: Context, subject: Node, pattern: Node, replacement: Node, flags: Node | None = None
+) -> Node:
     if text := context.constant_text(replacement):
         escapes = {"&": r"\0", **{digit: f"\\{digit}" for digit in "123456789\\"}}
         text = re.sub(r"(?s)\\(.?)", lambda match: escapes.get(match[1], "\\" + match[0]), text)
@@ -335,12 +338,12 @@ def _replace(context: Context, subject: Node, pattern: Node, replacement: Node, 
 
 
 def _translate_substring(context: Context, subject: Node, pattern: Node) -> Node:
-    group = _number_groups(context, pattern)[0] if function_name(context.node) == "substring" else 0
+    group = _list_group_numbers(context, pattern)[0] if function_name(context.node) == "substring" else 0
     operands = (_prepare_capture if group else _prepare_extract)(context, subject, pattern)
     return fill("regexp_extract_all($1, $2, $4, $3)[1]", *operands, constant(group))
 
 
-def _split(context: Context, *given: Node) -> Node:
+def _translate_split(context: Context, *given: Node) -> Node:
     parts = call("regexp_split_to_array", *_check_empty_matches(context, *_prepare_extract(context, *given)))
     return call("unnest", parts) if function_name(context.node).endswith("table") else parts
 
@@ -354,8 +357,8 @@ RULES: Rules = {
     "regexp_count(_, _)": lambda context, *given: fill(
         "len(regexp_extract_all($1, $2))", *_prepare_extract(context, *given)
     ),
-    "regexp_replace(_, _, _, text?)": _replace,
+    "regexp_replace(_, _, _, text?)": _translate_replace,
     "regexp_substr(_, _)": _translate_substring,
     "substring(_, text)": _translate_substring,
-    "regexp_split_to_array regexp_split_to_table(_, _, text?)": _split,
+    "regexp_split_to_array regexp_split_to_table(_, _, text?)": _translate_split,
 }

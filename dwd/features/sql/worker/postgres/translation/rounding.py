@@ -47,7 +47,7 @@ def _may_be_numeric(context: Context, node: Node) -> bool:
     if "postgres_kind" in node:
         return bool(node["postgres_kind"] == "numeric")
     if (origin := context.scopes.find_definition(node)) is not node:
-        return any(is_numeric(context, source) for source in (origin, *context.scopes.union_peers(node)))
+        return any(is_numeric(context, source) for source in (origin, *context.scopes.find_union_peers(node)))
     name = node.get("function_name", "").lower()
     if name in {"sqrt", "ln", "log"} or STATISTICS.fullmatch(name):
         return not has_star(node)
@@ -115,7 +115,7 @@ def round_keys(context: Context, query: Node) -> None:
             round_columns(context, query)
         return
     _round_untraced_sources(context, query)
-    for key in _join_keys(context, query, query["from_table"]):
+    for key in _find_join_keys(context, query, query["from_table"]):
         _round_at_source(context, key)
     keys, is_distinct = sort_keys(query), False
     for modifier in query.get("modifiers", ()):
@@ -195,13 +195,13 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
                 round_columns(context, inner)
 
 
-def _join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
+def _find_join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
     """Yields the columns that USING or NATURAL compares."""
     if join["type"] != "JOIN":
         return
     sides, names = (join["left"], join["right"]), join.get("using_columns", ())
     for side in sides:
-        yield from _join_keys(context, query, side)
+        yield from _find_join_keys(context, query, side)
     if join.get("ref_type") == "NATURAL":
         left, right = (set(map(fold_case, context.columns(context.scopes.get_scope(query), side))) for side in sides)
         names = left & right
@@ -210,7 +210,7 @@ def _join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
 
 
 def _round_at_source(context: Context, use: Node) -> None:
-    _round_each(context, [context.scopes.find_definition(use), *context.scopes.union_peers(use)])
+    _round_each(context, [context.scopes.find_definition(use), *context.scopes.find_union_peers(use)])
 
 
 def _round_each(context: Context, values: list[Node], *, keep_names: bool = False) -> None:

@@ -29,7 +29,7 @@ class _Column(NamedTuple):
 def expand_stars(context: Context, query: Node) -> None:
     """Expands the stars of a select list in place. A star with DuckDB extensions, such as EXCLUDE, is left alone."""
     items, scope = query["select_list"], context.scopes.get_scope(query)
-    _require_clear_order(query, _ambiguous_names(query))
+    _reject_ambiguous_sort_keys(query, _find_ambiguous_names(query))
     if not any(map(is_plain_star, items)):
         return
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
@@ -44,7 +44,7 @@ def expand_stars(context: Context, query: Node) -> None:
         )
         renamed = {fold_case(entry.name) for entry in columns if renames and entry.name != entry.path[-1]}
         if renamed or needs_rounding or (columns and merges):
-            _require_clear_order(query, renamed)
+            _reject_ambiguous_sort_keys(query, renamed)
             expanded = (column(*entry.path) | {"alias": entry.name if renames else entry.path[-1]} for entry in columns)
             items[index : index + 1] = [entry | {"scope": query["scope"]} for entry in expanded]
             query.get("postgres_names", [])[index : index + 1] = [entry.name for entry in columns]
@@ -70,7 +70,7 @@ def _may_repeat_names(context: Context, result: Node) -> bool:
     return False
 
 
-def _ambiguous_names(query: Node) -> set[str]:
+def _find_ambiguous_names(query: Node) -> set[str]:
     """Returns the column names that the select list gives to more than one distinct expression."""
     outlines, tables = defaultdict[str, set[object]](set), defaultdict[str, set[str]](set)
     for name, item in zip(query.get("postgres_names", ()), query["select_list"], strict=False):
@@ -82,7 +82,7 @@ def _ambiguous_names(query: Node) -> set[str]:
     return {name for name in outlines if name and (len(outlines[name]) > 1 or len(tables[name]) > 1)}
 
 
-def _require_clear_order(query: Node, repeated: set[str]) -> None:
+def _reject_ambiguous_sort_keys(query: Node, repeated: set[str]) -> None:
     for key in sort_keys(query):
         if (name := fold_case(".".join(key.get("column_names", ())))) in repeated:
             raise Failure.INVALID_QUERY.error(

@@ -99,7 +99,7 @@ def format_by_type(context: Context, node: Node) -> Node:
         case "array":
             item = format_as_text(context, element_variable(name))
             item = item if name.endswith("][]") else fill(_ELEMENT, item)
-            text = fill("'{' || $1 || '}'", join_texts(for_each(node, item), constant(",")))
+            text = fill("'{' || $1 || '}'", join_texts(build_list_transform(node, item), constant(",")))
         case _ if function_name(node) == "row":
             fields = (fill(_FIELD, format_as_text(context, field)) for field in arguments(node))
             text = fill("'(' || $1 || ')'", call("concat_ws", constant(","), *fields))
@@ -115,7 +115,7 @@ def element_variable(array_type: str) -> Node:
     return fill('"#element"') | {"bound_type": array_type.rpartition("[")[0]}
 
 
-def for_each(array: Node, result: Node) -> Node:
+def build_list_transform(array: Node, result: Node) -> Node:
     return fill('list_transform($1, lambda "#element": $2)', array, result)
 
 

@@ -52,10 +52,10 @@ def _translate_date_part(context: Context, field: Node, value: Node) -> Node | N
     return as_kind("decimal" if is_extract else "float", context.node)
 
 
-def _truncate(context: Context, field: Node, value: Node, zone: Node | None = None) -> Node:
+def _translate_date_trunc(context: Context, field: Node, value: Node, zone: Node | None = None) -> Node:
     if zone:
         local = _convert_zone(context, zone, cast(value, "TIMESTAMPTZ"))
-        return _convert_zone(context, zone, _truncate(context, field, local))
+        return _convert_zone(context, zone, _translate_date_trunc(context, field, local))
     value = as_instant(context, value)
     if (context.constant_text(field) or "").lower().startswith(("cent", "millen")) and context.kind(
         value
@@ -69,7 +69,7 @@ def as_instant(context: Context, value: Node) -> Node:
     return cast(value, "TIMESTAMPTZ") if context.kind(value) == "date" else value
 
 
-def minutes_east(zone: str) -> int | None:
+def parse_zone_offset_minutes(zone: str) -> int | None:
     """Returns a zone's fixed offset in minutes east of UTC, or None for a name such as Europe/Berlin.
 
     A numeric offset in `zone` counts westward, so UTC+2 gives -120. Abbreviations ignore daylight saving time.
@@ -88,7 +88,7 @@ def _convert_zone(context: Context, zone: Node, value: Node) -> Node:
     value = cast(value, "TIMESTAMPTZ") if context.is_untyped(value) else as_instant(context, value)
     if context.constant_text(zone) is None and context.kind(zone) == "text":
         zone = fill(_FULL_NAME, zone)
-    if (east := minutes_east(context.constant_text(zone) or "")) is None:
+    if (east := parse_zone_offset_minutes(context.constant_text(zone) or "")) is None:
         return call("timezone", zone, value)
     minutes = east if context.kind(value) == "timestamptz" else -east
     return fill("timezone('UTC', $1) + $2::INTERVAL", value, context.make_string(f"{minutes} minutes", zone))
@@ -136,7 +136,7 @@ def _to_strftime(match: re.Match[str]) -> str:
 
 RULES: Rules = {
     "date_part(_, _)": _translate_date_part,
-    "date_trunc(_, _, _?)": _truncate,
+    "date_trunc(_, _, _?)": _translate_date_trunc,
     "timezone(_, _)": _convert_zone,
     "to_char(date|timestamp|timestamptz, _)": _to_char,
     "to_date to_timestamp(_, _)": _parse_datetime,
