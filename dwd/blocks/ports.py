@@ -16,7 +16,7 @@ class BlockStore(Protocol):
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
         """Writes a block and returns its metadata row once every fragment is fsynced.
 
-        `deadline` is in monotonic seconds. The write may have to fall back to another erasure-coding profile than
+        `deadline` is in monotonic seconds. The write may have to fall back to another redundancy profile than
         `policy` asks for. The row's `wanted` field then names the desired profile. Raises Busy if the block cannot be
         placed so that it survives one more failure. Also raises Unavailable, NoSpace or DeadlineExceeded.
         """
@@ -37,11 +37,9 @@ class BlockStore(Protocol):
         ...
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Returns the metadata rows of blocks that were written under another policy, marked for conversion to
-        `policy`.
+        """Returns the metadata rows of blocks written under another policy, marked for conversion to `policy`.
 
-        Only each row's `wanted` field changes. It names the erasure-coding scheme that the block should be converted
-        to.
+        Only each row's `wanted` field changes. It names the redundancy scheme that the block should be converted to.
         """
         ...
 

@@ -232,7 +232,7 @@ class ErasureBlockStore:
         )
 
     def resolve_policy(self, policy: Policy) -> Choice:
-        """Returns the erasure-coding profile that the storage policy selects for the cluster's current devices."""
+        """Returns the redundancy profile that the storage policy selects for the cluster's current devices."""
         return choose_profile(policy, self.domains(), self._options.tier())
 
     def validate(self, policy: Policy) -> None:

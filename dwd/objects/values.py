@@ -17,7 +17,7 @@ from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
 ANY_POLICY = Policy(profile="")
 """Selects the cluster's default placement policy for a new bucket."""
 EVERY_REGION = "*"
-"""The replication destination that stands for all other regions that currently store data."""
+"""The replication destination that stands for all other current regions, except witnesses."""
 SOURCE_ETAG = "dwd-source-etag"
 """The user metadata key in which an imported or mirrored object keeps the ETag of its source object."""
 

@@ -18,7 +18,7 @@ from dwd.meta.view import ControlView
 
 
 def widths_in_use(view: ControlView, layout: Layout | None, devices: Collection[LayoutDevice] = ()) -> tuple[int, ...]:
-    """Returns the fragment counts of every bucket's erasure-coding profile and of the default profile.
+    """Returns the fragment counts of every bucket's redundancy profile and of the default profile.
 
     A layout must be balanced for each of these counts. Replicas of small blocks are ignored: they use few bytes, and
     balancing for them would move much more data.

@@ -1,4 +1,4 @@
-"""Resolves the storage policies of buckets to erasure-coding profiles, and predicts which data will be re-encoded.
+"""Resolves the storage policies of buckets to redundancy profiles, and predicts which data will be re-encoded.
 
 The result depends on the cluster's settings, and on the failure domains of a layout (the table that assigns blocks to
 devices). The `auto` profile adapts to those domains, so a new layout can cause blocks to be re-encoded (converted).

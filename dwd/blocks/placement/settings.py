@@ -68,6 +68,6 @@ CLASS_PLACES = {
 }
 """The setting that says how each storage class is stored, by class name.
 
-Its value is an erasure-coding profile, the scheme that names a remote tier (another S3 server), or None for the class's
+Its value is a redundancy profile, the scheme that names a remote tier (another S3 server), or None for the class's
 default.
 """

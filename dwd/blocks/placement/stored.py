@@ -1,4 +1,4 @@
-"""Totals the stored data by erasure-coding profile, to estimate the cost and risk of a layout change.
+"""Totals the stored data by redundancy profile, to estimate the cost and risk of a layout change.
 
 A layout is the table that assigns blocks to devices. A profile is the redundancy that a bucket asks for, and a scheme
 is how a block is actually stored.

@@ -1,14 +1,14 @@
 """The job "node.remove", which removes a drained or permanently failed node. It has these steps:
 
 1. "give up its devices" marks the devices RETIRED if the node is drained. If the node is dead, it marks them LOST,
-which starts the rebuild of their data at once.
+   which starts the rebuild of their data at once.
 2. "move its replicas" waits until no Raft group has a voter on the node.
 3. "rebuild its data" waits until no block has a fragment on the node. A drained node already has none.
 4. "remove it" deletes the node from the cluster topology. Its certificate is then rejected, and its id is never reused.
 5. "forget its replicas" waits until no Raft group has any member on the node.
 
-If the job is forced, a running node that has data is treated as dead. The job then also stops waiting for blocks that
-cannot be rebuilt.
+If the job is forced, a running node that has data is treated as dead. The job then also abandons the remaining blocks
+once their rebuild stops making progress.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 1. "stop giving it anything new" marks the old node DRAINING. If that node is dead, its devices become LOST.
 2. "give its places away" applies a layout in which the new node's devices take the positions of the old devices, so
-that no other data moves. This applies only to new devices that are not in the layout yet.
+   that no other data moves. This applies only to new devices that are not in the layout yet.
 3. "move its replicas" waits until no Raft group has a voter on the old node.
 4. "move its data" waits until the data has moved, or has been rebuilt if the old node is dead.
 5. "remove it" removes the old node, as "node.remove" does.

@@ -4,7 +4,7 @@ A failover has these steps:
 
 1. "check again" repeats the safety checks, once no older failover is running.
 2. "leave the load balancers" makes the nodes report that they are not ready, and close each connection after a
-response. They also become the last to campaign in Raft elections.
+   response. They also become the last to campaign in Raft elections.
 3. "hand over what it leads" transfers leaderships until the nodes lead no Raft group.
 4. "stop client traffic" refuses new requests after the drain time, and waits for the requests in progress.
 5. "verify" runs the safety checks a last time. Only then may the nodes be shut down.

@@ -9,11 +9,11 @@ It has these steps, in which a sweep is one pass over all objects:
 Clients may write to the source meanwhile, and the next sweep copies their changes. An object that cannot be copied does
 not stop the others, but the job fails at the end and lists it.
 
-The job has these options:
+The job's options include:
 
 * `versions` copies every version. Verification then also compares tags and locks.
 * `delete` (with `versions`) deletes imported versions that the source no longer has.
-* `in_use` (with `versions`) never replaces what clients have written to the local bucket.
+* `in_use` (with `versions`, but not `delete`) never replaces what clients have written to the local bucket.
 * `best_effort` lets the job succeed even if some objects could not be copied. It still lists them.
 
 With `delete` or `in_use`, the job succeeds only if its last sweep finds no change in the source.

@@ -10,7 +10,7 @@ numbers control placement:
 * `targets[rank]` of a device is its share. It is how many slots the device should hold in ranks 0 to `rank` of all
   partitions. The share is proportional to the device's weight, as far as the limits allow.
 
-Targets are exact only for the fragment counts of the erasure-coding profiles in use, and are interpolated in between.
+Targets are exact only for the fragment counts of the redundancy profiles in use, and are interpolated in between.
 Exact targets at every rank would move data needlessly where domains have unequal sizes.
 """
 

@@ -29,7 +29,7 @@ from dwd.blocks.placement.core.profiles import Profile
 
 @frozen
 class Load:
-    """The bytes stored under one erasure-coding profile, before redundancy is added."""
+    """The bytes stored under one redundancy profile, before redundancy is added."""
 
     profile: Profile
     data_bytes: int

@@ -5,9 +5,9 @@ stays spread over failure domains, balanced and, if possible, unchanged. Each ra
 
 1. Each slot keeps its previous device, wherever the failure domains allow that.
 2. Each empty slot gets a device that is below its share. Devices are ranked by weighted rendezvous hashing, first over
-nodes and then over the node's devices. A device is favored if it forces no later entry of the list to move.
+   nodes and then over the node's devices. A device is favored if it forces no later entry of the list to move.
 3. Slots are reassigned one at a time, to devices below their share and away from devices above it. If no direct move is
-possible, slots shift along the shortest chain of devices.
+   possible, slots shift along the shortest chain of devices.
 
 A device is within its share when it holds between floor(0.99 x target) and ceil(1.01 x target) slots. This 1% tolerance
 keeps rounding from moving data. It is half of the 2% that `placement` guarantees.
