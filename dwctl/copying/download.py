@@ -1,8 +1,8 @@
 """Downloads objects into a local directory.
 
-Invariant: a file gets its final name only after it is complete and matches the object's ETag. Only the size is checked
-if the part sizes of a multipart object are unknown. Until then, the data is in a hidden partial file in the same
-directory. The next run resumes large partial files.
+Invariant: a file gets its final name only after it is complete and matches the object's ETag. Until then, the data is
+in a hidden partial file in the same directory. The next run resumes large partial files. If the part sizes of a
+multipart object are unknown, only the size is checked.
 """
 
 from __future__ import annotations

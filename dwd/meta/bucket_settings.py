@@ -1,6 +1,6 @@
 """Changes a bucket's settings in the control Raft group, and then notifies the shards that hold the bucket's keys.
 
-Each change increments the bucket's epoch, a counter that writes carry to show which settings they used. Once the shards
+Each change raises the bucket's epoch, a number that writes carry to show which settings they used. Once the shards
 know the new epoch, they reject writes that are based on the old settings. A change is safe to retry: if the control
 group has already applied it, the shards are still notified again.
 """

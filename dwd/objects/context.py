@@ -324,7 +324,7 @@ def require_object(answer: ObjectAnswer, bucket: str, key: str, version: str = "
 def build_notification_origin(meta: MetaClient, row: BucketRow) -> RequestOrigin | None:
     """Returns the request details to include in event notifications.
 
-    Returns None for internal work, and for buckets without notification rules. Adding rules increments the bucket's
+    Returns None for internal work, and for buckets without notification rules. Adding rules raises the bucket's
     `epoch`. If `row` has a higher epoch than this node's own record of the bucket, this node may not have seen new
     rules yet. The bucket is then assumed to have rules.
     """

@@ -1,7 +1,7 @@
 """Copies objects and parts.
 
-A copy shares the blocks of its source if both have the same bucket, metadata shard and encryption. For small objects
-and all other copies, the data is written again.
+A copy can share the blocks of its source only if both have the same bucket, metadata shard, encryption and storage
+class. For small objects, and whenever blocks cannot be shared, the data is written again.
 
 A copied part can refer to byte ranges of its source's blocks, so that no byte is written (ADR 0053).
 """

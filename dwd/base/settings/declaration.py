@@ -1,7 +1,7 @@
 """Defines `Setting`, which declares a setting and resolves its effective value.
 
 A value can come from several levels, each of which overrides the one before. They are the setting's default, the
-default of the cluster's service tier, the cluster-wide value, and the value for one bucket, node or region.
+default of the cluster's customer tier, the cluster-wide value, and the value for one bucket, node or region.
 
 Invariant: resolving never fails. An unparsable value, perhaps written by a newer daemon, counts as not set.
 """
@@ -70,7 +70,7 @@ class Setting(Generic[T]):
     affects: str
     """Describes to operators, in whole sentences, what the setting controls and when a change takes effect."""
     tiers: Mapping[Tier, T] = field(default_factory=dict)
-    """The defaults for specific service tiers, which override `default`."""
+    """The defaults for specific customer tiers, which override `default`."""
     per: Level | None = None
     """The level that may override the cluster's value: NODE, BUCKET or REGION."""
     contradiction: Rule | None = None

@@ -66,7 +66,7 @@ class Proposal:
                 yield Effect(setting=setting, scope=scope, before=before, after=after)
 
     def find_overridden_defaults(self) -> Iterator[tuple[AnySetting, Layer[Any]]]:
-        """Yields each setting whose default would change with the service tier, but which an explicit value overrides.
+        """Yields each setting whose default would change with the customer tier, but which an explicit value overrides.
 
         Each setting is paired with its new default.
         """

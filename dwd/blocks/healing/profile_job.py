@@ -1,8 +1,8 @@
 """The `bucket.profile` job changes a bucket's storage policy and re-encodes its blocks while the bucket is in use.
 
-1. It sets the new policy in the control Raft group. This increments the bucket's epoch (its version number).
+1. It sets the new policy in the control Raft group. This raises the bucket's epoch (its version number).
 2. It sends that epoch to the bucket's metadata shards, so that new writes stop using the old policy. A block that was
-already written under the old policy can still be committed, and is marked for re-encoding.
+   already written under the old policy can still be committed, and is marked for re-encoding.
 3. It scans all the bucket's blocks, and re-encodes those that do not match the policy, at a limited rate.
 
 Objects stored inline in the metadata have no blocks, and are unaffected.

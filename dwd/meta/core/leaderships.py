@@ -9,8 +9,8 @@ Invariants:
 * Once the group counts are balanced, a busy shard's leadership moves to a less loaded node. If needed, a quiet group
   moves the other way, so that the counts stay balanced.
 
-The node that leads the most groups gives one up first, along the shortest chain of transfers. A chain is needed when no
-group has both nodes among its voters. For example, n3 passes one group to n2, and n2 passes another group to n1.
+The node that leads the most groups gives one up first, along the shortest chain of transfers. For example, suppose that
+no group has both n1 and n3 among its voters. Then n3 passes one group to n2, and n2 passes another group to n1.
 Source: this is balancing of unit jobs by augmenting paths (Harvey, Ladner, Lovász and Tamir 2006, "Semi-matchings for
 bipartite graphs and load balancing").
 """

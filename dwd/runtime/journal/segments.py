@@ -7,8 +7,9 @@ the file. The header has this layout (format version 1, big-endian):
     16 journal id (16) | 32 segment number u64 | 40 first sequence u64 | 48 zeros (4)
     52 crc32c u32 over bytes 0-51 and the content | 56 content, from the owner | zeros up to HEADER_BYTES
 
-The header and the file name are both durable before the first batch is written. That explains an invalid header.
-If the rest of the file is empty, a power loss interrupted the segment's creation. Otherwise the segment is damaged.
+The header and the file name are both durable before the first batch is written. So if the header is invalid and the
+rest of the file is empty, a power loss interrupted the segment's creation. An invalid header with data after it means
+that the segment is damaged.
 """
 
 from __future__ import annotations

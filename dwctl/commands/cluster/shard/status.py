@@ -112,7 +112,7 @@ def history(
 
 
 def format_operation_rate(figure: float) -> str:
-    """Formats a rate. Nonzero rates below 10 get one decimal place, and all others get none."""
+    """Formats a rate. Rates below 10 get one decimal place, unless they round to 0.0. All others get none."""
     return f"{figure:,.0f}" if figure >= 10 or figure < RATE_LEAST / 2 else f"{figure:.1f}"
 
 

@@ -3,11 +3,11 @@
 On disk, a fragment is the payload of one frame (record) of kind FRAGMENT in the device's append-only journal. Version 1
 has the following big-endian layout. Each field is preceded by its byte offset.
 
-    0 version u8 | 1 index u8 | 2 data u8 | 3 parity u8 | 4 kind u8 (0 copies, 1 Reed-Solomon) | 5 bucket length u8
-    6 key length u16 | 8 block id (16) | 24 block length u32 | 28 block crc32c u32 | 32 fragment length u32
+     0 version u8 | 1 index u8 | 2 data u8 | 3 parity u8 | 4 kind u8 (0 copies, 1 Reed-Solomon) | 5 bucket length u8
+     6 key length u16 | 8 block id (16) | 24 block length u32 | 28 block crc32c u32 | 32 fragment length u32
     36 partition u32 | 40 layout epoch u64
     48 bucket, key (UTF-8) | crc32c u32 of each page of PAGE_BYTES | crc32c u32 of all preceding bytes
-    the fragment's bytes
+       the fragment's bytes
 
 A frame of kind TOMBSTONE lists deleted fragments, with 17 bytes for each: the block id and the fragment index.
 

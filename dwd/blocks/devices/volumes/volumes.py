@@ -7,7 +7,8 @@ Invariants:
 * An overlay entry is newer than the index's entry for the same fragment.
 * A write becomes visible only once it is durable. A deletion becomes visible immediately.
 * A deleted fragment can reappear only when the index is rebuilt. It is then an orphan, which no block references.
-  Threads: methods are called on the event loop. File and index operations run on `pool`.
+
+Threads: methods are called on the event loop. File and index operations run on `pool`.
 """
 
 from __future__ import annotations

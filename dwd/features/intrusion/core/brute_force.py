@@ -1,6 +1,6 @@
 """Detects attacks in failed sign-ins: brute force, spraying, enumeration, and guessing from many addresses.
 
-Invariant: failed sign-ins never lock an account out of a network from which it has signed in before (a known network).
+Invariant: failed sign-ins never lock an account out of a known network, which is one from which it recently signed in.
 The setting `security.lock_familiar` turns this protection off.
 Source: Microsoft Entra, "smart lockout", for treating known networks separately.
 """

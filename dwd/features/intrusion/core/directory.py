@@ -1,6 +1,6 @@
 """Defines the account and bucket data that intrusion detection needs.
 
-This includes each account's known networks, from which it has signed in before. By default, failed sign-ins cannot lock
+This includes each account's known networks, from which it recently signed in. By default, failed sign-ins cannot lock
 an account out of those networks.
 """
 

@@ -8,8 +8,8 @@ Invariants:
 * Order and times come from the control group's log, not from the replica's clock. Times never decrease.
 * A cause comes before its effect.
 * An event's `rows_before` counts the rows that all earlier events added to both tables. In the oldest event, the column
-  instead counts all rows deleted so far, including those of newer events that were deleted early. The difference
-  between the two gives the number of stored rows, which ROWS_MAX limits.
+  instead counts all rows deleted so far, including those of newer events that were deleted early. Subtracting that
+  from all rows ever added gives the number of stored rows, which ROWS_MAX limits.
 * Old events are deleted only when a new one is written, so an idle cluster writes nothing.
 
 Hazard: one log timestamp far in the future would make every event look expired. So ages are measured with `elapsed_ms`,

@@ -172,9 +172,10 @@ def _create_bucket_row(control: Control, bucket: Account, command: MergeAccount,
 def update_bucket_row(control: Control, bucket: Account, at: At) -> None:
     """Updates a bucket's configuration documents and settings to match its account.
 
-    The latest of concurrent documents wins. Object lock wins over a concurrent suspension of versioning. The
-    classification document is an exception if protections are replicated: each label, retention and hold in it is then
-    merged separately.
+    The latest of concurrent documents wins. Object lock wins over a concurrent suspension of versioning.
+
+    Once protections are replicated, the classification document is skipped here. Each label, retention and hold in it
+    is then merged separately.
     """
     tx, name, before = control.tx, bucket.name, control.tx.changes()
     wanted = {
