@@ -79,7 +79,7 @@ class GroupStatus:
     """All members. In a group that uses relays to forward the log, a learner lists only the voters and itself."""
     snapshot: SnapshotProgress | None
     tail_doubt: bool
-    """Whether recovery truncated a damaged write at the end of the log.
+    """Whether the log may have lost its newest entries, for example because recovery truncated a damaged write.
 
     If so, the replica acknowledges nothing until a leader confirms its log.
     """

@@ -13,7 +13,7 @@ Invariants:
 * When memory is scarce, a leased buffer waits for its client for at most FILL_STEPS intervals of `step_seconds`.
 
 Hazard: if another process forwards the request, canceling `BodySource.read` loses bytes. So reads run in a separate
-task, which a slow client does not cause to be canceled. If a partly filled block is passed on, the task finishes its
+task, which is not canceled when the client is slow. If a partly filled block is passed on, the task finishes its
 current read and keeps those bytes for the next buffer.
 """
 

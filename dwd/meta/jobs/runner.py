@@ -302,7 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Returns whether this node declines the job. It declines only once, so that some node finally runs the job."""
+        """Returns whether this node declines a job that it cannot run. It does so once, so an impossible job fails."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too

@@ -40,7 +40,7 @@ GROUPS_AT_ONCE = 8
 LEAVING_MAX = 256
 """The most queued requests to delete removed replicas.
 
-Above this limit, the oldest request is discarded. That replica's files then stay on its node.
+Above this limit, the oldest request is discarded. That replica stays on its node until the node is needed again.
 """
 
 AskReplica = Callable[[NodeId, GroupId, ReplicaId], Awaitable[None]]

@@ -7,9 +7,9 @@ At a limit, a new connection evicts an existing one. If none can be evicted, the
 connection that has nearly stalled is evicted first. Otherwise a waiting connection is chosen in two steps:
 
 1. The address is that of the new connection, if that address is at its own limit. Otherwise it is the address with the
-most connections. So a client with thousands of half-open connections loses only its own.
+   most connections. So a client with thousands of half-open connections loses only its own.
 2. Within that address, the oldest connection that never completed a head goes first. Next are connections that have had
-their last response, and then the one that has been idle longest.
+   their last response, and then the one that has been idle longest.
 
 While most connections are busy, a grace period protects connections that have only just begun to wait. Without it, a
 burst of connections would evict each other before any was answered. A connection that has had its last response gets no

@@ -4,8 +4,9 @@ asyncio's own server accepts every connection, and reports it only after the TLS
 connection as soon as it is accepted. So idle clients cannot use up the file descriptors that storage needs.
 
 A rejected client gets an error response. With TLS that needs a handshake, so only a few are answered at a time, while
-the rest wait in the accept backlog. A client that exceeds only its per-address limit would then block the backlog for
-everyone, so it is disconnected instead. In a flood, clients that cannot be answered in time are also disconnected.
+the rest wait in the accept backlog. Excess connections from an address at its own limit would block the backlog for
+everyone. If they cannot be answered at once, they are closed without a response. In a flood, so are connections that
+cannot be answered in time.
 
 When descriptors run out, a reserved descriptor is used to accept and reject the connection. Otherwise the connection
 would stay in the backlog and keep waking the event loop.

@@ -1,7 +1,8 @@
 """Finds the voters that could take over from this leader.
 
-Every leadership transfer chooses its target with `iter_successors`. A leader transfers when it shuts down, has a slow
-disk, is no longer a voter, or leads only temporarily (`witness.py`). It also transfers to a voter of higher priority.
+Unless the caller names a target, a leadership transfer chooses one with `iter_successors`. A leader transfers when it
+shuts down, has a slow disk, is no longer a voter, or leads only temporarily (`witness.py`). It also transfers to a
+voter of higher priority.
 """
 
 from __future__ import annotations

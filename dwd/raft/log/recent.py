@@ -36,9 +36,7 @@ class RecentEntries:
             self._bytes += ENTRY_HEADER_BYTES + len(entry.payload)
 
     def mark_durable(self, ticket: int) -> None:
-        """Evicts entries while the cache exceeds its budget. The writes with sequence numbers up to `ticket` are
-        durable.
-        """
+        """Treats the writes up to `ticket` as durable, and evicts their entries while the cache exceeds its budget."""
         while self._bytes > self._bytes_max and self._arrivals and self._arrivals[0][2] <= ticket:
             group, entry, _ = self._arrivals.popleft()
             self._bytes -= ENTRY_HEADER_BYTES + len(entry.payload)

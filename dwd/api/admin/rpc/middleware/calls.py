@@ -26,6 +26,7 @@ def effect_of(method: str) -> Effect:
 
     If a method declares no effect, one is inferred. A method that every role may call gets LOOK, the category for
     reading cluster state. Any other method gets INSPECT if its name starts with Get, List or Show, and otherwise ADMIN.
+    A method without a declared effect is therefore audited unless every role may call it.
     """
     access = METHODS[PREFIX + method]
     if access.effect is not None:

@@ -10,7 +10,7 @@ Invariants:
 * A channel that is sent an incident's trigger is also sent its resolution, despite any later muting or change.
 * An incident accepts no new alerts once it is acknowledged or was sent to a pager. New alerts open a new incident. The
   reason is that a pager does not page again for a known key. Also, dwd cannot see whether someone acknowledged the
-  incident at the pager. The exception is an alert storm, in which new alerts join the latest incident.
+  incident at the pager. The exception is an alert storm, in which new alerts join the latest unacknowledged incident.
 """
 
 from __future__ import annotations

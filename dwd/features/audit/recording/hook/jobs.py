@@ -33,7 +33,7 @@ def record_job_start(middleware: Middleware, request: Request) -> Awaitable[None
 def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
     """Yields the effect (read, write or delete), bucket and prefix of each access that a job makes for its user.
 
-    Jobs that restore data yield nothing, because their user needs no permission to access the objects.
+    Jobs that restore data yield nothing, because the compliance feature requires no access grant for them.
     """
     if kind == "bucket.copy":
         for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):

@@ -1,6 +1,6 @@
 """Adds checks that make float arithmetic fail on overflow or underflow, as it does in PostgreSQL.
 
-A chain of operators, such as a * b * c, gets a single check on its final result.
+A chain of operators, such as a * b * c, is checked once as a whole, not after each operator.
 """
 
 from __future__ import annotations
