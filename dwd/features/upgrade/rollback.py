@@ -169,8 +169,7 @@ class RollbackKind:
             raise Conflict("upgrade.finalizing", "the upgrade is being finalized", hint=hint)
 
     async def _require_installed(self, upgrade: Upgrade) -> None:
-        """Raises SafetyRefused if the earlier release is not installed on some node, or if no node's supervisor
-        responds.
+        """Raises SafetyRefused if the earlier release is not installed on some node, or if no supervisor responds.
 
         This must be known before the active version is lowered or any node is switched. The check applies only if
         supervisors switch the releases.

@@ -1,5 +1,6 @@
-"""Defines the alert rules for known vulnerabilities in the nodes' software. Nodes with the same software share one
-alert.
+"""Defines the alert rules for known vulnerabilities in the nodes' software.
+
+Nodes with the same software share one alert.
 """
 
 from dwd.features.alerting.core.conditions.limits import Is, Threshold

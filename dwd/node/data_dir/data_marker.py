@@ -5,8 +5,8 @@
 The active version determines which data formats the cluster may use. It rises when an upgrade is finalized.
 
 This file is read before any other is opened, so that a binary can refuse data that is too new for it. dwd 1.0 ignores
-`version`, but it refuses any `format` except 1 and prints that value. Newer data therefore has a format like "2
-(finalised at dwd 1.1)", so that the error of dwd 1.0 explains the cause.
+`version`, but it refuses any `format` except 1 and prints that value. Newer data therefore has a format like
+"2 (finalised at dwd 1.1)", so that the error of dwd 1.0 explains the cause.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 A rotation has these steps:
 
 1. It creates a new CA, and stores its encrypted key in the control Raft group. Each node trusts the CA once it sees it
-there.
+   there.
 2. It waits until all nodes trust the new CA. This includes nodes that are down, which would otherwise be locked out.
 3. It gives operators time to fetch the new CA. dwctl updates its trusted CAs whenever it contacts the cluster.
 4. It makes the new CA the one that signs. One Raft command does this, and lists the nodes known to trust the CA.

@@ -1,6 +1,6 @@
 """Updates this node's keyring from the control group, which is the Raft group for cluster-wide state.
 
-A key rotation stores an encrypted copy of the keyring there for each node.
+A key rotation stores a copy of the keyring there for each node, encrypted for that node alone.
 
 The new keyring enters the control group's log before any secret that is encrypted with it. A node that has such a
 secret therefore also has the keyring in its replica. A request may still read the secret before the keyring in memory

@@ -81,9 +81,7 @@ class ReadThroughPins:
             version.readers[region] = bucket
 
     def find_bucket(self, name: Hashable, region: RegionId) -> BucketRow | None:
-        """Returns the bucket's metadata as of the region's last read of the pinned version, or None if it never read
-        it.
-        """
+        """Returns the bucket's metadata as of the region's last read of the pinned version, or None without a read."""
         version = self._versions.get(name)
         return version.readers.get(region) if version else None
 

@@ -91,8 +91,7 @@ class TreeBuilder:
         self._due = dr.deadline(CHECKPOINT_SECONDS)
 
     async def build(self) -> tuple[Cursor, bytes]:
-        """Finishes the tree, and returns its cursor and the encoded control state (buckets, users, settings) at the
-        cut.
+        """Finishes the tree. Returns its cursor and the encoded control state (buckets, users, settings) at the cut.
 
         Raises Conflict HISTORY_LOST if a shard no longer has the changes that are needed.
         """

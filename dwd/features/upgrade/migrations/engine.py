@@ -38,7 +38,10 @@ LOOK_SECONDS = 0.5
 SURVEYS_MAX = 5
 ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
-"""The default migration rate. A fifth of it goes to verifying, as a verified row counts as a quarter of a row."""
+"""The default migration rate.
+
+Verification uses a fifth of this rate, because verifying a row counts as a quarter of migrating it.
+"""
 BATCH_ROWS = 250
 """The initial number of rows per batch. A batch of this size costs about as much as three small writes.
 

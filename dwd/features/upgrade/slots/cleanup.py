@@ -1,5 +1,6 @@
-"""Removes old slots (installed releases). The active slot is never removed, and the previous one is kept for a
-rollback.
+"""Removes old slots (installed releases).
+
+The active slot is never removed, and the previous one is kept for a rollback.
 """
 
 from __future__ import annotations

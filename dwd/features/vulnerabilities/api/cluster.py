@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesAsyncStub
 
 ASK_SECONDS = 15.0
-"""The timeout for querying all nodes. It includes the time that they need to list their packages at first."""
+"""The timeout for querying all nodes together. Each node must list its packages when it gets its first request."""
 NODES_AT_ONCE = 64
 
 

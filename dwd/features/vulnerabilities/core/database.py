@@ -33,8 +33,9 @@ KEPT_BYTES_MAX = 16 * MIB
 @frozen
 class Head:
     as_of_unix_ms: int
-    """The time of the last change in the OSV dump that the database was built from. A rebuild from the same dump keeps
-    it.
+    """The time of the last change in the OSV dump that the database was built from.
+
+    Building or signing the database again from an old dump does not advance it.
     """
     products: tuple[str, ...]
     """The native libraries that NVD was asked about."""
