@@ -52,7 +52,7 @@ def get_failure_domains(context: AdminContext) -> Domains:
 
 
 def tier(context: AdminContext) -> Tier:
-    """Returns the cluster's service tier."""
+    """Returns the cluster's customer tier."""
     return TIER.effective_value(context.meta.view.topology())
 
 
@@ -66,7 +66,7 @@ async def explain(
     """Explains the choice of a redundancy profile. Raises NotFound or InvalidArgument.
 
     `what` names a profile or a bucket. If it could be either, it is a profile unless `is_bucket` is set. If `what` is
-    empty, the choice follows the policy in `asked`. A service tier or criticality in `asked` overrides that of the
+    empty, the choice follows the policy in `asked`. A customer tier or criticality in `asked` overrides that of the
     bucket. `imagined` gives hypothetical failure domains to use instead of the cluster's.
     """
     bucket, policy = "", asked

@@ -43,7 +43,7 @@ class Snapshot:
     def find_last_change(self, setting: AnySetting, scope: Scope) -> SettingChangeRow | None:
         """Returns the last change that altered the setting's effective value in this scope.
 
-        That change may have removed an explicit value. It may also have changed the cluster's service tier, which
+        That change may have removed an explicit value. It may also have changed the cluster's customer tier, which
         determines the defaults of other settings.
         """
         texts = self.texts()
