@@ -104,9 +104,11 @@ class ClientCatalogue:
         return self._client
 
     def groups(self) -> tuple[GroupId, ...]:
+        """Returns the shards that this node leads now."""
         return tuple(group for group in self._client.shards() if self._client.leads(group))
 
     def position(self, group: GroupId) -> LogIndex:
+        """Returns the shard's locally applied log index."""
         return self._client.position(group)
 
     async def gc_page(self, group: GroupId, *, before: Stamp, after: BlockId, limit: int, deadline: float) -> GcAnswer:
@@ -114,6 +116,7 @@ class ClientCatalogue:
         return await self._client.read_group(group, GcPage(before=before, after=after, limit=limit), deadline=deadline)
 
     async def ack_gc(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> int:
+        """Removes collected blocks from the garbage queue, and returns the number of rows removed."""
         return (await self._client.shard(group, AckGc(blocks=blocks), deadline=deadline)).count
 
     async def repair_page(self, group: GroupId, *, after: BlockId, limit: int, deadline: float) -> BlockPageAnswer:
@@ -146,8 +149,10 @@ class ClientCatalogue:
     async def advance(
         self, group: GroupId, blocks: tuple[StoredBlock, ...], epoch: LayoutEpoch, *, deadline: float
     ) -> int:
+        """Records that the blocks now follow the layout of `epoch`, and returns how many rows it updated."""
         command = AdvanceBlocks(blocks=blocks, layout_epoch=epoch)
         return (await self._client.shard(group, command, deadline=deadline)).count
 
     async def counts(self, group: GroupId, *, deadline: float) -> ShardCounts:
+        """Reads the shard's totals, such as its numbers of objects, bytes and blocks."""
         return await self._client.counts(group, deadline=deadline)

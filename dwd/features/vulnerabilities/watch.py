@@ -96,6 +96,7 @@ class ScanWatch:
         )
 
     async def work(self) -> Progress:
+        """Scans this node if a scan is due or its inputs changed, and records the resulting events."""
         plan, components, now = self._plan, await self._components(), self._clock.unix_ms()
         last = self._kept or await asyncio.to_thread(self._load)
         ignores, trouble, inputs = await asyncio.to_thread(self._read_inputs, components, now)

@@ -143,12 +143,14 @@ class ControlCommands:
         self._fence = fence
 
     def keep_fence(self, fence: Fence) -> None:  # noqa: ARG002 - the job's own row says it already
+        """Clears the current lease. There is nothing to store, because the job's row holds its epoch."""
         self._fence = None
 
     def flush(self) -> None:
         self.control.flush()
 
     def reload(self) -> None:
+        """Marks every part of the control group as changed, so that readers drop their caches."""
         self.control.touched.update(Part)
 
 
@@ -173,12 +175,14 @@ class ShardCommands:
         fences.check(self.shard, fence)
 
     def keep_fence(self, fence: Fence) -> None:
+        """Stores the job's lease epoch, so that the shard rejects the job's earlier runners."""
         fences.store_fence(self.shard, fence)
 
     def flush(self) -> None:
         self.shard.flush()
 
     def reload(self) -> None:
+        """Discards the shard's cached state after a migration."""
         self.shard = Shard(self.shard.tx)
 
 

@@ -33,6 +33,7 @@ class DiskReportWorker:
         return self._disk.is_low or self._node in self._meta.disk_shortages.by_node()
 
     async def work(self) -> Progress:
+        """Publishes or withdraws this node's disk shortage, and deletes the reports of removed nodes."""
         topology = self._meta.view.topology_or_none()
         if topology is None or self._meta.version(CONTROL_GROUP) < VERSION:
             return Progress.IDLE

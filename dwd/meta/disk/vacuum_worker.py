@@ -38,6 +38,7 @@ class VacuumWorker:
         return self._disk.is_low and not self._is_urgent
 
     async def work(self) -> Progress:
+        """Runs one vacuum step on the next database that needs it."""
         self._is_urgent = self._disk.is_low
         if not self._queue:
             groups = set(filter(self._host.serves, self._host.groups()))

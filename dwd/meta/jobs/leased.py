@@ -143,24 +143,29 @@ class LeasedJob:
         self._require_lease()
 
     async def control(self, command: ControlCommand) -> Receipt:
+        """Proposes a command to the control group under this lease."""
         self._require_lease()
         with _detect_lease_loss(self):
             return await self._meta.control(command, deadline=self._begin_proposal(), fence=self.fence)
 
     async def record(self, event: RecordEvent) -> None:
+        """Adds an event to the cluster's event history on behalf of this job."""
         self._require_lease()
         with _detect_lease_loss(self):
             await events.record(self._meta, event, deadline=self._begin_proposal(), fence=self.fence)
 
     async def shard(self, group: GroupId, command: ShardCommand) -> Receipt:
+        """Proposes a command to a shard under this lease."""
         self._require_lease()
         with _detect_lease_loss(self):
             return await self._meta.shard(group, command, deadline=self._begin_proposal(), fence=self.fence)
 
     async def hold(self, group: GroupId) -> None:
+        """Makes the shard refuse commands from this job's previous runners."""
         _ = await self.shard(group, HoldFence())
 
     def conclude(self, result: str) -> None:
+        """Sets the result that users see when the job is done, truncated to the length limit."""
         self._result = result[:RESULT_CHARACTERS_MAX]
 
     def record_failure(self, error: DwError) -> None:

@@ -33,6 +33,7 @@ class FenceSweeper:
         """Maps each shard that this node leads to a job ID. The fencing tokens of all earlier jobs are removed."""
 
     async def work(self) -> Progress:
+        """Tells each shard that this node leads which jobs have ended."""
         led_shards = [group for group in self._meta.shards() if self._meta.leads(group)]
         self._swept_below = {group: self._swept_below[group] for group in led_shards if group in self._swept_below}
         deadline = self._clock.monotonic() + ASK_SECONDS

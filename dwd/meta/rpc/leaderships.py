@@ -32,6 +32,7 @@ class GrpcLeaderships:
         return decode_leaderships(reply)
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
+        """Transfers the group's leadership from `node` to `to`."""
         if node == self._node:
             await self._host.transfer(group, to, deadline=self._clock.monotonic() + seconds)
             return

@@ -58,12 +58,14 @@ class GrpcPeers:
         return decode_outcome((await self._send_request(node, request, len(payload), deadline)).outcome)
 
     async def answer(self, node: NodeId, group: GroupId, query: Query[A], *, deadline: float) -> A:
+        """Runs the query on the node, and returns its result."""
         question = codec.encode_question(query)
         request = meta_pb2.Request(group=group, question=question)
         result: A = codec.decode_answer((await self._send_request(node, request, len(question), deadline)).answer)
         return result
 
     def leader_changed(self, group: GroupId, leader: NodeId) -> None:
+        """Fails the group's pending requests to every node except `leader`."""
         for node, link in self._links.list_streams():
             if node != leader:
                 link.fail_group_requests({group}, "the group has a new leader")

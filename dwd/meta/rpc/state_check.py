@@ -18,6 +18,7 @@ class GrpcStateCheck:
     async def report_state(
         self, node: NodeId, group: GroupId, replica: ReplicaId, index: LogIndex, *, seconds: float
     ) -> StateReport:
+        """Fetches a replica's state hash at the checkpoint `index`, and any known corruption."""
         request = meta_pb2.TestifyRequest(group=group, replica=replica, index=index)
         reply = await call(self._stub(node).Testify, request, seconds=seconds, mutation=False)
         return StateReport(digest=reply.digest, rot=reply.rot, quarantined=reply.quarantined)

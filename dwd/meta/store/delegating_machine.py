@@ -99,6 +99,7 @@ class DelegatingMachine(SqliteMachine):
         return from_json(StateHash, reply[0]) if reply[0] else None
 
     def scan(self, rows_max: int) -> Scan:
+        """Verifies up to `rows_max` rows against the state hash, in the shard process if there is one."""
         reply = self._call(Operation.SCAN, b"%d" % rows_max)
         return super().scan(rows_max) if reply is None else from_json(Scan, reply[0])
 
@@ -130,6 +131,7 @@ class DelegatingMachine(SqliteMachine):
 
     @property
     def _open(self) -> _Open:
+        """The open database, after this process has become its writer again."""
         self._reclaim_database()
         return super()._open
 

@@ -68,6 +68,7 @@ class GuestDatabases:
             callback(parts)
 
     def on_changed(self, callback: OnChanged) -> None:
+        """Registers a callback for changes to the control group."""
         self._watchers.append(callback)
 
     def version(self, group: GroupId) -> int:
@@ -78,6 +79,7 @@ class GuestDatabases:
         return max(self.version(group), self.version(CONTROL_GROUP))
 
     def stopped_unix_ms(self) -> int:
+        """Returns 0, because a guest does not know when the daemon last stopped."""
         return 0
 
     def readers(self, group: GroupId) -> Readers:

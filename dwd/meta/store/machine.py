@@ -183,6 +183,7 @@ class SqliteMachine:
         return outcomes
 
     def checkpoint(self) -> LogIndex | None:
+        """Checkpoints the WAL. Returns the applied index if it is now durable, or else None."""
         self._require_undamaged()
         return self._position.index if self._open.checkpointer.run() else None
 
@@ -247,6 +248,7 @@ class SqliteMachine:
             return self._opened_hasher.find_checkpoint(index)
 
     def scan(self, rows_max: int) -> Scan:
+        """Verifies up to `rows_max` rows against the state hash."""
         self._require_undamaged()
         with translate_db_errors("scanning the rows"):
             return self._opened_hasher.scan(rows_max, self._position)
@@ -256,6 +258,7 @@ class SqliteMachine:
         self._quarantined = reason
 
     def quarantined(self) -> str | None:
+        """Returns why the replica is quarantined, or None if it is not."""
         return self._quarantined
 
     def rest(self) -> None:

@@ -120,6 +120,7 @@ class Readers:
         return self._loop_reader.run_in_transaction(work, index_min=index_min)
 
     async def answer(self, query: Query[A], *, index_min: LogIndex) -> A:
+        """Runs the query: a short one on the event loop, a long one on a thread."""
         if not isinstance(query, _LONG):
             return self._run_metered_query(self._loop_reader, query, index_min)
         reader = self._idle.pop() if self._idle else GroupReader(self._group, self._live, vfs=self._vfs)

@@ -32,6 +32,7 @@ class DeletionWorker:
         return 0.0 if self._seen else UNTIL_CHANGE
 
     async def work(self) -> Progress:
+        """On the control group's leader, resumes the bucket deletions left unfinished since the last round."""
         if not self._client.leads(CONTROL_GROUP):
             self._seen.clear()
             return Progress.IDLE

@@ -86,6 +86,7 @@ class LeadershipWorker:
         )
 
     async def work(self) -> Progress:
+        """On the control group's leader, plans and performs one round of leadership transfers."""
         now = self._clock.monotonic()
         if not self._client.leads(CONTROL_GROUP):
             self._leading_since = None

@@ -47,6 +47,7 @@ class LivenessWorker:
         return DOWN_SECONDS - max((self._host.last_contact(row.node) for row in nodes), default=0.0)
 
     async def work(self) -> Progress:
+        """On the control group's leader, marks nodes as up or down."""
         now = self._clock.monotonic()
         if not self._client.leads(CONTROL_GROUP):
             self._leading_since = None

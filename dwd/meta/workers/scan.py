@@ -63,6 +63,7 @@ class ScanWorker:
         self._left: deque[GroupId] = deque()
 
     async def work(self) -> Progress:
+        """Scans the next rows of a replica that is due, and records the result when its scan ends."""
         if not self._left:
             last_ms = {group: (await self._passes.read(f"scan-{group}")).saved_ms for group in self._host.groups()}
             oldest_first = sorted(last_ms, key=last_ms.__getitem__)

@@ -73,6 +73,7 @@ class UpkeepWorker:
         return min(idle.seconds_until_recheck(led, client.position, now) for idle in (self._drained, self._swept))
 
     async def work(self) -> Progress:
+        """Cleans up a batch of split leftovers, deleted data and expired rows in each shard that this node leads."""
         more = False
         led = [group for group in self._client.shards() if self._client.leads(group)]
         self._trimmed.intersection_update(led)

@@ -66,6 +66,7 @@ class Finder:
         return 0.0 if self._leaderless or self._table.hints.list_ambiguous_nodes() or self.moved() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
+        """Runs a discovery round if there is no leader or this node moved. Otherwise probes ambiguous addresses."""
         table, hints = self._table, self._table.hints
         if table.own is None:
             return Progress.IDLE

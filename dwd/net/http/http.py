@@ -122,6 +122,7 @@ class _Protocol(GuardedProtocol):
         exc: BaseException | None = None,
         message: str | None = None,
     ) -> web.StreamResponse:
+        """Returns the response for a malformed request, or resets the connection if a response has started."""
         del status, exc, message
         if request.writer is not None and request.writer.output_size > 0:
             # Another answer now would be taken for the rest of the one that was begun.

@@ -82,6 +82,7 @@ class RegionsKind:
         return await plan_rollout(spec, self._agent, self._failover, force=force)
 
     async def run(self, job: RunningJob) -> None:
+        """Claims all regions in step 0, then upgrades one region per step. A permanent error releases them."""
         rollout = self._create_run(job)
         try:
             await (rollout.upgrade_region(rollout.regions[job.step - 1]) if job.step else rollout.claim_regions())
@@ -91,6 +92,7 @@ class RegionsKind:
             raise
 
     async def verify(self, job: RunningJob) -> None:
+        """Releases the claimed regions, and sets the job's result."""
         rollout = self._create_run(job)
         await rollout.end("")
         upgraded = ", ".join(rollout.regions)

@@ -44,6 +44,7 @@ class GrpcVitals:
         ]
 
     async def disks(self, node: NodeId) -> tuple[Disk, ...]:
+        """Returns the node's disks, as listed in its diagnostic file machine.json."""
         stub = diagnosis_pb2_grpc.DiagnosisStub(self._channels.to(node))
         request = diagnosis_pb2.GetPieceRequest(name="machine.json")
         piece = await call(stub.GetPiece, request, seconds=MACHINE_SECONDS, mutation=False)

@@ -54,6 +54,7 @@ class SupervisorServicer(wire.SupervisorServicer):
         server.add(lambda grpc_server: wire.add_SupervisorServicer_to_server(self, grpc_server))
 
     async def Look(self, request: pb.LookRequest, context: Context) -> pb.LookReply:
+        """Returns the installed releases, the state of the daemon, and this node's time."""
         installation = self._supervisor.look()
         return pb.LookReply(
             active=str(installation.active),
@@ -67,6 +68,7 @@ class SupervisorServicer(wire.SupervisorServicer):
         )
 
     async def Examine(self, request: pb.ExamineRequest, context: Context) -> pb.ExamineReply:
+        """Checks whether an installed release could run on this node."""
         fitness = await self._examiner.examine(Release.parse(request.release))
         series = fitness.series
         return pb.ExamineReply(
