@@ -56,6 +56,7 @@ class HistoryWorker:
         return self._local.seconds_to_sample()
 
     async def work(self) -> Progress:
+        """Recovers the stored history on the first call, and takes one sample on each later call."""
         if self.begun:
             await increments.gather_process_metrics()
             is_quiet = self._quiet is not None and self._quiet.period is not None

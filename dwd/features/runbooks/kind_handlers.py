@@ -25,6 +25,7 @@ class RunbookHandler(Handler[RunbookEntry]):
         return {name: RunbookEntry(source=source) for name, source in self._sources.items()}
 
     async def plan_put(self, name: str, wanted: RunbookEntry, _current: RunbookEntry | None) -> list[Call]:
+        """Validates the runbook, and returns the call that stores it."""
         with attribute_errors_to("source"):
             await self._store.check(name, wanted.source, self._sources)
         self._sources[name] = wanted.source

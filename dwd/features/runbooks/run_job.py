@@ -47,6 +47,7 @@ class RunbookKind:
         self._context, self._webhooks = context, webhooks
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        """Validates the run request. Raises Busy if too many runbooks are running."""
         del force
         if sum(row.kind == JOB_KIND for row in self._context.jobs.live()) >= LIVE_MAX:
             raise Busy(
@@ -68,9 +69,11 @@ class RunbookKind:
         return JobPlan(steps=("follow the runbook",), lines=(line,), unit="steps", details=source.encode())
 
     async def run(self, job: RunningJob) -> None:
+        """Executes the runbook's steps until the run ends."""
         await self._execute(job, Mode.RUN)
 
     async def verify(self, job: RunningJob) -> None:
+        """Sets the job's final message to the run's outcome. Raises DwError unless the run succeeded."""
         run = await self._execute(job, Mode.RUN)
         if run.state != "done":
             raise DwError("runbook.failed", run.outcome, hint=_format_hint(job))

@@ -97,6 +97,7 @@ class Collector:
         return 0.0 if must_poll else SAMPLE_SECONDS_MAX - TICK_SECONDS
 
     async def work(self) -> Progress:
+        """Adds new counts to the current batch, and queues the batch for sending once it is due."""
         if (topology := self._view.topology_or_none()) is None:
             return Progress.IDLE
         news = self._collect_counts(node_name(topology, self._node))
@@ -173,6 +174,7 @@ class Sender:
         self._meta, self._clock, self._spool, self._led = meta, clock, spool, led
 
     async def work(self) -> Progress:
+        """Sends the oldest spooled batch. Drops it if the control group rejects it as invalid."""
         if not self._spool:
             return Progress.IDLE
         if not self._led() or self._meta.version(CONTROL_GROUP) < VERSION:

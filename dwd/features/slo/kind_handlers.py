@@ -55,6 +55,7 @@ class ObjectiveHandler(Handler[ObjectiveEntry]):
         return [self.refer_to_bucket("bucket", entry.bucket)] if entry.bucket else []
 
     async def plan_put(self, name: str, wanted: ObjectiveEntry, _current: ObjectiveEntry | None) -> list[Call]:
+        """Validates the objective, and returns a call that applies it along with all the others."""
         if len(self._documents.keys() | {name}) > APPLIED_MAX:
             raise InvalidField("", f"at most {APPLIED_MAX} objectives are allowed", hint="remove some first")
         await _check(document := _write_openslo(name, wanted))
@@ -66,6 +67,7 @@ class ObjectiveHandler(Handler[ObjectiveEntry]):
         return self._plan()
 
     async def combine(self, calls: list[Call]) -> list[Call]:
+        """Keeps only the last call, which includes the changes of all earlier ones."""
         return calls[-1:]
 
     def _plan(self) -> list[Call]:

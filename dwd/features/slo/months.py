@@ -107,6 +107,7 @@ class ReportWorker:
         self._records = Records(_KIND, Report, meta=meta, clock=clock)
 
     async def work(self) -> Progress:
+        """Finalizes the reports of the last two completed months, if this node leads the control group."""
         if self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION:
             running = month_at(self._reader.now - GRACE_SECONDS, self._reader.zone)
             for back in (2, 1):  # the cluster may have been off for a month

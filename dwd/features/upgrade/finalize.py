@@ -63,6 +63,7 @@ class FinalizeKind:
         self._context, self._store, self._engine = context, context.store, engine
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        """Checks that the cluster can be finalized, and lists the migrations and whether they prevent a rollback."""
         pace, target = _parse_pace(arguments), self._engine.newest
         upgrade = await self._read_open_upgrade()
         if running_job := next((row for row in self._context.meta.view.live_jobs() if row.kind == FINALIZE), None):
@@ -106,6 +107,7 @@ class FinalizeKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Runs the current step: the dry run, raising the active version, or migrating the rows."""
         details, pace = from_json(Details, job.plan.details), _parse_pace(job.arguments)
         if details.version != self._engine.newest:
             raise Conflict(
@@ -137,6 +139,7 @@ class FinalizeKind:
             raise
 
     async def verify(self, job: RunningJob) -> None:
+        """Marks the upgrade as finalized. Raises Conflict if a migration is unfinished."""
         if unfinished := await self._list_unfinished():
             message = f"{unfinished[0].description} has not finished in every group"
             raise Conflict(commands.UNFINISHED, message, hint="run `dwctl upgrade finalize` to continue")

@@ -38,6 +38,7 @@ class PostUpgradeWorker:
         self._context, self._store, self._copy, self._jobs = context, context.store, copy, jobs
 
     async def work(self) -> Progress:
+        """Starts the finalize job if it is due and the upgrade's own job has ended."""
         if not self._copy.has_records(UPGRADES):
             return Progress.IDLE
         known = self._store.read_cached_history(self._copy)[-1]

@@ -89,6 +89,7 @@ class RollKind:
         self._context, self._store, self._findings, self._series = context, context.store, findings, series
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        """Runs the pre-flight checks and plans a new upgrade, or plans to resume the latest one."""
         if force:
             raise bad_arguments_error("an upgrade cannot be forced", "skip individual checks with `--waive`")
         if RESUME in arguments:
@@ -110,6 +111,7 @@ class RollKind:
         return self._build_plan(upgrade, snapshot, warnings)
 
     async def run(self, job: RunningJob) -> None:
+        """Runs the job's current step. If the step fails, stops the upgrade or rolls it back."""
         if job.step_name == OPEN:
             await self._open_upgrade(job)
             return

@@ -59,6 +59,7 @@ class RollbackKind:
         self._context, self._store, self._way_back = context, context.store, way_back
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        """Checks that the newest upgrade can be rolled back, and plans the steps."""
         if arguments:
             raise bad_arguments_error(
                 "a rollback takes no arguments", "omit the arguments; a rollback always reverts the latest upgrade"
@@ -88,6 +89,7 @@ class RollbackKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Runs the current step: taking over the upgrade, lowering the active version, or switching the nodes back."""
         details = from_json(Details, job.plan.details)
         if job.step_name == TAKE_OVER:
             await self._take_over(job, details)
@@ -101,6 +103,7 @@ class RollbackKind:
                 await abort.save_upgrade(self._context, job, replace(upgrade, lowering=False))
 
     async def verify(self, job: RunningJob) -> None:
+        """Sets the job's final message, which names the nodes that the rollback skipped."""
         upgrade = await abort.load_owned_upgrade(self._context, job)
         if skipped := await self._list_nodes_on_third_release(upgrade):
             job.conclude(

@@ -36,5 +36,6 @@ class MetricsServicer(metrics_pb2_grpc.MetricsServicer):
         return reply
 
     async def TellMetrics(self, request: pb.TellMetricsRequest, context: Context) -> pb.TellMetricsReply:
+        """Returns this node's partial answers to another node's queries."""
         seconds = min(context.time_remaining() or SPAN_SECONDS, SPAN_SECONDS)
         return await self._history.answer_peer(request, self._clock.monotonic() + seconds)

@@ -53,9 +53,11 @@ class LocalAdmin:
 
     @property
     def verbs(self) -> Verbs:
+        """The job kinds and admin API methods that a runbook step can name."""
         return list_jobs_and_methods()
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
+        """Looks up an operator or token. Raises PermissionDenied unless it is active and no newer than `since`."""
         context, (kind, _, bare) = self._context, name.partition("/")
         now, hint = context.clock.unix_ms(), "start the runbook again as an active operator or token"
         try:
@@ -78,6 +80,7 @@ class LocalAdmin:
         return Actor(name=name, role=role, person=find_token_creator(context.meta.view, name))
 
     def require(self, actor: Actor, verb: str) -> None:
+        """Raises PermissionDenied unless the actor may call the method or start the job kind named by `verb`."""
         method = verb if verb in self.verbs.methods else "Jobs/StartJob"
         require_may_call(actor.role, PREFIX + method)
         if method != verb:

@@ -81,6 +81,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             return await run_in_pool(lint_runbook, self._resolve(request))
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
+        """Simulates the runbook in a dry run, which changes nothing."""
         runbooks, peer = self._runbooks, peer_of(context)
         # Control is not asked, so that a dry run works without a quorum.
         actor = Actor(

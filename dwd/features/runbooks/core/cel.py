@@ -85,9 +85,11 @@ class _Metered(Evaluator):
         self._tank = tank
 
     def sub_evaluator(self, ast: Any) -> Evaluator:
+        """Returns an evaluator for a subexpression that shares this one's cost budget."""
         return _Metered(ast, self.activation, self._tank)
 
     def build_ss_macro_eval(self, child: Any) -> Callable[[Any], Any]:
+        """Returns the predicate of an `all` or `exists` macro. It raises TypeError for a non-boolean result."""
         inner = self.build_macro_eval(child)
 
         def evaluate_predicate(item: Any) -> Any:
@@ -99,6 +101,7 @@ class _Metered(Evaluator):
         return evaluate_predicate
 
     def _visit_tree(self, tree: Any) -> Any:
+        """Evaluates a syntax tree node, and charges its cost to the budget."""
         self._tank.burn(1)
         value = super()._visit_tree(tree)
         if isinstance(value, CELEvalError):

@@ -50,6 +50,7 @@ class KeysAndTokens:
         return None if credential is None else credential.secret
 
     async def identify(self, request: Request, secret: str) -> Identity:
+        """Authenticates an API token or an access key, and records its owner in the request."""
         facts = RequestFacts(
             address=request.address,
             tls_version=request.tls_version,

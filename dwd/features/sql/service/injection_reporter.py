@@ -92,6 +92,7 @@ class InjectionReporter:
                 self._events.setdefault(user, _build_event(act, seen))
 
     async def work(self) -> Progress:
+        """Closes the reporting period if it is over, and records one pending cluster event."""
         if self._clock.monotonic() - self._period_began >= PERIOD_SECONDS:
             self.close_period()
         if user := next(iter(self._events), None):

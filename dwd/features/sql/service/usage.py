@@ -98,6 +98,7 @@ class Usage:
         return sums
 
     async def work(self) -> Progress:
+        """Saves any new charges. After a save, removes expired usage records, at most once a day."""
         if not self._unsaved:
             return Progress.IDLE
         await self.save()

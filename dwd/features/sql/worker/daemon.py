@@ -89,6 +89,7 @@ class Daemon:
         os._exit(0)
 
     def find(self, pattern: str) -> tuple[File, ...]:
+        """Asks the daemon for the files that match the pattern."""
         with self._request(Kind.FIND, pattern.encode()) as (lane, _, _, length):
             return from_json(Found, _read_exactly(lane, length)).files
 

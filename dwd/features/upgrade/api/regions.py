@@ -32,6 +32,7 @@ class RegionUpgradesServicer(region_upgrades_pb2_grpc.RegionUpgradesServicer):
         return await self._read_status()
 
     async def ApproveRegionWeight(self, request: pb.ApproveRegionWeightRequest, context: Context) -> pb.RegionUpgrade:
+        """Approves a region's traffic weight, in percent, during a multi-region upgrade."""
         peer = peer_of(context)
         require_job_permission(self._context.role_of(peer), REGIONS)
         await self._rollouts.approve(request.region, request.percent, by=str(peer))

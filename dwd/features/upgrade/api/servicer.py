@@ -82,6 +82,7 @@ class UpgradesServicer(upgrades_pb2_grpc.UpgradesServicer):
     async def RehearseMigrations(
         self, request: pb.RehearseMigrationsRequest, context: Context
     ) -> pb.MigrationRehearsal:
+        """Dry-runs the pending migrations on a copy of each Raft group."""
         return await run_migration_dry_run(self._service.migrations)
 
     async def _require_role(self, context: Context) -> None:

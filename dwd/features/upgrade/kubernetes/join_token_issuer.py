@@ -32,6 +32,7 @@ class JoinTokenIssuer:
         self._audit_log = audit_log
 
     async def work(self) -> Progress:
+        """Issues a join token to one waiting pod, if this node leads the control group."""
         if not self._context.meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         state = await self._secret.claim_for_cluster(self._context.cluster)  # the Secret may have been recreated

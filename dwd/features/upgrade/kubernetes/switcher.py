@@ -66,6 +66,7 @@ class KubernetesSwitcher:
                 await asyncio.sleep(POLL_SECONDS)
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
+        """Changes the StatefulSet so that the node's pod restarts on `release`. Retries on conflicts."""
         ordinal = self._parse_ordinal(node)
         async with _limit_time(SWITCH_SECONDS, f"timed out waiting for the controller of StatefulSet {self._name}"):
             while True:

@@ -35,6 +35,7 @@ class ArrowEncoder:
         self._writer: pa.RecordBatchStreamWriter | None = None
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        """Casts the columns to types that every Arrow reader supports."""
         self._names = relation.columns
         self._selected = relation.project(*map(_cast_losslessly, columns_of(relation), relation.types))
         return self._selected

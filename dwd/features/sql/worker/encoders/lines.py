@@ -36,6 +36,7 @@ class JsonEncoder:
         self._texts: list[bool] = []
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        """Converts each column to text or JSON, ready for `encode`."""
         self._texts = [kind.id in _TEXTS for kind in relation.types]
         return relation.project(*map(_as_json, columns_of(relation), relation.types))
 
@@ -57,6 +58,7 @@ class CsvEncoder:
         self._names = b""
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        """Casts each column to VARCHAR, and prepares the header line."""
         self._names = bytes(_join_csv([pa.array([name], pa.string()) for name in relation.columns], ""))
         return relation.project(*(column.cast(VARCHAR) for column in columns_of(relation)))
 
@@ -65,6 +67,7 @@ class CsvEncoder:
         return _join_csv(batch.columns, pa.array([names, *[""] * (batch.num_rows - 1)], pa.string()) if names else "")
 
     def finish(self) -> bytes:
+        """Returns the header line if it has not been sent yet."""
         names, self._names = self._names, b""
         return names
 

@@ -35,6 +35,7 @@ class BinaryCopyEncoder:
         self._rows, self._header = PostgresEncoder((True,)), _HEADER
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        """Converts the columns to the form that the binary row encoder takes."""
         return self._rows.select(relation)
 
     def encode(self, batch: pa.RecordBatch) -> Encoded:
@@ -58,6 +59,7 @@ class TextCopyEncoder:
         self._forced: set[int] = set()
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        """Prepares the columns and the header line for encoding. Rejects unknown FORCE_QUOTE columns."""
         names, forced = relation.columns, set(self._options.force_quote)
         if unknown := forced - {"*", *names}:
             raise Failure.NO_SUCH_COLUMN.error(
@@ -73,6 +75,7 @@ class TextCopyEncoder:
         return header + self._encode_lines(self._rows.encode_columns(batch), self._forced)
 
     def finish(self) -> bytes:
+        """Returns the header line if it has not been sent yet."""
         return self._header
 
     def _encode_lines(self, columns: list[Values], forced: Collection[int]) -> bytes:

@@ -44,6 +44,7 @@ class PostgresEncoder:
         self._types: list[DuckDBPyType] = []
 
     def select(self, relation: DuckDBPyRelation) -> DuckDBPyRelation:
+        """Prepares each column for encoding in PostgreSQL's text or binary format."""
         self._types = relation.types
         self._kinds = [type_of(str(kind)) for kind in relation.types]
         self._binary = expand_formats(self._binary, len(self._kinds))

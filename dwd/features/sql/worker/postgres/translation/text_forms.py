@@ -111,7 +111,7 @@ def format_by_type(context: Context, node: Node) -> Node:
 
 
 def element_variable(array_type: str) -> Node:
-    """Returns the variable that `for_each` sets to each element."""
+    """Returns the variable that `build_list_transform` sets to each element."""
     return fill('"#element"') | {"bound_type": array_type.rpartition("[")[0]}
 
 
