@@ -53,6 +53,7 @@ class KeyUseRecorder:
             self._seen.add(request.credential)
 
     async def work(self) -> Progress:
+        """Stores the current time as the last use of each key seen, unless a recent use is already stored."""
         if not self._seen or self._meta.version(CONTROL_GROUP) < VERSION:
             return Progress.IDLE
         now_ms, keys_by_record = self._clock.unix_ms(), defaultdict[int, list[str]](list)

@@ -39,6 +39,7 @@ class FixedCredentials:
         return self._keys
 
     async def renew(self, refused: Keys) -> bool:  # noqa: ARG002 - there are no others
+        """Returns False, because fixed keys never change."""
         return False
 
 

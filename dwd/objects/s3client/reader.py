@@ -46,6 +46,7 @@ class HttpReader:
 
     @property
     def verifies(self) -> bool:
+        """Whether the server supplied a digest that covers the requested range."""
         return self._hasher is not None
 
     @property

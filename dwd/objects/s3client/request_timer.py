@@ -81,6 +81,7 @@ class TimedConnector(aiohttp.TCPConnector):
     """Passes each request's socket to its timer, because aiohttp's tracing does not expose the socket."""
 
     async def connect(self, *arguments: Any, **named: Any) -> Connection:
+        """Gets a connection, and has the current request's timer watch its socket for progress."""
         connection = await super().connect(*arguments, **named)
         if connection.transport is not None and (sock := connection.transport.get_extra_info("socket")) is not None:
             _CURRENT.get().watch(sock)

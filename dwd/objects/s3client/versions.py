@@ -22,6 +22,7 @@ class HttpVersions:
         self.bucket = bucket
 
     async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ListedVersion], None]:
+        """Lists the versions of the keys that follow `after`, one page at a time."""
         position: tuple[tuple[str, str], ...] = (("key-marker", after),) if after else ()
         query = (("versions", ""), ("encoding-type", "url"), ("prefix", prefix), ("max-keys", str(limit)))
         guard = LoopGuard(position)

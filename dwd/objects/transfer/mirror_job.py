@@ -119,6 +119,7 @@ class MirrorKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Runs mirror passes, waiting between them, until the job is canceled."""
         spec = read_spec(job.arguments)
         status = decode_status(job.cursor)
         try:

@@ -64,6 +64,7 @@ class OwnBucket:
         self._clock = clock
 
     async def pages(self, *, prefix: str = "", after: str = "") -> AsyncGenerator[tuple[RemoteObject, ...], None]:
+        """Lists the objects under `prefix`, one page at a time."""
         more = True
         while more:
             request = ListRequest(bucket=self.name, prefix=prefix, after=after)
@@ -131,6 +132,7 @@ class OwnBucket:
         return CompletedPart(number=number, etag=part.etag)
 
     async def parts(self, key: str, upload: str) -> tuple[CompletedPart, ...]:
+        """Lists the parts that the multipart upload has received."""
         parts: list[CompletedPart] = []
         more = True
         while more:

@@ -49,6 +49,7 @@ class OwnVersions:
             raise InvalidArgument("transfer.needs_object_lock", message, hint="enable Object Lock on it")
 
     async def pages(self, *, prefix: str, after: str, limit: int) -> AsyncGenerator[Sequence[ObjectRow], None]:
+        """Lists the versions of the keys that follow `after`, one page at a time."""
         query = ListVersions(bucket=self._name, prefix=prefix, after_key=after, limit=limit)
         while True:
             answer = await self._context.meta.list_versions(query, deadline=self._new_deadline())

@@ -39,6 +39,7 @@ class StoredCredentials:
         return self._remotes.decrypt_stored_keys(self._name)
 
     async def renew(self, refused: Keys) -> bool:
+        """Returns whether the remote's stored keys now differ from the rejected ones."""
         return self._remotes.decrypt_stored_keys(self._name) != refused
 
 

@@ -89,6 +89,7 @@ class VersionSweep(Sweep):
         """The key and timestamp of each conflicting row that this sweep has already reported."""
 
     async def run(self) -> SweepProgress:
+        """Copies the remaining keys' versions, then deletes those that the source lacks if deletion is enabled."""
         self._reported.clear()
         guard, must_see_locks = LoopGuard(self.tally.after), await self._remote.bucket.has_object_lock()
         await self._own.require_compatible(has_versions=False, has_locks=must_see_locks)

@@ -63,6 +63,7 @@ class VaultWorker:
         return max(0.5, min((check.due_at - now for check in self._checks.values()), default=CHECK_SECONDS))
 
     async def work(self) -> Progress:
+        """Tests the keys that are due and renews their tokens. Raises Unavailable if a key cannot be fetched."""
         rows = [row for row in self._meta.view.named_keys().values() if vault.is_in_vault(row.sealed_key)]
         keys = {row: vault.open_vault_key(self._ring, row.name, row.sealed_key) for row in rows}
         self._checks = {row: self._checks.get(row, _Check()) for row in rows}

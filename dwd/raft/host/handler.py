@@ -54,6 +54,7 @@ class PeerHandler:
                 replica.report_snapshot_sent(request.target, ok=whole)
 
     async def prepare_replica(self, group: GroupId, replica: ReplicaId, *, witness: bool) -> None:
+        """Creates an empty local replica for a leader that is about to add this node to its group."""
         await self._lifecycle.create(group, replica, witness=witness)
 
     async def drop_replica(self, group: GroupId, replica: ReplicaId) -> None:

@@ -54,6 +54,7 @@ class WitnessMachine:
         return None
 
     def scan(self, rows_max: int) -> Scan:
+        """Reports a finished hash scan, because a witness has no rows."""
         del rows_max
         return Scan(finished=True, rows=0)
 
@@ -67,6 +68,7 @@ class WitnessMachine:
         return False
 
     def quarantined(self) -> str | None:
+        """Returns None, because a witness has no state to quarantine."""
         return None
 
     def rest(self) -> None:

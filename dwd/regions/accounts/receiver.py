@@ -90,6 +90,7 @@ class AccountReceiver:
         links.serve(OfferAccounts, self._handle_offer)
 
     async def work(self) -> Progress:
+        """Applies pending protections and named keys, and reconciles unsettled buckets, on the control leader."""
         federation = self._meta.view.federation()
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE

@@ -72,6 +72,7 @@ class AccountSender:
         self._wake()
 
     async def work(self) -> Progress:
+        """Starts an account sync with each region that is due, if this node leads the control group."""
         federation = self._meta.view.federation()
         if federation is None or federation.own.witness or federation.own.state is RegionState.REMOVED:
             return Progress.IDLE

@@ -41,6 +41,7 @@ class AutoFailover:
         self._proofs: dict[RegionId, SyncCheck] = {}
 
     async def work(self) -> Progress:
+        """Reopens this region if it is fenced and back in sync, or takes over from a lost region when that is due."""
         parts = self._parts
         federation = parts.meta.view.federation()
         if federation is None or not parts.meta.leads(CONTROL_GROUP):

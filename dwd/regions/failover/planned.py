@@ -99,6 +99,7 @@ class PlannedKind:
             await self._parts.change_config(lambda config: transitions.switch_clients(config, record.name))
 
     async def verify(self, job: RunningJob) -> None:
+        """Completes the failover, and records its outcome and RTO as the job's summary."""
         record = await self._parts.finish_failover((await job_spec.new_record(self._parts, job, self._manner)).name)
         afterwards = self._describe_outcome(await self._parts.read_config(), record)
         job.conclude(f"{afterwards}; RTO {format_duration((record.rto_ms or 0) / 1000)}, RPO 0")

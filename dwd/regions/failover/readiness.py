@@ -101,6 +101,7 @@ class ReadinessMonitor:
         return _WARNINGS.watch(self._read_gauge)
 
     async def work(self) -> Progress:
+        """Checks the failover readiness of all data regions, if this node leads the control group."""
         if self.collect and has_peer_data_region(self._meta.view.federation()) and self._meta.leads(CONTROL_GROUP):
             await self.check()
         else:

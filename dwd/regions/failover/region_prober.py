@@ -110,6 +110,7 @@ class RegionProber:
             yield
 
     async def work(self) -> Progress:
+        """Probes the other regions, and stores the reports after an urgent change or when a renewal is due."""
         federation = self._meta.view.federation()
         if federation is None or federation.own.state is RegionState.REMOVED or not self._meta.leads(CONTROL_GROUP):
             self.latest = None

@@ -65,6 +65,7 @@ class RegionRemoveKind:
         await self._parts.change_config(remove_region, without=spec.without)
 
     async def verify(self, job: RunningJob) -> None:
+        """Records the region's final state as the job's summary."""
         region = (await self._parts.read_config()).region_by_number(job_spec.spec_of(job).source)
         job.conclude(f"region {region.name} is {region.state.name.lower()}")
 

@@ -80,6 +80,7 @@ class SeedKind:
             await self._parts.change_config(lambda charter: transitions.mark_seeded(charter, own.number))
 
     async def verify(self, job: RunningJob) -> None:
+        """Records, as the job's summary, that the region is ready for clients or why it rejects writes."""
         federation = await self._read_federation()
         job.conclude(federation.explain_write_refusal() or f"region {federation.own.name} is ready for clients")
 

@@ -89,6 +89,7 @@ class FenceKind:
         )
 
     async def verify(self, job: RunningJob) -> None:
+        """Completes the failover, waits for any write lease of the source to expire, and records the summary."""
         name = (await job_spec.new_record(self._parts, job, FailoverKind.UNPLANNED)).name
         record = await self._parts.finish_failover(name, without=job_spec.spec_of(job).without)
         matrix = await self._parts.read_health_matrix()

@@ -67,6 +67,7 @@ class WriteGate:
         links.serve(AskStanding, self._report_status)
 
     async def work(self) -> Progress:
+        """Updates the write gates of the shards that this node leads."""
         federation = self._meta.view.federation()
         if federation is not None:
             await self._update_gates(federation, [group for group in self._meta.shards() if self._meta.leads(group)])

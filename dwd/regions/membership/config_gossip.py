@@ -41,6 +41,7 @@ class ConfigGossip:
         """The number of this node's gossip requests that failed, by region."""
 
     async def work(self) -> Progress:
+        """Exchanges configs with the other regions, and publishes this region's CAs if they have changed."""
         federation = self._get_federation_if_member()
         if federation is not None and self._meta.leads(CONTROL_GROUP):
             await self.gossip_with_all(federation)

@@ -185,6 +185,7 @@ class AntiEntropy:
         return region in self._sync_checks and not self._sync_checks[region].holds
 
     async def work(self) -> Progress:
+        """Schedules or continues the comparison with each peer region, and advances pending sync checks."""
         federation = self._meta.view.federation()
         if federation is None or federation.own.state not in _REPLICATING_STATES or not self._meta.leads(CONTROL_GROUP):
             self._passes.clear()

@@ -209,6 +209,7 @@ class LeftBuckets:
         """When to recheck each bucket that left this region, by its name and the time of its last move."""
 
     async def work(self) -> Progress:
+        """Starts a drop job for each bucket that has moved to other regions and still has copies here."""
         view, federation = self._meta.view, self._meta.view.federation()
         if federation is None or federation.own.witness or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE

@@ -118,6 +118,7 @@ class LagWatch:
             yield
 
     async def work(self) -> Progress:
+        """Refreshes the cached backlogs of every shard, bucket and region."""
         federation = self._meta.view.federation()
         if federation is None:
             return Progress.IDLE

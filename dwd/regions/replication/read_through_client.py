@@ -104,9 +104,11 @@ class RemoteVersion:
 
     @property
     def name(self) -> int:
+        """The version's ID."""
         return self.version.slot.name
 
     async def describe(self) -> tuple[Content, bytes | None]:
+        """Fetches the version's content metadata, and its bytes if they are stored inline."""
         keys, key = self.context.keys, self.version.slot.key
         reply = await self.links.ask(self.lender, self.version, deadline=self.deadline)
         if reply.content is None:

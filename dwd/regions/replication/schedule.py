@@ -105,6 +105,7 @@ def _make_schedule_error(message: str) -> InvalidArgument:
 class _Schedule(Kind[str]):
     @property
     def allowed(self) -> str:
+        """A description of the accepted values."""
         return "unlimited, a rate like 200MB/s, or rules like 'Mon-Fri 08:00-18:00 50MB/s; 200MB/s'"
 
     def parse(self, text: str) -> str:

@@ -76,6 +76,7 @@ class SeedWatch:
         self._control += 1
 
     async def work(self) -> Progress:
+        """Marks each bucket as seeded once its source regions have sent all of its existing objects."""
         view, federation, control = self._meta.view, self._meta.view.federation(), self._control
         if federation is None or control == self._quiet_at or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE

@@ -186,6 +186,7 @@ class Sender:
         return {route: turns.error for route, turns in self._turns.items() if turns.error is not None}
 
     async def work(self) -> Progress:
+        """Reconciles the replication config of locally led shards, and starts the send tasks that are due."""
         federation = self._meta.view.federation()
         if federation is None:
             return Progress.IDLE

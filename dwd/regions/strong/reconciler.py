@@ -51,6 +51,7 @@ class StrongReconciler:
         self.unused = unused
 
     async def work(self) -> Progress:
+        """Runs each maintenance task once. Raises the first failure unless some task has more to do."""
         failures: list[DwError] = []
         more: list[bool] = []
 

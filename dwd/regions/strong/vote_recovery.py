@@ -108,6 +108,7 @@ class VoteRecovery:
         self._recalls[pact.era].excused.update(set(regions).intersection(pact.voters))
 
     async def work(self) -> Progress:
+        """Advances vote recovery for each strongly consistent bucket in which this region votes."""
         federation, more = self._quorums.federation(), []
         configs = {config.era: config for config in federation.charter.pacts if federation.own.number in config.voters}
         for era in self._recalls.keys() - configs.keys():
