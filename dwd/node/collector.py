@@ -54,6 +54,7 @@ class MetricsPush:
         self._began_ms = clock.unix_ms()
 
     async def work(self) -> Progress:
+        """Collects this node's metrics and sends them to the collector."""
         from dwd.runtime.observability.otlp.points import Period, collect  # noqa: PLC0415 - as above
 
         await increments.gather_process_metrics()

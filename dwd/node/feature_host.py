@@ -104,6 +104,7 @@ class LazyWorker:
         return UNTIL_CHANGE if self._worker is None else read_quiet_seconds(self._worker)
 
     async def work(self) -> Progress:
+        """Builds the real worker if it is due, and runs one of its steps if it exists."""
         await self.load()
         return Progress.IDLE if self._worker is None else await self._worker.work()
 
@@ -129,6 +130,7 @@ class LazyJobKind:
         await (await self._kind()).verify(job)
 
     async def cancelled(self, job: RunningJob) -> None:
+        """Passes the job's cancellation to the real job kind."""
         await (await self._kind()).cancelled(job)
 
 

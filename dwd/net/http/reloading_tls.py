@@ -37,6 +37,7 @@ class ReloadingTls:
             ) from error
 
     async def work(self) -> Progress:
+        """Reloads the certificate if its files changed, and keeps the old one if that fails."""
         stamps = self._stat_files()
         if stamps != self._seen:
             try:

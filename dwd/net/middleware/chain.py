@@ -134,6 +134,7 @@ class Middleware:
         return next((instead for instead in hidden if instead is not None), None)
 
     def finish(self, request: Request) -> None:
+        """Passes the finished request to every observer, and logs their failures."""
         for observer in self.observers:
             try:
                 observer(request)

@@ -52,6 +52,7 @@ class ControlTopology:
         return self._layouts.get(epoch)
 
     def goal(self, bucket: str) -> Goal:
+        """Returns the fault tolerance goal that applies to the bucket."""
         return GOAL.effective_value(self._view.topology(), bucket=bucket)
 
     def _refresh(self) -> None:

@@ -65,6 +65,7 @@ class DeviceMonitor:
             raise mistakes[0]
 
     async def work(self) -> Progress:
+        """Starts a check of each device directory, less often for those that keep failing."""
         self._steps += 1
         for slot in self.opener.slots:
             if self._steps % min(1 + self._failures[slot], RETRY_STEPS_MAX) == 0:

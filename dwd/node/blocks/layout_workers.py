@@ -71,6 +71,7 @@ class LayoutWorker:
         return 0.0 if self._seen else UNTIL_CHANGE
 
     async def work(self) -> Progress:
+        """Applies or stages a new layout once a change of devices has settled. Runs only on the control leader."""
         if not self._meta.leads(CONTROL_GROUP):
             self._seen = None
             return Progress.IDLE
@@ -154,6 +155,7 @@ class RetireWorker:
         )
 
     async def work(self) -> Progress:
+        """Retires the old layouts that no shard uses, after fencing them in every shard."""
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         below = self._find_retirable_bound()
@@ -214,6 +216,7 @@ class FenceWorker:
         self._meta = meta
 
     async def work(self) -> Progress:
+        """Makes this node's writable devices reject writes that use a retired layout."""
         in_use = [row.epoch for row in self._meta.view.topology().layouts if not row.retired]
         devices = self._local.writable() if in_use else ()
         return await self._steps.run(devices, lambda device: self._local.raise_fence(device, in_use[0]))

@@ -39,5 +39,6 @@ class MetaBlockOwner:
         return rows
 
     async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
+        """Reads the current time of each shard that holds one of these objects' keys."""
         groups = {self._meta.view.group_of(owner.bucket, owner.key) for owner in owners}
         return await read_shard_times(self._meta, groups, deadline=deadline)

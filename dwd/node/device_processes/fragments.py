@@ -89,6 +89,7 @@ class ProcessFragments:
         self.processes.pop(device, None)
 
     def writable(self) -> list[DeviceId]:
+        """Returns the IDs of the devices that are open for writing."""
         return [process.id for process in self.processes.values() if process.state is DeviceState.OPEN]
 
     async def aged(
@@ -123,6 +124,7 @@ class _Client(FragmentClient):
         self._streams: dict[tuple[DeviceId, int], Stream] = {}
 
     def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
+        """Returns the stream to the device's process, and opens one if needed. Raises Unavailable."""
         del node
         process = process_of(self._processes, device)
         if not process.serves:

@@ -141,6 +141,7 @@ class _Steps:
         return min(rests, default=SHORT_SECONDS)
 
     async def work(self) -> Progress:
+        """Runs one step of this worker in each device process that is serving."""
         return await self._steps.run(self._list_serving(), self._run_step)
 
     async def _run_step(self, process: DeviceProcess) -> bool:
@@ -172,6 +173,7 @@ class _Scrub(_Steps):
         return compute_idle_sleep_seconds(self.period_days)
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
+        """Returns the last reported scrub state of each device."""
         return {process.id: scrub for process in self._processes.values() if (scrub := process.status.scrub)}
 
     async def order(self, order: str, devices: Collection[DeviceId], *, full_speed: bool) -> None:

@@ -136,9 +136,11 @@ class _ClusterView:
         return self._layouts.get(epoch)
 
     def layout(self) -> Layout:
+        """Always raises InvariantViolation, because only a shard's leader chooses the layout."""
         raise InvariantViolation("only a shard's leader chooses the layout of a rebuild")
 
     def goal(self, bucket: str) -> Goal:
+        """Always raises InvariantViolation, because only a shard's leader places fragments."""
         raise InvariantViolation("only a shard's leader places fragments", bucket=bucket)
 
 
@@ -150,4 +152,5 @@ class _DeviceRouter(FragmentRouter):
         self._device = device
 
     def _node(self, device: DeviceId) -> NodeId | None:
+        """Returns the node to call for the device, or None for this process's own device."""
         return None if device == self._device else super()._node(device) or self._topology.local_node

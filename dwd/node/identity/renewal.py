@@ -90,6 +90,7 @@ class CertificateWorker:
         self.idle_seconds = min(LOOK_SECONDS_MAX, lasting.total_seconds() / LOOKS_PER_LIFE)
 
     async def work(self) -> Progress:
+        """Updates the trusted CAs, and renews this node's certificate if that is due."""
         topology = self._topology()
         if topology is None or topology.cluster is None or topology.node(self._own.identity.node_id) is None:
             return Progress.IDLE

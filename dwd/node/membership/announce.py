@@ -89,6 +89,7 @@ class AnnounceWorker:
         self._believe = believe
 
     async def work(self) -> Progress:
+        """Reports changes in this node's addresses and devices to the control group."""
         topology = self._meta.view.topology()
         row = topology.node(self._node)
         if row is None:

@@ -61,6 +61,7 @@ class RemovalWorker:
         self._next = 0
 
     async def work(self) -> Progress:
+        """Checks whether this node was removed, and asks its peers if they have all gone silent."""
         topology = self._topology()
         if topology is not None and any(row.node == self._node for row in topology.removed):
             await self._on_removed(self._node)

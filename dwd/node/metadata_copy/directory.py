@@ -173,6 +173,7 @@ class _Policy:
         return b""
 
     def opening(self, _segment: int, /) -> Sequence[Frame]:
+        """Returns no frames, because a new segment starts empty."""
         return ()
 
     def committed(self, notes: Sequence[object]) -> None:

@@ -101,6 +101,7 @@ class MetadataCopy:
         return UNTIL_CHANGE if is_unneeded and self.idle_seconds == UNNEEDED_TICK_SECONDS else 0.0
 
     async def work(self) -> Progress:
+        """Starts the writes that bring the metadata copies up to date."""
         self._advance()
         return Progress.IDLE
 

@@ -176,6 +176,7 @@ def log_if_bug(task: str, error: BaseException) -> None:
 
 class _Rules:
     def answer_bytes(self, _: memoryview) -> int:
+        """Returns 0, so that no memory is reserved for the response."""
         return 0
 
     def size(self, answer: Pieces) -> int:

@@ -38,6 +38,7 @@ class TokenAdmission:
         self._rates = Rates(rate)
 
     def identify(self, authorization: str) -> Peer:
+        """Verifies the API token in an Authorization header, and returns its caller."""
         token, word = read_authorization(authorization)
         # No user is looked up: `check` refuses every token that acts as one.
         return bearer_of(require_valid_token(word, self._view.api_token(token), None, self._clock.unix_ms()))

@@ -21,6 +21,7 @@ class SeparateLanes(ThreadLanes):
         self._reserved = ThreadLanes(threads=len(_RESERVED_LANES), name=name)
 
     def lane(self, name: str) -> ThreadLane:
+        """Returns the named work queue, which runs on reserved threads for the control and audit groups."""
         return self._reserved.lane(name) if name in _RESERVED_LANES else super().lane(name)
 
     async def close(self) -> None:

@@ -85,6 +85,7 @@ class _Child(ChildProcess):
             self.leaving, has_more = report.leaving, report.has_more
 
     def call(self, request: Sequence[bytes]) -> list[bytes] | None:
+        """Sends the request and blocks for the reply. On failure, kills the process and returns None."""
         connection = self._idle.get()
         try:
             connection.send(request)

@@ -36,6 +36,7 @@ class Checksummed:
         await self._inner.write(message, prefix=crc.to_bytes(_CRC_BYTES))
 
     async def finish(self) -> None:
+        """Closes the sending side of the underlying stream."""
         await self._inner.finish()
 
     def cut(self) -> None:

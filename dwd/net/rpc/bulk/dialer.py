@@ -84,6 +84,7 @@ class BulkDialer:
     async def _connect(
         self, node: NodeId, part: int, methods: tuple[str, str], retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:
+        """Opens a stream on a bulk socket, or falls back to a gRPC stream."""
         lane, otherwise = methods
         request_socket = partial(self._request_socket, node, part, lane)
         if (opened := await request_socket(ending)) is not None:

@@ -54,6 +54,7 @@ class _Outgoing(Generic[Message]):
             raise _translate_write_error(error) from error
 
     async def finish(self) -> None:
+        """Closes the sending side of the gRPC call."""
         await _await_translated(self._call.done_writing())
 
     def cut(self) -> None:
@@ -95,6 +96,7 @@ class GrpcOneWay(_Outgoing[Message]):
     """A client-streaming call to another node, which responds only when it ends the stream."""
 
     async def read(self) -> Message | None:
+        """Waits for the call to end, and returns None."""
         _ = await _await_translated(self._call)
         return None
 

@@ -81,6 +81,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
         await self._send(_join_small(_LENGTH.pack(len(prefix) + count_bytes(pieces)) + prefix, pieces))
 
     async def finish(self) -> None:
+        """Sends the end-of-stream marker, after which nothing more can be written."""
         await self._send((_LENGTH.pack(_END),))
         self._finished = True
 

@@ -40,6 +40,7 @@ class RoutingService(wire.RoutingServicer):
         return request
 
     async def Tunnel(self, request_iterator: object, context: Context) -> None:  # type: ignore[override] # it writes
+        """Relays the stream to the node that its first message names."""
         call: GrpcServed[pb.Segment] = GrpcServed(context)
         try:
             async with asyncio.timeout(HANDSHAKE_MS / 1000):

@@ -124,12 +124,14 @@ class ConsensusProxy:
         raise NotFound("raft.no_such_group", "a gateway worker is not a member of any group", group=group)
 
     def serves(self, group: GroupId) -> bool:
+        """Returns whether the group's database is usable on this node."""
         return group in self._databases.sound
 
     def leads(self, _group: GroupId) -> bool:
         return False
 
     def applied(self, _group: GroupId) -> LogIndex:
+        """Always returns index zero, because a gateway worker applies no log entries."""
         return ZERO_INDEX
 
     def leader_node(self, _group: GroupId) -> NodeId:
@@ -163,4 +165,5 @@ class DaemonFreshness(Freshness):
         self.require()
 
     def _reason(self) -> str:
+        """Returns the message that explains why the control state is stale."""
         return "this node's copy of the control group is stale: the daemon has not confirmed it"

@@ -29,16 +29,19 @@ class WorkerMiddleware(Middleware):
         self._open: dict[Request, int] = {}
 
     async def admit(self, request: Request) -> None:
+        """Has the daemon run its checks on the request, if the request needs them."""
         if self._is_checked(request):
             self._open[request] = number = next(self._numbers)
             _ = await self._line.call(Verb.ADMIT, number, encode_request(request))
 
     async def release(self, request: Request) -> None:
+        """Reports the outcome of a request that the daemon checked, and waits for the daemon's reply."""
         if (number := self._open.get(request)) is not None:
             _ = await self._line.call(Verb.RELEASE, number, encode_outcome(request))
             request.recorded = True
 
     def finish(self, request: Request) -> None:
+        """Reports the request to the daemon without waiting, unless `release` has already done so."""
         if (number := self._open.pop(request, None)) is None:
             self.finished.add(request)
         elif not request.recorded:

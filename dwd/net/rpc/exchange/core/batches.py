@@ -52,6 +52,7 @@ class BatchCodec:
     scatters = False
 
     def join(self, entries: Sequence[tuple[int, Pieces]]) -> bytes | Scattered:
+        """Encodes the entries as one message, each prefixed with its length and correlation ID."""
         pieces: list[Buffer] = []
         total = 0
         for correlation, entry in entries:
@@ -61,6 +62,7 @@ class BatchCodec:
         return Scattered(pieces) if self.scatters and total > SCATTERED_BYTES_MIN * len(entries) else b"".join(pieces)
 
     def split(self, message: Buffer) -> list[tuple[int, memoryview, int]]:
+        """Decodes a message into (correlation ID, entry, size) tuples. Raises Corrupt if it is truncated."""
         view, offset = memoryview(message), 0
         end = len(view)
         entries: list[tuple[int, memoryview, int]] = []
