@@ -70,7 +70,9 @@ class Readable(Protocol):
 
     def readers(self, group: GroupId) -> Readers: ...
 
-    def on_changed(self, callback: OnChanged) -> None: ...
+    def on_changed(self, callback: OnChanged) -> None:
+        """Registers a callback for changes to the control group."""
+        ...
 
     def stopped_unix_ms(self) -> int:
         """Estimates when the daemon last stopped: the time of the newest applied entry from before its start, or 0."""

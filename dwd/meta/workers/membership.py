@@ -68,7 +68,9 @@ class Membership(Protocol):
 
     def leads(self, group: GroupId) -> bool: ...
 
-    def hibernates(self, group: GroupId) -> bool: ...
+    def hibernates(self, group: GroupId) -> bool:
+        """Returns whether the group is idle and hibernating on this node."""
+        ...
 
     def missing(self, group: GroupId) -> Mapping[NodeId, Absence]:
         """Returns the member nodes whose replica of the group is missing."""
@@ -76,9 +78,13 @@ class Membership(Protocol):
 
     async def change(
         self, group: GroupId, change: ConfigurationChange | JointChange, *, deadline: float
-    ) -> Configuration: ...
+    ) -> Configuration:
+        """Changes the group's membership, and returns once any joint phase is over."""
+        ...
 
-    async def transfer(self, group: GroupId, to: NodeId | None, *, deadline: float) -> NodeId: ...
+    async def transfer(self, group: GroupId, to: NodeId | None, *, deadline: float) -> NodeId:
+        """Transfers leadership to `to`, or to the best voter if None, and returns the new leader's node."""
+        ...
 
 
 class MembershipWorker:
