@@ -45,7 +45,9 @@ class AdminPort(Protocol):
     """Calls the admin API of this node."""
 
     @property
-    def verbs(self) -> Verbs: ...
+    def verbs(self) -> Verbs:
+        """The job kinds and admin API methods that a runbook step can name."""
+        ...
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
         """Reads a caller's current role from the control Raft group.
