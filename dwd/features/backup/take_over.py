@@ -96,6 +96,7 @@ class TakeOverKind:
                 await records.discard_paused_record(job, record)
 
     async def verify(self, job: RunningJob) -> None:
+        """Reports the result. Raises Conflict if any restored record is still paused."""
         if held := records.paused_summary(record.path for record in await records.list_paused_records(self._dr)):
             raise Conflict(
                 "restore.still_paused",

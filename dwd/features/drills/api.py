@@ -85,6 +85,7 @@ class DrillsServicer(drills_pb2_grpc.DrillsServicer):
     async def LendDrillIdentity(
         self, request: pb.LendDrillIdentityRequest, context: Context
     ) -> pb.LendDrillIdentityReply:
+        """Passes an escrow identity (a backup repository's offline key) to the drill that waits for it."""
         await send_identity(self._dr, parse_job_name(request.job), request.identity, deadline=self._context.deadline())
         return pb.LendDrillIdentityReply()
 

@@ -104,6 +104,7 @@ class Canaries:
         )
 
     async def work(self) -> Progress:
+        """On the leader, writes the next canary if it is due."""
         meta = self._dr.meta
         if meta.leads(CONTROL_GROUP) and meta.view.has_records(_KIND):
             notes = await self.read_latest_page()

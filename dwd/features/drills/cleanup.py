@@ -61,6 +61,7 @@ class Janitor:
         self._swept = False
 
     async def work(self) -> Progress:
+        """Removes abandoned drill directories once. On the leader, also reverts abandoned faults."""
         dr = self._dr
         if not self._swept:
             for root in find_abandoned_directories(dr.scratch):

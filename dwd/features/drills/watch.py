@@ -48,6 +48,7 @@ class DrillWatch:
         _OVERDUE.watch(lambda: self._overdue)
 
     async def work(self) -> Progress:
+        """Recomputes the gauges of failed and overdue drills, which are empty except on the leader."""
         self._failed, self._overdue = [], []
         if self._dr.meta.leads(CONTROL_GROUP):
             last = self._archive.latest_results()

@@ -102,10 +102,12 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return _encode_allowance(await remove_allowance(self._worker.store, request.target))
 
     async def ReportRequests(self, request: pb.ReportRequestsRequest, context: Context) -> pb.ReportRequestsReply:
+        """Queues another node's activity report for analysis on this node, the leader."""
         self._worker.receive(decode_report(request))
         return pb.ReportRequestsReply()
 
     async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
+        """Returns the addresses with the most failed sign-ins from this node's counts, without asking the leader."""
         return pb.TellFailingReply(failing=_encode_failures(await self._worker.list_failing_addresses(ask=False)))
 
     def _list_active_lockouts(self) -> list[Lockout]:

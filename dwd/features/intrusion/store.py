@@ -79,6 +79,7 @@ class IntrusionStore:
         return next((_decode_networks(row.body) for row in self._view.records(f"{FAMILIAR}{who}/")), KnownNetworks())
 
     def credential(self, claimed: str) -> Credential | None:
+        """Returns the access key or token with this ID, or None if it is unknown, disabled or expired."""
         if not claimed.isascii():
             return None
         if claimed.startswith(TOKEN_PREFIX):
@@ -86,6 +87,7 @@ class IntrusionStore:
         return _convert_key(self._view.access_key(claimed))
 
     def admins(self) -> Sequence[Credential]:
+        """Returns the usable access keys and tokens of administrators."""
         revision = self._view.revision((Part.USERS, Part.API_TOKENS))
         if self._admins[0] != revision:
             self._admins = (revision, *self._view.admin_credentials(ADMINS_MAX))

@@ -106,6 +106,7 @@ class IntrusionWorker:
         return 0.0 if self._unsent is not None or self.intrusion.activity else self._filter.seconds_to_expiry()
 
     async def work(self) -> Progress:
+        """Drops expired lockouts, sends this node's activity report if it is due, and analyzes received reports."""
         if self._filter.has_expired_lockout():
             self.follow()
         activity = self.intrusion.activity

@@ -77,6 +77,7 @@ class Bootstrapper:
         return 3600.0 if self._meta.has_trail() else 2.0
 
     async def work(self) -> Progress:
+        """Creates the audit group if it does not exist and the metadata version allows it."""
         if not self._meta.has_trail() and self._meta.version(CONTROL_GROUP) >= VERSION:
             await self._create_group()
         return Progress.IDLE

@@ -156,6 +156,7 @@ class RootSigner:
         return (self._due_ms - self._clock.unix_ms()) / 1000 if self.leads() else UNTIL_CHANGE
 
     async def work(self) -> Progress:
+        """On the leader, finishes any key rotation, signs pending Merkle roots, and starts a new root if due."""
         if self.leads() and any(key.last_root is None for key in self._keys.cached_key().former):
             await self.finish_rotation()
         position, now_ms = self._meta.position(AUDIT_GROUP), self._clock.unix_ms()

@@ -67,6 +67,7 @@ class Quota:
         return 0.0 if self._limit else QUIET_SECONDS
 
     async def work(self) -> Progress:
+        """Recomputes whose requests are refused, and publishes or withdraws this node's space shortage."""
         topology = self._meta.view.topology_or_none()
         if topology is None or not self._meta.has_trail():
             return Progress.IDLE

@@ -36,6 +36,7 @@ class Reader:
         self._replicas, self._root_signer, self._keys, self._flush = replicas, root_signer, keys, flush
 
     async def head(self, *, fresh: bool = False) -> Head:
+        """Returns the log's range of records, its last hash, and how far signed roots cover it."""
         head = await (self._read_confirmed_head() if fresh else self._replicas.head())
         return Head(first=head.first, last=head.last, hash=head.hash, roots=head.signed, rooted=head.rooted)
 
@@ -66,6 +67,7 @@ class Reader:
                     raise
 
     async def roots(self, first: int, limit: int) -> tuple[Root, ...]:
+        """Returns up to `limit` verified Merkle roots from the number `first` on."""
         head = await self._replicas.head()
         first = max(first, 1)
         last = min(head.signed, first + limit - 1)
@@ -89,6 +91,7 @@ class Reader:
         return roots[0]
 
     async def root_now(self) -> Root | None:
+        """Flushes this node's events, has all records covered by signed roots, and returns the newest root."""
         await self._flush()
         await self._root_signer.sign_through(await self._replicas.head(fresh=True))
         return await self.root_of((await self._replicas.head()).rooted)
@@ -100,6 +103,7 @@ class Reader:
         return self._keys.cached_key().former
 
     def tag_secret(self) -> bytes:
+        """Returns the secret that authenticates the names of archive objects."""
         return self._keys.cached_key().tag_secret
 
     async def rotate_key(self) -> None:
@@ -114,12 +118,14 @@ class Reader:
         return self._keys.cached_key().private.sign(message)
 
     async def trim(self, root: int) -> None:
+        """Deletes the records covered by the signed roots up to number `root`."""
         if not 1 <= root <= INTEGER_MAX:
             raise InvalidArgument("audit.no_such_root", f"the audit log has no signed root {root}")
         while (await self._replicas.propose(TrimTrail(root=root))).more:
             pass
 
     def leads(self) -> bool:
+        """Returns whether this node leads the audit group."""
         return self._root_signer.leads()
 
     async def _read_confirmed_head(self) -> TrailHead:

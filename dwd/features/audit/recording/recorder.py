@@ -157,11 +157,13 @@ class Recorder:
                     await self._update_marker(self._spool.mark_stopped)
 
     def note(self, event: AuditEvent | bytes) -> None:
+        """Queues an event without waiting, or counts it as lost if the backlog is full."""
         if self._add(event) is None:
             self._backlog.count_lost_event()
             self._count_lost(1, "overflow")
 
     async def record(self, event: AuditEvent | bytes) -> None:
+        """Queues an event and waits until the audit log has it. Raises Unavailable."""
         if self._is_stalled():  # the event stays out of the spool: its caller is about to be refused
             await self._wait_for(self._backlog.batches[0], UNAVAILABLE_SECONDS)
         batch = self._add(event)
@@ -170,6 +172,7 @@ class Recorder:
         await self._wait_for(batch, RECORD_SECONDS)
 
     def available(self) -> bool:
+        """Returns whether the audit group exists and delivery to it is not stalled."""
         return not self._is_stalled() and self._meta.has_trail()
 
     async def flush(self, seconds: float = RECORD_SECONDS) -> None:

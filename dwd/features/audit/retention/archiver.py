@@ -63,6 +63,7 @@ class Archiver:
         self._view, self._clock, self._reconciler, self._expiry = view, clock, reconciler, expiry
 
     async def work(self) -> Progress:
+        """On the leader, runs one step: updates locks, or compares, archives, trims or expires records."""
         if not self._reader.leads() or self._cannot_store_objects():
             return Progress.IDLE
         head, state = await self._reader.head(), self._archive.state()

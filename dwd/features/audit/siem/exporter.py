@@ -80,6 +80,7 @@ class SiemExporter:
         self._worked_ms = clock.unix_ms()
 
     async def work(self) -> Progress:
+        """Starts the due delivery rounds on the leader, and cancels those of changed or removed sinks."""
         self._worked_ms = self._clock.unix_ms()
         sinks = {entry.name: entry for entry in self._store.list_cached()} if self._outbox.leads() else {}
         for name, route in list(self._routes.items()):

@@ -97,6 +97,7 @@ class Archiver:
         self._known: tuple[int, dict[str, tuple[Policy, PolicyCursor]]] = (-1, {})
 
     async def work(self) -> Progress:
+        """On the leader, starts an archiving task for each continuous policy. Cancels obsolete tasks."""
         meta = self._dr.meta
         wanted = (
             await self._list_continuous_policies()

@@ -150,6 +150,7 @@ class BackupWatch:
         _watches.add(self)
 
     async def work(self) -> Progress:
+        """On the leader, refreshes each policy's status, and compares the control state with its backup."""
         dr, statuses = self._dr, []
         try:
             if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(POLICY_KIND):

@@ -40,6 +40,7 @@ class HoldSweeper:
         self._dr, self._cursors, self._policies = dr, policy_cursors(dr), policies(dr)
 
     async def work(self) -> Progress:
+        """On the leader, releases or resizes changelog holds, and removes unneeded bucket keys and cursors."""
         dr, meta = self._dr, self._dr.meta
         if not meta.leads(CONTROL_GROUP):
             return Progress.IDLE

@@ -90,6 +90,7 @@ class BackupVerifyKind:
             )
 
     async def verify(self, job: RunningJob) -> None:
+        """Concludes the job with the summary that its run recorded."""
         last = await verification_records(self._dr, job.arguments["repo"]).find(_get_depth(job.arguments))
         job.conclude(Outcome.SUCCESSFUL + (f": {last.value.summary}" if last and last.value.job == job.id else ""))
 

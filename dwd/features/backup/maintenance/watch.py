@@ -51,6 +51,7 @@ class VerifyWatch:
         _AGE.watch(self._measure_ages)
 
     async def work(self) -> Progress:
+        """On the leader, refreshes each repository's maintenance status, and logs new alarms."""
         dr, seen = self._dr, []
         if dr.meta.leads(CONTROL_GROUP) and dr.meta.view.has_records(REPO_KIND):
             async for repo in repos(dr).each():

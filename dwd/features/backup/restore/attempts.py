@@ -147,6 +147,7 @@ class AttemptSweeper:
         self._dr = dr
 
     async def work(self) -> Progress:
+        """On the leader, closes the trackers of ended jobs, and limits and expires unfinished restores."""
         dr = self._dr
         if not dr.meta.leads(CONTROL_GROUP) or not dr.meta.view.has_records(KIND):
             return Progress.IDLE

@@ -58,6 +58,7 @@ class BootstrapWorker:
         return 0.25 if self._spec else 3600.0
 
     async def work(self) -> Progress:
+        """Marks the initial restore as pending, and starts its job once enough nodes have joined."""
         dr, spec = self._dr, self._spec
         if spec is None or (self._announced and self._count_nodes() < spec.nodes):
             return Progress.IDLE

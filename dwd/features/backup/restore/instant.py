@@ -155,6 +155,7 @@ class _BackupSource:
         self.name = item.slot.name
 
     async def describe(self) -> tuple[Content, bytes | None]:
+        """Returns the version's metadata and any inline data, encrypted with this cluster's keys."""
         return encrypt_for_cluster(self._source, self._row, self._item)
 
     @cached_property

@@ -199,6 +199,7 @@ class _ScannedBody(_InspectedBody):
         self._scanner, self._threads, self._part = scanner, threads, part
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        """Yields the body's chunks. Raises PermissionDenied on finding a card number."""
         scanner, loop, on_loop = self._scanner, asyncio.get_running_loop(), 0
         if self._part:
             scanner.mark_gap()
@@ -222,6 +223,7 @@ class _SampledBody(_InspectedBody):
         self._submit_sample = offer
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
+        """Yields the body's chunks, and then submits its first bytes to the detectors of sensitive data."""
         sample = bytearray()
         async with aclosing(self._body.chunks()) as chunks:
             async for chunk in chunks:

@@ -48,6 +48,7 @@ class EndedProtections:
         self._searched = 0
 
     async def work(self) -> Progress:
+        """On the leader, copies the next page of events about ended protections to the audit log."""
         view = self._meta.view
         if not self._meta.leads(CONTROL_GROUP) or view.topology_or_none() is None:
             return Progress.IDLE

@@ -86,6 +86,7 @@ class Sessions:
                 await self._save(subject)
 
     async def work(self) -> Progress:
+        """Saves the recent activity of each session whose stored time is due for an update."""
         for subject in list(self._unsaved):
             if self._clock.unix_ms() - self._saved_use_ms(subject) >= self.limit_ms // WRITES_PER_LIMIT:
                 await self._save(subject)

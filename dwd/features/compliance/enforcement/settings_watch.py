@@ -77,6 +77,7 @@ class SettingsWatch:
         self._clock, self._repairs, self._own_violations = clock, repairs, own_violations
 
     async def work(self) -> Progress:
+        """Reports this node's edited settings and violations. The leader also advances the baseline."""
         view = self._meta.view
         if is_sealed := view.has_records(KIND):
             expected, _ = self.look()

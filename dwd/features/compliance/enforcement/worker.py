@@ -46,6 +46,7 @@ class ComplianceWorker:
         self._swept_ms = 0
 
     async def work(self) -> Progress:
+        """On the leader, assesses or closes one scope. Each pass over the scopes begins by recounting violations."""
         view = self._meta.view
         if not self._meta.leads(CONTROL_GROUP) or not (
             get_enabled_frameworks(view).scopes or view.has_records(STATUSES)

@@ -304,6 +304,7 @@ class ReviewWatch:
         self._reviews, self._meta, self._clock, self._cluster = reviews, meta, clock, cluster
 
     async def work(self) -> Progress:
+        """On the leader, expires the undecided access of an overdue review."""
         if self._meta.leads(CONTROL_GROUP):
             now_ms = self._clock.unix_ms()
             if any(
@@ -314,6 +315,7 @@ class ReviewWatch:
         return Progress.IDLE
 
     async def probe(self, _scope: Scope) -> CheckFinding | None:
+        """Returns a finding unless access is reviewed on time."""
         interval_ms = REVIEW_INTERVAL.effective_value(self._meta.view.topology()) * 1000
         return check_review_schedule(self._reviews.list_local(), interval_ms=interval_ms, now_ms=self._clock.unix_ms())
 

@@ -71,15 +71,19 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return await read_local_traffic(self._context)
 
     async def GetPiece(self, request: pb.GetPieceRequest, context: Context) -> pb.Piece:
+        """Returns one of a node's files for a support bundle."""
         return await bundle_files.fetch_bundle_file(self._context, self._resolve_node(request.node), request.name)
 
     async def MeasurePart(self, request: pb.MeasurePartRequest, context: Context) -> pb.MeasurePartReply:
+        """Runs one benchmark, such as that of the disks, on the requested node."""
         return await self._measurer.measure(self._resolve_node(request.node), request.part)
 
     async def ShowLinks(self, request: pb.ShowLinksRequest, context: Context) -> pb.ShowLinksReply:
+        """Returns the results of every node's connection tests."""
         return await links.collect_links(self._context)
 
     async def GetLinks(self, request: pb.GetLinksRequest, context: Context) -> pb.NodeLinks:
+        """Tests the connections from this node alone to its peers."""
         return await links.probe_local_links(self._context)
 
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:

@@ -22,6 +22,7 @@ class Corruption:
     """The scenario that corrupts fragments, and checks that they are found and repaired."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Returns the drill's plan, which leaves the real cluster untouched."""
         del spec
         does = (
             f"on a scratch node with 3 devices and test objects, one byte is corrupted in each of {DAMAGED} fragments"
@@ -29,6 +30,7 @@ class Corruption:
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=2 * DAEMON_BYTES)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Corrupts fragments on a scratch node, and checks that a scrub finds them and they are repaired."""
         await drill.job.report(blocker="a scratch cluster")
         await scratch.up("--nodes", "1", "--devices", "3")
         await scratch.dwctl("bucket", "create", BUCKET, "--profile", "rs-2-1")

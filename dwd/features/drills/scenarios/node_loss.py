@@ -25,11 +25,13 @@ class KilledNode:
     """The scenario that kills a scratch node and rebuilds its data."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Returns the drill's plan, which leaves the real cluster untouched."""
         del spec
         does = "in a scratch cluster of 3 nodes with test objects, one node is killed and its data is rebuilt"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Kills and removes a scratch node, and checks that objects stay readable and regain their redundancy."""
         await drill.job.report(blocker="a scratch cluster")
         await scratch.up("--nodes", "3")
         await scratch.dwctl("bucket", "create", BUCKET, "--profile", "replica-2")
@@ -65,6 +67,7 @@ class DrainedNode:
         self._dr = dr
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Returns the drill's plan. Raises SafetyRefused if a node is already out of service."""
         for row in self._dr.meta.view.topology().nodes:
             if row.standing is not NodeStanding.ACTIVE:
                 message = f"node {row.name} is already out of service"
@@ -81,6 +84,7 @@ class DrainedNode:
         return DrillPlan(scope=(does, *plan.lines, *plan.warnings))
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Drains a node of the real cluster, and verifies redundancy without it."""
         del scratch
         dr, job = self._dr, drill.job
         node = resolve_node(dr.meta.view.topology(), drill.spec.node)

@@ -26,6 +26,7 @@ class QuorumLoss:
         self._dr = dr
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Returns the plan for a scratch cluster that holds test objects or a restored backup."""
         holds, repo, size = "it contains only test objects; pass --repo to use a copy of this cluster", "", 0
         if spec.repo or spec.policy:
             repo, size = await plan_restore_source(self._dr, spec)
@@ -34,6 +35,7 @@ class QuorumLoss:
         return DrillPlan(scope=(does, holds, UNTOUCHED), scratch_bytes=3 * (DAEMON_BYTES + size), repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Makes a scratch cluster lose its quorum, and recovers it from a voter that lags behind."""
         await drill.job.report(blocker="a scratch cluster")
         if drill.spec.repo:
             await restore_into(drill, scratch, nodes=3)

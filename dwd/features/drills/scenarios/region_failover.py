@@ -47,11 +47,13 @@ class CutRegion:
     """The scenario that isolates a region of a temporary federation, fails it over, and fails it back."""
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Returns the drill's plan, which leaves the real federation untouched."""
         del spec
         does = "in a scratch federation of 2 regions and a witness, one region is isolated, failed over and failed back"
         return DrillPlan(scope=(does, UNTOUCHED), scratch_bytes=3 * DAEMON_BYTES)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Isolates one region of a scratch federation, and fails it over and back."""
         await drill.job.report(blocker="a scratch federation")
         await scratch.up("--regions", "east,west,witness", "--witness", "witness", "--nodes", "1")
         await scratch.dwctl("bucket", "create", BUCKET, region="east")
@@ -139,6 +141,7 @@ class PlannedMove:
         self._dr, self._failover = dr, failover
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Returns the drill's plan. Raises SafetyRefused if the region is the local one."""
         matrix = await self._failover.read_health_matrix()
         own = matrix.federation.own.name
         if spec.region == own:
@@ -157,6 +160,7 @@ class PlannedMove:
         return DrillPlan(scope=(does, *plan.lines, f"during the failback, {own} pauses writes in the same way"))
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Fails a real region over and back, and measures the outage that a local client sees."""
         del scratch
         own, canaries = (await self._failover.read_health_matrix()).federation.own.name, Canaries(self._dr)
 

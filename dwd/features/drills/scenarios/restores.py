@@ -34,6 +34,7 @@ class Restore:
         self._dr = dr
 
     async def outline(self, spec: DrillSpec) -> DrillPlan:
+        """Chooses the repository to restore from, and returns the drill's plan."""
         repo, size = await plan_restore_source(self._dr, spec)
         what, key = "the newest backup", "the key stored in this cluster"
         if spec.scenario == KEY_LOSS:
@@ -48,6 +49,7 @@ class Restore:
         return DrillPlan(scope=scope, scratch_bytes=DAEMON_BYTES + size, repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
+        """Restores a backup into a scratch cluster, and checks its canaries and that it accepts writes."""
         drill.start_rto_clock()
         target = parse_at(drill.spec.at)
         disaster_ms = stamp_ms(target) if target else self._dr.clock.unix_ms()

@@ -32,9 +32,11 @@ class LockoutTrial:
         run_to_completion(self._guessing.analyze(round_, Failures(address=address, count=1, keys={self._canary: 1})))
 
     def credential(self, claimed: str) -> Credential | None:
+        """Returns a made-up credential for the self-test's key."""
         return Credential(who=f"canary/{claimed}", created_ms=0)
 
     def admins(self) -> Sequence[Credential]:
+        """Returns no administrators, so that the self-test's key never counts as the last one."""
         return ()
 
     def owner(self, bucket: str) -> str:  # noqa: ARG002 - the port names it

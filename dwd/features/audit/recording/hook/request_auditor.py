@@ -183,6 +183,7 @@ class RequestAuditor:
             self._audit.note(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
 
     async def work(self) -> Progress:
+        """Records the refusal counts and forgets the key uses seen, each when its period ends."""
         now = self._clock.monotonic()
         if now - self._refusals_since >= REFUSALS_SECONDS:
             self.close_period()

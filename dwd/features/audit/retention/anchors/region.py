@@ -52,6 +52,7 @@ class RegionAnchor:
     restarts: int = 0
 
     async def deposit(self, root: Root) -> None:
+        """Sends the other region the roots up to `root`. Raises Conflict if its chain differs from this log's."""
         held = await self._submit_roots(())
         while held.number < root.number:
             count = min(ROOTS_A_REQUEST, root.number - held.number)
@@ -60,6 +61,7 @@ class RegionAnchor:
             raise _make_fork_error(held.number)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        """Yields the number and digest of the newest root that the other region stores, if any."""
         if (held := await self._submit_roots(())).number:
             yield held.number, held.digest
 

@@ -120,6 +120,7 @@ class Anchors:
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]
 
     async def work(self) -> Progress:
+        """On the leader, sends the newest root to lagging anchors, and extends the locks on other remote anchors."""
         anchors = self.list_cached_anchors() if self._reader.leads() else ()
         self._waiting_since_ms = {record.name: await self._find_lag_start(record.value) for record in anchors}
         if late := [record for record in anchors if self._waiting_since_ms[record.name] is not None]:

@@ -39,6 +39,7 @@ class RemoteAnchor:
     restarts: int = 0
 
     async def deposit(self, root: Root) -> None:
+        """Stores the root as a locked object. Raises InvalidArgument if the bucket has no object lock."""
         bucket, folder = await self._open()
         if not await bucket.has_object_lock():
             hint = "use a bucket that was created with object lock enabled"
@@ -48,6 +49,7 @@ class RemoteAnchor:
         await bucket.set_retention(key, self.locked_until())
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        """Yields the number and digest of each stored root, parsed from the object keys."""
         bucket, folder = await self._open()
         async with aclosing(bucket.iter_version_keys(folder)) as keys:
             async for key in keys:

@@ -41,6 +41,7 @@ class TimestampAnchor:
     archive: Archive
 
     async def deposit(self, root: Root) -> None:
+        """Has the authority timestamp the root, and stores the verified response in the audit archive."""
         _check_url(self.url)
         trusted = _parse_certificates(self.authority)
         request, nonce = await asyncio.to_thread(_build_request, root)
@@ -49,6 +50,7 @@ class TimestampAnchor:
         await self.archive.put((await self.archive.open()).value, self.folder + file_stem(root), "tsr", answer)
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
+        """Verifies each archived timestamp, and yields the number and digest of its root."""
         trusted = _parse_certificates(self.authority)
         async with aclosing(self.archive.iter_objects(self.folder)) as entries:
             async for entry in entries:

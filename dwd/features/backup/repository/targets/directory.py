@@ -88,12 +88,15 @@ class DirectoryTarget:
         await self._call("deleting", path, remove)
 
     async def can_retain(self) -> bool:
+        """Returns False, because a directory has no object lock."""
         return False
 
     async def retain(self, path: str, until_unix_ms: int) -> None:  # noqa: ARG002 - no time can be promised
+        """Raises InvalidArgument, because a directory has no object lock."""
         raise _make_no_lock_error(path)
 
     async def hold(self, path: str, *, held: bool) -> None:  # noqa: ARG002 - neither can be done
+        """Raises InvalidArgument, because a directory has no legal holds."""
         raise _make_no_lock_error(path)
 
     async def _list_paths(self, folder: str, after: str, done: str) -> list[str]:

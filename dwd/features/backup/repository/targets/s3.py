@@ -119,14 +119,17 @@ class S3Target:
                 )
 
     async def can_retain(self) -> bool:
+        """Returns whether the bucket has object lock."""
         async with self._request(""):
             return await self._bucket.has_object_lock()
 
     async def retain(self, path: str, until_unix_ms: int) -> None:
+        """Locks the file against deletion until the given time."""
         async with self._request(path) as key:
             await self._bucket.set_retention(key, until_unix_ms)
 
     async def hold(self, path: str, *, held: bool) -> None:
+        """Sets or lifts the legal hold on the file."""
         async with self._request(path) as key:
             await self._bucket.set_legal_hold(key, held=held)
 

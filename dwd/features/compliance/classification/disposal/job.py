@@ -114,6 +114,7 @@ class DisposalKind:
             raise
 
     async def verify(self, job: RunningJob) -> None:
+        """Removes the job's inventory, and concludes the job with a summary of its certificate."""
         certificate = await self._certificates().require(job_name(job.id))
         statement = from_json(Statement, certificate.file)
         await self.cancelled(job)

@@ -38,6 +38,7 @@ class SampledCheck:
     run_probe: Callable[[Scope], Awaitable[CheckFinding | None]] | None = None
 
     async def probe(self, scope: Scope) -> CheckFinding | None:
+        """Looks for a violation, or returns None if the check has no probe."""
         return await self.run_probe(scope) if self.run_probe else None
 
     async def self_test(self, scope: Scope) -> str:
