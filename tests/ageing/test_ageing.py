@@ -20,7 +20,7 @@ from tests.power_loss.ledger import Content
 
 SIZE, GROWN = Counter(part=100), Counter(part=121)
 YOUNG = Footprint(ideal_bytes=100, device_bytes=125, memory=SIZE, metadata_files=SIZE, tables=SIZE, idle_calls=SIZE)
-RUN_SECONDS_MAX = 90 * 60
+RUN_SECONDS_MAX, CLEANUP_SECONDS_MAX = 70 * 60, 10 * 60
 KEY, CONTENT = "object-000000", Content(seed=1, size=10)
 
 
@@ -29,7 +29,8 @@ KEY, CONTENT = "object-000000", Content(seed=1, size=10)
 def test_store_survives_400_days_with_every_accident(nodes: str) -> None:
     if missing := find_missing():
         pytest.skip(f"this needs {', '.join(missing)}")
-    faulthandler.cancel_dump_traceback_later()  # a healthy run can outlast the campaign's limit for one test
+    # A healthy run can outlast the campaign's limit for one test. This replaces that limit.
+    faulthandler.dump_traceback_later(RUN_SECONDS_MAX + CLEANUP_SECONDS_MAX, exit=True, file=sys.__stderr__)
     with subprocess.Popen([sys.executable, "-m", "tests.ageing.run", "--nodes", nodes]) as run:
         try:
             assert run.wait(RUN_SECONDS_MAX) == 0
