@@ -80,6 +80,11 @@ async def test_form_that_is_refused_stores_nothing(
     assert (await s3.call("GET", "/bkt/k")).status == 404
 
 
+async def test_form_is_stored_when_it_fits_all_size_ranges(s3: Gateway) -> None:
+    fields = signed({"key": "k"}, ["content-length-range", 0, 7], ["content-length-range", 7, 30])
+    assert (await post(s3, fields, b"content")).status == 204
+
+
 TAGGED = "<Tagging><TagSet><Tag><Key>class</Key><Value>{}</Value></Tag></TagSet></Tagging>"
 
 
