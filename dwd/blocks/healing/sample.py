@@ -50,7 +50,7 @@ Verification holds two sets of fragments: the fetched ones and the re-encoded on
 
 _SAMPLED = metrics.counter(
     "dwd.blocks.sampled",
-    "Sampled blocks decoded end to end, by outcome",
+    "Blocks sampled for end-to-end verification, by outcome",
     "{block}",
     labels=("outcome",),
     needed_by=Audience.AUDITORS,
@@ -94,6 +94,7 @@ class SampleWorker:
         return min(self._next_at.values(), default=math.inf) - self._clock.monotonic()
 
     async def work(self) -> Progress:
+        """Verifies one random block in each shard whose next sample is due."""
         now = self._clock.monotonic()
         interval = self._period_days() * DAY_SECONDS / SAMPLES_A_PASS
         groups = self._catalogue.groups()
