@@ -26,6 +26,7 @@ class FormerNameLoader(SourceFileLoader):
     """Loads a module, and adds aliases for the names that its members had in earlier releases."""
 
     def exec_module(self, module: ModuleType) -> None:
+        """Runs the module, and then adds aliases for its names that were moved or renamed."""
         super().exec_module(module)
         if module.__name__ in _list_modules_with_moved_names():
             _offer_moved_names(module, module.__name__)

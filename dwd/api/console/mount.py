@@ -19,6 +19,7 @@ class Console:
         self._site: Mount | None = None
 
     async def answer(self, incoming: MountRequest) -> Reply:
+        """Handles an HTTP request, loading the console first if this is its first request."""
         async with self._loading:
             if self._site is None:
                 self._site = await asyncio.to_thread(self._load)

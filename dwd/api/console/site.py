@@ -88,6 +88,7 @@ class Site:
         return replace(reply, headers={**browsers.HEADERS, **reply.headers})
 
     async def close(self) -> None:
+        """Ends the event streams of open pages."""
         await self.live.close()
 
     def _find_session(self, incoming: MountRequest) -> Session | None:

@@ -53,6 +53,7 @@ class ControlTokens:
         self._policies = PolicyReader(view)
 
     async def find(self, token: str, *, fresh: bool) -> tuple[ApiTokenRow | None, UserRow | None]:
+        """Returns a token and its user from the local replica. With `fresh`, the replica must be up to date."""
         if fresh and not self._freshness.is_fresh():
             await self._freshness.ensure()
         row = self._view.api_token(token)
@@ -62,6 +63,7 @@ class ControlTokens:
         return row, user
 
     async def rights_of(self, user: str) -> Rights | None:
+        """Returns the user's policies, according to the local replica."""
         return await self._policies.build_user_rights(self._view.iam_attributes(Entity.USER, user))
 
 

@@ -82,6 +82,7 @@ class AccessLogs:
 
     @property
     def idle_seconds(self) -> float:
+        """How long the worker sleeps before it checks again for lines that are due."""
         remaining = min(self._due.values()) - self._clock.monotonic() if self._due else self._keep_seconds
         return max(0.0, min(remaining, LOOK_SECONDS))
 

@@ -138,6 +138,7 @@ class Handler(ABC, Generic[E]):
         return wanted.model_copy(update={"enabled": False})
 
     def list_references(self, _name: str, _entry: E, /) -> Iterable[Reference]:
+        """Returns the other entries, such as policies or users, that must exist for this entry to be valid."""
         return ()
 
     def refer_to_bucket(self, field_name: str, bucket: str) -> Reference:

@@ -57,6 +57,7 @@ class EntityHandler(Handler[E]):
     def decode(self, attributes: Attributes) -> E: ...
 
     async def read(self) -> dict[str, E]:
+        """Returns the stored entities of this kind by name, and records which names are in use."""
         self._names = set(self.view.iam_names(self.entity))
         stored = ((name, self.view.iam_attributes(self.entity, name)) for name in sorted(self._names))
         entries = ((name, self.decode(attributes)) for name, attributes in stored if attributes)
@@ -79,6 +80,7 @@ class PolicyHandler(EntityHandler[PolicyEntry]):
         return PolicyEntry.model_validate({"document": attributes[entities.DOCUMENT]})
 
     async def plan_put(self, name: str, wanted: PolicyEntry, _current: PolicyEntry | None) -> list[Call]:
+        """Validates the policy, and returns the call that stores it. Built-in policies cannot be replaced."""
         self.check_name(name)
         if name in entities.BUILT_IN_POLICIES:
             raise InvalidArgument("iam.built_in", f"policy {name} is built in", hint="choose another name")
@@ -98,6 +100,7 @@ class GroupHandler(EntityHandler[GroupEntry]):
         return refer_to_policies(entry.policies)
 
     async def plan_put(self, name: str, wanted: GroupEntry, current: GroupEntry | None) -> list[Call]:
+        """Returns the calls that create the group, or attach and detach its policies."""
         self.check_name(name)
         links = plan_links(Entity.GROUP, name, Entity.POLICY, wanted.policies, current.policies if current else ())
         return links if current else [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies})]
@@ -118,6 +121,7 @@ class RoleHandler(EntityHandler[RoleEntry]):
         )
 
     def normalize(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> RoleEntry:
+        """Fills in the default session length, and keeps a disabled role disabled unless the file enables it."""
         wanted = self.keep_disabled(name, wanted, current)
         return wanted.model_copy(update={"seconds_max": wanted.seconds_max or SECONDS_DEFAULT})
 
@@ -127,6 +131,7 @@ class RoleHandler(EntityHandler[RoleEntry]):
             yield Reference("provider", "providers", entry.provider)
 
     async def plan_put(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> list[Call]:
+        """Returns the calls that create or update the role. Its provider cannot change."""
         self.check_name(name)
         if bool(wanted.provider) != bool(wanted.claims):
             message = "a provider and conditions on its claims are required together"

@@ -61,6 +61,7 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
         return super().normalize(name, wanted, current if is_same else None)
 
     async def plan_put(self, name: str, wanted: NamedKeyEntry, current: NamedKeyEntry | None) -> list[Call]:
+        """Returns the calls that create, enable or disable the key, or change its Vault settings."""
         check_plain_name(name)
         reserve_name(self._names, name, NAMED_KEYS_MAX, "named keys")
         calls, before = [], current or NamedKeyEntry()
@@ -78,6 +79,7 @@ class NamedKeyHandler(Handler[NamedKeyEntry]):
         return calls
 
     async def plan_removal(self, _name: str, _current: NamedKeyEntry) -> list[Call]:
+        """Returns no calls, because applying a file never removes a named key."""
         return []
 
     async def _plan_vault(self, name: str, entry: VaultEntry, secret: str) -> Call:

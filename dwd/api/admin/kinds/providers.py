@@ -43,6 +43,7 @@ class ProviderHandler(EntityHandler[ProviderEntry]):
         )
 
     async def plan_put(self, name: str, wanted: ProviderEntry, current: ProviderEntry | None) -> list[Call]:
+        """Returns the call that stores the provider. Refuses a change that would end single sign-on through it."""
         self.check_name(name)
         ends_sign_on = current and (wanted.issuer != current.issuer or wanted.key_set)
         if ends_sign_on and name in SingleSignOn(self.context).providers():
@@ -58,6 +59,7 @@ class SignOnHandler(Handler[SignOnEntry]):
     model, read_method = SignOnEntry, "Iam/ListOidcProviders"
 
     async def read(self) -> dict[str, SignOnEntry]:
+        """Returns the single sign-on settings by provider name, including the client secrets."""
         sign_on = SingleSignOn(self.context)
         return {
             provider.name: SignOnEntry(
@@ -73,6 +75,7 @@ class SignOnHandler(Handler[SignOnEntry]):
         return [Reference("", "providers", name)]
 
     async def plan_put(self, name: str, wanted: SignOnEntry, _current: SignOnEntry | None) -> list[Call]:
+        """Validates the settings, and returns the call that enables single sign-on through the provider."""
         check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes))
         planned = self.planned.get("providers", {}).get(name)
         if planned.key_set if planned else self.view.iam_attributes(Entity.PROVIDER, name).get(KEYS):
@@ -84,4 +87,5 @@ class SignOnHandler(Handler[SignOnEntry]):
         return [Call("Iam/SetSignOn", {"name": name, **dict(wanted), "client_secret": secret})]
 
     async def plan_removal(self, name: str, _current: SignOnEntry) -> list[Call]:
+        """Returns the call that disables single sign-on through the provider."""
         return [Call("Iam/SetSignOn", {"name": name})]

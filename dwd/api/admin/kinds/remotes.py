@@ -33,6 +33,7 @@ class RemoteHandler(Handler[RemoteEntry]):
     model, read_method = RemoteEntry, "Remotes/ListRemotes"
 
     async def read(self) -> dict[str, RemoteEntry]:
+        """Returns the remotes by name, with their decrypted credentials."""
         ring, entries = self.context.keyring().for_purpose(PURPOSE), {}
         for row in await remotes.list_remotes(self.context):
             secret, token = decrypt_remote_keys(ring, row.name, row.sealed_keys) if row.sealed_keys else ("", "")
@@ -86,5 +87,6 @@ class RemoteHandler(Handler[RemoteEntry]):
         return [Call("Remotes/SetRemote", fields)]
 
     async def plan_removal(self, name: str, _current: RemoteEntry) -> list[Call]:
+        """Returns the call that removes the remote, after checking that none of its tiers is in use."""
         _ = await require_unused_tiers(self.context, name)
         return [Call("Remotes/RemoveRemote", {"name": name})]

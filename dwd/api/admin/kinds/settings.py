@@ -55,6 +55,7 @@ class SettingHandler(Handler[str]):
     of_buckets = False
 
     async def read(self) -> dict[str, str]:
+        """Returns the stored settings by NAME or NAME@SCOPE. Skips unknown settings and scopes."""
         topology, entries = self.view.topology(), {}
         for row in topology.settings:
             name, scope = split_key(row.name)
@@ -71,17 +72,20 @@ class SettingHandler(Handler[str]):
         return entries
 
     def normalize(self, name: str, wanted: str, _current: str | None) -> str:
+        """Rewrites the value in the form that `read` returns, so that equal values compare equal."""
         if tier := _find_remote_tier(name, wanted):
             return _REMOTE + tier
         return _format_value(self._parse_scoped_name(name)[0], wanted)
 
     def list_references(self, name: str, entry: str) -> Iterable[Reference]:
+        """Yields the bucket in the setting's scope and the remote in its value, if any."""
         if bucket := name.partition("@bucket/")[2]:
             yield self.refer_to_bucket("", bucket)
         if tier := _find_remote_tier(name, entry):
             yield Reference("", "remotes", parse_remote_tier(tier).remote)
 
     async def plan_put(self, name: str, wanted: str, _current: str | None) -> list[Call]:
+        """Returns the calls that change the setting, or that assign a remote tier to a storage class."""
         if tier := _find_remote_tier(name, wanted):
             await self._check_reachable(parse_remote_tier(tier))
             return [
@@ -90,6 +94,7 @@ class SettingHandler(Handler[str]):
         return self._plan_change(name, wanted)
 
     async def plan_removal(self, name: str, _current: str) -> list[Call]:
+        """Returns the calls that unset the setting."""
         return self._plan_change(name, None)
 
     async def combine(self, calls: list[Call]) -> list[Call]:

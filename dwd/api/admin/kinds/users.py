@@ -88,6 +88,7 @@ class UserHandler(Handler[UserEntry]):
     _oldest_admin = ""
 
     async def read(self) -> dict[str, UserEntry]:
+        """Returns the users by name, except those that the cluster manages itself."""
         rows, more = list[UserRow](), True
         while more:
             query = ListUsers(after=rows[-1].name if rows else "", limit=users.PAGE)
@@ -111,6 +112,7 @@ class UserHandler(Handler[UserEntry]):
         yield from (Reference("roles", "roles", role) for role in entry.roles)
 
     async def plan_put(self, name: str, wanted: UserEntry, current: UserEntry | None) -> list[Call]:
+        """Returns the calls that create or update the user, with their policies, groups, roles and quotas."""
         calls = []
         if current is None:
             users.USER_NAME.check(name)
@@ -134,6 +136,7 @@ class UserHandler(Handler[UserEntry]):
         return calls + (update + links if current.enabled else links + update)
 
     async def plan_removal(self, name: str, _current: UserEntry) -> list[Call]:
+        """Returns the call that deletes the user. The oldest administrator is never deleted."""
         return [] if name == self._oldest_admin else [Call("Admin/DeleteUser", {"name": name})]
 
     def _validate_change(self, wanted: UserEntry, current: UserEntry) -> None:
@@ -170,6 +173,7 @@ class KeyHandler(Handler[KeyEntry]):
     model, read_method = KeyEntry, "Iam/GetAccessKey"
 
     async def read(self) -> dict[str, KeyEntry]:
+        """Returns the access keys by ID with their secrets, except the internal keys of STS."""
         ids, more = list[str](), True
         while more:
             query = ListBoxes(kind=BoxKind.ACCESS_KEY, after=ids[-1] if ids else "")
@@ -185,6 +189,7 @@ class KeyHandler(Handler[KeyEntry]):
         return keys
 
     def normalize(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry:
+        """Rounds the expiry down to milliseconds, as it is stored, and then applies the default normalization."""
         if wanted.expires:
             wanted = wanted.model_copy(update={"expires": _decode_time((wanted.expires - _EPOCH) // _MILLISECOND)})
         return super().normalize(name, wanted, current)
@@ -193,6 +198,7 @@ class KeyHandler(Handler[KeyEntry]):
         return [Reference("user", "users", entry.user)]
 
     async def plan_put(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> list[Call]:
+        """Returns the calls that import a new access key. An existing key can only be enabled or disabled."""
         switch = Call("Admin/SetAccessKey", {"id": name, "enabled": wanted.enabled})
         if current is not None:
             hint = "add a key with another id, and remove this one once it is unused"

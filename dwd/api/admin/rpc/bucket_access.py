@@ -75,9 +75,11 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         return reply
 
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
+        """Returns whether new buckets get S3's classic access defaults."""
         return pb.NewBuckets(classic=CLASSIC_BUCKETS.effective_value(self._context.meta.view.topology()))
 
     async def SetNewBuckets(self, request: pb.NewBuckets, context: Context) -> pb.NewBuckets:
+        """Sets whether new buckets get S3's classic access defaults."""
         requested = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
         await change(self._context, [requested], by=str(peer_of(context)))
         return request

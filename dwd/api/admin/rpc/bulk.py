@@ -90,6 +90,7 @@ class BulkServicer(Servicer, bulk_pb2_grpc.BulkServicer):
                 return pb.GetPartSizesReply(sizes=sizes if sum(sizes) == attributes.object.size else ())
 
     async def OpenUpload(self, request: pb.OpenUploadRequest, context: Context) -> pb.OpenUploadReply:
+        """Resumes this service's unfinished multipart upload of the key, or starts a new one."""
         bucket, deadline = self._open_bucket(request.bucket), self._context.deadline()
         _ = await self._context.objects.bucket(OPERATOR, request.bucket, deadline=deadline)
         query = ListUploads(bucket=request.bucket, prefix=request.key)

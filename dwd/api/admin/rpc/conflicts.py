@@ -91,6 +91,7 @@ class ConflictsServicer(Servicer, conflicts_pb2_grpc.ConflictsServicer):
     async def GetConflictSide(
         self, request: pb.GetConflictSideRequest, context: Context
     ) -> AsyncIterator[admin_pb2.GetObjectReply]:
+        """Streams the content of the current or the conflicting version."""
         _, row = await self._read_bucket(request.bucket)
         record = await self._find_conflict(row, request.key, request.id)
         side = record.current_object if request.current else record.loser_row

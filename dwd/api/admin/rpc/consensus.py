@@ -58,6 +58,7 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         return recovery.list_recoveries(self._context)
 
     async def TellEpoch(self, request: pb.TellEpochRequest, context: Context) -> pb.TellEpochReply:
+        """Returns this node's recovery epoch and the certificate authorities that it trusts."""
         topology = self._context.meta.view.topology_or_none()
         authorities = b"" if topology is None else build_ca_bundle(topology.authorities())
         stale = not self._context.meta.freshness.is_fresh()
@@ -66,13 +67,16 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         )
 
     async def Inspect(self, request: pb.InspectRequest, context: Context) -> pb.InspectReply:
+        """Reports this node's Raft replicas and saved recovery orders, for planning a recovery."""
         return recovery.report_recovery_state(self._context)
 
     async def PrepareRecovery(self, request: pb.PrepareRecoveryRequest, context: Context) -> pb.PrepareRecoveryReply:
+        """Saves a recovery order on this node without executing it."""
         await self._context.recovery.prepare(decode_order(request.order))
         return pb.PrepareRecoveryReply()
 
     async def CommitRecovery(self, request: pb.CommitRecoveryRequest, context: Context) -> pb.CommitRecoveryReply:
+        """Executes the recovery order that `PrepareRecovery` saved on this node."""
         await recovery.execute_saved_order(self._context, request.epoch)
         return pb.CommitRecoveryReply()
 

@@ -35,6 +35,7 @@ class DevicesServicer(Servicer, devices_pb2_grpc.DevicesServicer):
         return pb.SetScrubPeriodReply(days=PERIOD_DAYS.effective_value(self._context.meta.view.topology()))
 
     async def OrderScrub(self, request: pb.OrderScrubRequest, context: Context) -> pb.ListDevicesReply:
+        """Requests or cancels a scrub of this node's devices, and lists those devices."""
         scrub = self._context.scrub
         if request.cancel:
             await scrub.drop_order(request.order)

@@ -33,6 +33,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         )
 
     async def ShowReadiness(self, request: pb.ShowReadinessRequest, context: Context) -> pb.ShowReadinessReply:
+        """Lists what each data region would lack after a failover."""
         if (monitor := self._context.regions.failover.readiness) is None:
             raise InvariantViolation("the node has no readiness monitor")
         report = await monitor.check(request.source, request.target)
@@ -71,6 +72,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         return self._describe_auto_failover(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
+        """Lets a draining region accept writes again. With `force`, waives a fenced region's refused changes."""
         failover = self._context.regions.failover
         if (
             request.force

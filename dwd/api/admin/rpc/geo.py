@@ -86,6 +86,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return reply
 
     async def KeyLag(self, request: pb.GeoSelection, context: Context) -> pb.GeoChanges:
+        """Lists the replication state of one key's versions in each peer region."""
         meta, bucket, deadline = self._context.meta, request.bucket, self._context.deadline()
         if not bucket or not request.key:
             raise InvalidArgument("geo.selection", "a bucket and a key are required")
@@ -128,9 +129,11 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
         return reply
 
     async def VerifyRegions(self, request: pb.CompareRegionsRequest, context: Context) -> pb.CompareRegionsReply:
+        """Compares the next batch of objects with a peer region, without repairing differences."""
         return await self._compare_next_batch(request, mend=False)
 
     async def SyncRegions(self, request: pb.CompareRegionsRequest, context: Context) -> pb.CompareRegionsReply:
+        """Compares the next batch of objects with a peer region, and repairs the differences."""
         return await self._compare_next_batch(request, mend=True)
 
     async def GetBandwidth(self, request: pb.GetBandwidthRequest, context: Context) -> pb.BandwidthReply:

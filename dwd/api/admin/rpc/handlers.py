@@ -32,6 +32,7 @@ class AdminHandlers(grpc.GenericRpcHandler):
         server.add_generic_rpc_handlers((self,))
 
     def service(self, handler_call_details: grpc.HandlerCallDetails) -> grpc.RpcMethodHandler[Any, Any] | None:
+        """Returns the gRPC handler for a call, or None if the method is not part of the admin API."""
         if handler_call_details.method not in METHODS:
             return None
         method = handler_call_details.method.removeprefix(PREFIX)

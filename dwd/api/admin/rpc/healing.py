@@ -45,6 +45,7 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         return await fetch_heal_status(self._context)
 
     async def BucketHolding(self, request: pb.BucketHoldingRequest, context: Context) -> pb.BucketHoldingReply:
+        """Reports how many device losses a bucket's blocks can survive."""
         own = local_redundancy(self._context, request.bucket)
         if request.local:
             return own
@@ -85,6 +86,7 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         return reply
 
     async def SetHealing(self, request: pb.SetHealingRequest, context: Context) -> pb.SetHealingReply:
+        """Sets the repair pace and the objective for how long a block may stay at risk."""
         requested = []
         if request.HasField("pace"):
             requested.append(parse_edit(PACE, None if request.pace == AUTO else request.pace, code="heal.bad_pace"))

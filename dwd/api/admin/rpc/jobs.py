@@ -102,6 +102,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
                 yield job_info(self._context, row)
 
     async def SetJob(self, request: pb.SetJobRequest, context: Context) -> pb.JobInfo:
+        """Pauses, resumes or cancels a job."""
         action = _ACTIONS.get(request.action)
         if action is None:
             raise InvalidArgument("job.action", "the action must be pause, resume or cancel")
@@ -113,6 +114,7 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         return job_info(self._context, row)
 
     async def Explain(self, request: pb.ExplainRequest, context: Context) -> pb.ExplainReply:
+        """Answers `dwctl why`: explains the state of a job, node, group, device, bucket, block or object."""
         explanation = await explain(self._context, request.id, partial(take_snapshot, self._context))
         return pb.ExplainReply(
             id=explanation.id,

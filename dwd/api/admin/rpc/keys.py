@@ -68,6 +68,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         return reply
 
     async def SetBucketAtRest(self, request: pb.SetBucketAtRestRequest, context: Context) -> pb.BucketAtRest:
+        """Sets a bucket's compression and encryption."""
         bucket = await self._context.objects.set_bucket_at_rest(
             OPERATOR,
             request.name,
@@ -85,6 +86,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         )
 
     async def SetDefaults(self, request: pb.SetDefaultsRequest, context: Context) -> pb.Defaults:
+        """Sets the default compression and encryption of buckets."""
         compression = request.compression if request.HasField("compression") else None
         encryption, by = request.encryption, str(peer_of(context))
         await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by)

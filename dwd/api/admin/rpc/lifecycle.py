@@ -62,6 +62,7 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
         return reply
 
     async def SetLifecycleDay(self, request: pb.SetLifecycleDayRequest, context: Context) -> pb.SetLifecycleDayReply:
+        """Sets how many seconds count as one day in lifecycle rules. 0 restores the default."""
         requested = parse_edit(DAY, str(request.seconds) if request.seconds else None)
         await change(self._context, [requested], by=str(peer_of(context)))
         return pb.SetLifecycleDayReply()

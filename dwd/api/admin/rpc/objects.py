@@ -45,6 +45,7 @@ class StreamedBody:
             )
 
     def checksum(self) -> Checksum | None:
+        """Returns None, because uploads through the admin API carry no S3 checksum."""
         return None
 
 

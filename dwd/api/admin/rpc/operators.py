@@ -54,6 +54,7 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
         )
 
     async def IssueOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
+        """Issues a new certificate to an operator whose certificate has expired or was lost."""
         peer, csr = peer_of(context), request.certificate_request
         return self._describe_issued(
             await operators.issue_operator(self._context, peer, request.name, request.role, csr)

@@ -60,9 +60,11 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         return info
 
     async def SecedeRegion(self, request: pb.SecedeRegionRequest, context: Context) -> pb.RegionInfo:
+        """Detaches this region after it was removed, so that it serves as a separate federation."""
         return self._describe_region((await self._context.regions.paxos.secede(deadline=self._context.deadline())).own)
 
     async def BelieveRoster(self, request: pb.BelieveRosterRequest, context: Context) -> pb.ListRegionsReply:
+        """Accepts a change to the federation's membership that only a witness region reports."""
         paxos, deadline = self._context.regions.paxos, self._context.deadline()
         config = await paxos.change(lambda same: same, believed=request.fingerprint, deadline=deadline)
         return pb.ListRegionsReply(regions=map(self._describe_region, config.regions), revision=config.revision)
@@ -90,6 +92,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         return self._describe_region(await regions.set_region(self._context, request.name, spec))
 
     async def ShowAccounts(self, request: pb.ShowAccountsRequest, context: Context) -> pb.ShowAccountsReply:
+        """Compares this region's users, keys and buckets with those of the other regions."""
         deadline = self._context.deadline()
         federation = await self._context.regions.paxos.read_federation(deadline=deadline)
         names = {region.number: region.name for region in federation.charter.regions}
@@ -106,6 +109,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         )
 
     async def MergeBucket(self, request: pb.MergeBucketRequest, context: Context) -> pb.MergeBucketReply:
+        """Merges buckets that other regions created under the same name into this region's bucket."""
         meta, deadline = self._context.meta, self._context.deadline()
         federation = await self._context.regions.paxos.read_federation(deadline=deadline)
         unsettled = (await meta.read(SumAccounts(), deadline=deadline)).unsettled

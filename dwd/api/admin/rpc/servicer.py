@@ -156,6 +156,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return objects.object_message(info)
 
     async def ListNeighbours(self, request: pb.ListNeighboursRequest, context: Context) -> pb.ListNeighboursReply:
+        """Lists the small objects that are packed into the same block."""
         return await objects.list_packed_objects(self._context.meta, request, deadline=self._context.deadline())
 
     async def DeleteObject(self, request: pb.DeleteObjectRequest, context: Context) -> pb.DeleteObjectReply:

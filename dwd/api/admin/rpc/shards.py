@@ -124,6 +124,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         return pb.ListShardDecisionsReply(decisions=[pb.ShardDecision(**asdict(row)) for row in rows])
 
     async def TellShards(self, request: pb.TellShardsRequest, context: Context) -> pb.TellShardsReply:
+        """Returns this node's reports on its shard replicas. Nodes call it on each other."""
         reports = await self._context.shards.gauges.build_reports(set(map(GroupId, request.groups)), keys=request.keys)
         return pb.TellShardsReply(reports=map(encode_report, reports))
 

@@ -31,6 +31,7 @@ GOALS_MAX = 500
 
 class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
     async def ShowTree(self, request: pb.ShowTreeRequest, context: Context) -> pb.ShowTreeReply:
+        """Returns the tree of failure domains, down to the requested level."""
         if request.down_to not in {"", *LEVELS}:
             hint = f"use one of {', '.join(LEVELS)}"
             raise InvalidArgument("topology.no_such_level", f"unknown level {request.down_to[:40]!r}", hint=hint)
@@ -38,6 +39,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         return await assessor.survey.aside(partial(tree_reply, await assessor.picture(), request.down_to or LEVELS[-1]))
 
     async def ListGoals(self, request: pb.ListGoalsRequest, context: Context) -> pb.ListGoalsReply:
+        """Lists the kind of failure that each bucket must survive, and whether it currently would."""
         meta, goal_of = self._context.meta, self._context.topology.goal
         if request.bucket:
             row = (await meta.read(GetBucket(name=request.bucket), deadline=self._context.deadline())).bucket
@@ -61,6 +63,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         return pb.ListGoalsReply(goals=goals, more=len(rows) > GOALS_MAX)
 
     async def ShowAutopilot(self, request: pb.ShowAutopilotRequest, context: Context) -> pb.ShowAutopilotReply:
+        """Lists the nodes that are down, and what the autopilot waits for before it acts on each."""
         nodes = [
             pb.DeadNodeInfo(
                 name=dead_node.row.name,
@@ -93,6 +96,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         return pb.SetMaintenanceReply(nodes=names, until_unix_ms=(first.until_ms or 0) if first else 0)
 
     async def TellTraffic(self, request: pb.TellTrafficRequest, context: Context) -> pb.TellTrafficReply:
+        """Reports whether this node is closed to clients, and its number of client requests."""
         listener = self._context.survival.door
         return pb.TellTrafficReply(closed=listener.admission() is Admission.CLOSED, requests=listener.count_requests())
 

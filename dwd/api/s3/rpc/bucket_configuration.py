@@ -77,6 +77,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         return await self._read_configuration(bucket)
 
     async def CheckDocument(self, request: pb.BucketDocumentRequest, context: object) -> pb.CheckDocumentReply:
+        """Validates a policy or bucket configuration without storing it."""
         document = request.document.strip().encode()
         try:
             if request.kind in {"policy", "iam-policy"}:

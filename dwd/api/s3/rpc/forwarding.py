@@ -57,6 +57,7 @@ class Forwarding:
         return find_upload_region(head.query[UPLOAD_ID], self._federation()) if UPLOAD_ID in head.query else None
 
     async def forward(self, home: Region, head: RequestHead, body: BodySource, record: AccessRecord) -> Reply:
+        """Executes the request in region `home`. The body is sent only if that region asks for it."""
         request = pb.ForwardedRequest(
             method=head.method,
             target=_to_bytes(f"{head.raw_path}?{head.raw_query}"),
@@ -121,6 +122,7 @@ class _ForwardedBody:
         self._stream, self._is_wanted, self._has_ended = stream, False, False
 
     async def read(self) -> bytes:
+        """Returns the next bytes, or b"" at the end. The first call asks the other region to send the body."""
         if not self._is_wanted:
             self._is_wanted = True
             await self._stream.write(pb.ForwardedReply().SerializeToString())

@@ -82,6 +82,7 @@ class ClusterSettingsServicer(Servicer, settings_pb2_grpc.ClusterSettingsService
         return reply
 
     async def TellSettingsInUse(self, request: pb.SettingsInUseRequest, context: Context) -> pb.SettingsInUse:
+        """Returns the setting values that this node uses. Nodes call it on each other."""
         return await report_local_values(self._context, request)
 
     def _plan_request(self, request: pb.SettingsChangeRequest, snapshot: Snapshot) -> Plan:

@@ -51,6 +51,7 @@ class GrpcInterceptor:
         self._role_of = role_of
 
     def wrap(self, method: str, behaviour: Behaviour, *, takes_stream: bool) -> Behaviour:
+        """Wraps a method so that its calls pass through the middleware. Calls forwarded by other nodes skip it."""
         access = METHODS.get(method)
         if access is None or not (access.roles or access.effect):
             return behaviour
