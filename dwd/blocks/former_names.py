@@ -56,6 +56,7 @@ class PacedFragments:
     async def held(
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
+        """Lists the device's fragments of the given blocks."""
         return await self._fragments.held(device, blocks, verify=verify, deadline=deadline)
 
 

@@ -56,6 +56,7 @@ class IsalMath:
         self._encode.restype = None
 
     def parity(self, data: int, parity: int, fragments: Sequence[Buffer]) -> list[Buffer]:
+        """Computes the parity fragments with ISA-L."""
         rows = tuple(range(data, data + parity))
         return self._multiply(self._build_tables(data, parity, tuple(range(data)), rows), fragments, parity)
 
@@ -88,6 +89,7 @@ class PyeclibMath:
     """Computes the same erasure code through pyeclib's public API."""
 
     def parity(self, data: int, parity: int, fragments: Sequence[Buffer]) -> list[Buffer]:
+        """Computes the parity fragments with PyECLib, and strips its fragment headers."""
         if not len(fragments[0]):
             return [b""] * parity
         encoded = _get_driver(data, parity).encode(b"".join(fragments))

@@ -278,6 +278,7 @@ class UnhedgedLatencies(Latencies):
     """
 
     def read_hedge_seconds(self, device: DeviceId) -> float:  # noqa: ARG002
+        """Returns an infinite delay, so that reads are never hedged."""
         return math.inf
 
     def is_slow(self, device: DeviceId) -> bool:  # noqa: ARG002

@@ -77,6 +77,7 @@ class Real(Kind[float]):
         return number
 
     def store(self, value: float) -> str:
+        """Formats the number for storage, without a trailing ".0"."""
         return str(value).removesuffix(".0")
 
 
@@ -99,6 +100,7 @@ class Size(Kind[int]):
         return count
 
     def show(self, value: int) -> str:
+        """Formats the size with a unit, or as a plain number of bytes if the unit would round it."""
         rounded = format_bytes(value).replace(" ", "")
         return rounded if parse_bytes(rounded) == value else str(value)
 
@@ -121,6 +123,7 @@ class Duration(Kind[int]):
         return seconds
 
     def store(self, value: int) -> str:
+        """Formats the duration for storage."""
         return format_seconds(value)
 
 
@@ -142,6 +145,7 @@ class OneOf(Kind[T]):
         return self.words[word]
 
     def store(self, value: T) -> str:
+        """Returns the word under which the value is stored."""
         return next(word for word, candidate in self.words.items() if candidate == value)
 
 
@@ -161,6 +165,7 @@ class OrWord(Kind[T | None]):
         return None if is_word else self.kind.parse(text)
 
     def store(self, value: T | None) -> str:
+        """Formats the value for storage. None is stored as the special word."""
         return self.word if value is None else self.kind.store(value)
 
     def show(self, value: T | None) -> str:

@@ -67,6 +67,7 @@ class TextField:
 
     @property
     def accepts(self) -> tuple[tuple[str, str], ...]:
+        """The name of each rule and a description of what it allows."""
         return tuple((rule.name, rule.allowed) for rule in self.rules)
 
     def is_valid(self, text: str) -> bool:
@@ -96,6 +97,7 @@ class NumberField:
 
     @property
     def accepts(self) -> tuple[tuple[str, str], ...]:
+        """The name of the field's only rule and a description of the allowed range."""
         return (("number", self.allowed),)
 
     def read(self, text: str) -> int:

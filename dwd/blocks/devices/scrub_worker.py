@@ -72,6 +72,7 @@ class ScrubWorker:
         return compute_idle_sleep_seconds(self.period_days)
 
     async def work(self) -> Progress:
+        """Advances the scrub of each serving device, if it is due."""
         devices = self._local.devices()
         self._scrubs = {device: scrub for device, scrub in self._scrubs.items() if scrub.device in devices}
         return await self._steps.run([device for device in devices if device.serves], self._scrub_if_due)

@@ -50,6 +50,7 @@ class IndexWorker:
         self._local, self._steps = local, IsolatedSteps[Volumes](tasks)
 
     async def work(self) -> Progress:
+        """Flushes each device's pending index changes to its database."""
         changed = [volumes for volumes in list_open_volumes(self._local) if volumes.unflushed_count]
         return await self._steps.run(changed, self._flush)
 
@@ -98,6 +99,7 @@ class CompactionWorker:
         return SHORT_SECONDS if any(state.is_urgent for state in self._states.values()) else IDLE_SECONDS
 
     async def work(self) -> Progress:
+        """Runs one step of compaction or purging on each writable device."""
         previous = self._states
         self._states = states = {
             device.volumes: previous.get(device.volumes) or _DeviceCompaction(device)

@@ -122,6 +122,7 @@ class GcWorker:
         )
 
     async def work(self) -> Progress:
+        """Garbage-collects one page of deleted blocks in each shard that is due."""
         busy, now = False, self._clock.monotonic()
         groups = self._catalogue.groups()
         if self._after.keys() - set(groups):
@@ -286,6 +287,7 @@ class LeftoverWorker:
         return 0.0 if self._again else UNTIL_CHANGE
 
     async def work(self) -> Progress:
+        """Deletes a batch of unused fragments, and repeats the deletion later in case a write arrives late."""
         while self._again and self._again[0][0] <= self._clock.monotonic():
             await self._delete(self._again.popleft()[1])
         work: dict[DeviceId, list[FragmentKey]] = {}

@@ -159,6 +159,7 @@ class OrphanWorker:
         return self._options.idle_seconds
 
     async def work(self) -> Progress:
+        """Advances the search for unreferenced fragments on each local device."""
         devices = {device.id: device for device in self._local.devices()}
         return await self._steps.run(devices, lambda device: self._advance_sweep(devices[device]))
 

@@ -144,6 +144,7 @@ class ProfileKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Runs the current step: sets the policy, notifies the shards, or re-encodes the blocks."""
         if job.step_name == SET:
             await self._set_policy(job)
         elif job.step_name == TELL:

@@ -279,6 +279,7 @@ class RepairLogWorker:
         self._repair_log, self._clock = ledger, clock
 
     async def work(self) -> Progress:
+        """Writes the buffered entries to the repair log."""
         if self._repair_log.buffered_count:
             entries, now_ms = self._repair_log.take(), self._clock.unix_ms()
             await asyncio.to_thread(self._repair_log.flush, entries, now_ms)

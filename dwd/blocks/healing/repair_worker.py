@@ -261,6 +261,7 @@ class ReportWorker:
         self._clock, self._page = clock, page
 
     async def work(self) -> Progress:
+        """Marks one page of reported fragments as missing in their blocks' metadata rows."""
         waiting = deque(self._reports.take(self._page))
         while waiting:
             report = waiting.popleft()

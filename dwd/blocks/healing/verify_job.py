@@ -107,6 +107,7 @@ class VerifyKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Checks the fragments of every shard's blocks, resuming from the job's cursor."""
         tally = VerifyProgress.decode(job.cursor)
         verify = job.arguments.get(PAGES) == YES
         for group in sorted(self._meta.shards()):

@@ -212,6 +212,7 @@ class Walker:
         return self._presence.seconds_to_retry()
 
     async def work(self) -> Progress:
+        """Requeues the deferred repairs that are due, and advances the scans of each shard that this node leads."""
         world, groups = self._read_cluster_state(), self._catalogue.groups()
         self._retain_shards(groups)
         self._retry_deferred(world)

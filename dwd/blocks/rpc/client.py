@@ -247,6 +247,7 @@ class RemoteFragments(FragmentClient):
         await self._dialer.close()
 
     def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
+        """Returns the stream with this number to the device's node."""
         part = device if node in self._dialer.has_parts else 0
         if part not in self._links:
             self._links[part] = Links(self._channels, ChannelKind.BULK, self._tasks, partial(self._open, part))

@@ -144,6 +144,7 @@ class DeviceDrainKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Runs the current step: marks the device as draining, or waits until it is empty."""
         device, name = decode_device(job.plan)
         if job.step == 0:
             await job.control(SetDeviceDraining(device=device, draining=True))
@@ -203,6 +204,7 @@ class DeviceDrainKind:
         return layout is not None and any(placed.device == device for placed in layout.devices)
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the device is still draining and holds no blocks."""
         device, name = decode_device(job.plan)
         await self._require_draining(device, name)
         left = await count_remaining_data(self._survey, device)
@@ -249,6 +251,7 @@ class DeviceUndrainKind:
         await job.control(SetDeviceDraining(device=decode_device(job.plan)[0], draining=False))
 
     async def verify(self, job: RunningJob) -> None:
+        """Records the job's result. There is nothing to check."""
         job.conclude(f"{decode_device(job.plan)[1]} accepts data again, starting with the next layout")
 
     async def cancelled(self, job: RunningJob) -> None:

@@ -93,6 +93,7 @@ class DeviceRetireKind:
         await job.control(retired)
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the local topology shows the device as retired, and reports what to do next."""
         device, name = decode_device(job.plan)
         row = self._survey.meta.view.topology().device(device)
         if row is not None and row.state is not DeviceState.RETIRED:

@@ -79,6 +79,7 @@ class DrainKind:
                 raise InvariantViolation(f"node.drain has no step {job.step}")
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the node is still drained and holds no blocks."""
         details = decode_details(job.plan)
         if not await self._mover.has_node_state(details.node_id, DRAINED):
             raise Conflict("node.taken_back", f"{details.name} was undrained while the job was running")
@@ -119,6 +120,7 @@ class UndrainKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Runs the current step: reactivates the node, or waits for a layout that includes its devices."""
         details = decode_details(job.plan)
         if job.step == 0:
             await self._mover.set_node_state(job, details.node_id, NodeStanding.ACTIVE)
@@ -141,6 +143,7 @@ class UndrainKind:
         return all(view.device in placed for view in views if view.is_placeable)
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the node is still active."""
         details = decode_details(job.plan)
         if not await self._mover.has_node_state(details.node_id, NodeStanding.ACTIVE):
             raise Conflict("node.drained_again", f"{details.name} was drained again while the job was running")

@@ -121,6 +121,7 @@ class RemoveKind:
         await decommission_devices(job, self._mover, details)
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the node is no longer a member of the cluster."""
         details = decode_details(job.plan)
         if await self._mover.read_node(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")

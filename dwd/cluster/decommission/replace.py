@@ -117,6 +117,7 @@ class ReplaceKind:
         await job.control(RemoveNode(node=details.node_id))
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the old node is no longer a member of the cluster."""
         details = decode_details(job.plan)
         if await self._mover.read_node(details.node_id) is not None:
             raise Conflict("node.still_there", f"{details.name} is still a member")

@@ -68,6 +68,7 @@ class ScrubKind:
         )
 
     async def run(self, job: RunningJob) -> None:
+        """Waits for older scrubs of the same devices, then requests the scrubs and polls until all have finished."""
         wanted, order = _decode_devices(job.plan), f"job-{job.id}"
         while True:
             older_job = self._find_older_scrub(job, wanted)

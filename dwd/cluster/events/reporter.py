@@ -52,6 +52,7 @@ class Reporter:
         self.idle_seconds = PAUSE_SECONDS_MIN
 
     async def work(self) -> Progress:
+        """Polls the event sources, and records at most one event in the cluster's event log."""
         now, topology = self._clock.monotonic(), self._topology()
         self.idle_seconds = max(PAUSE_SECONDS_MIN, len(topology.nodes) / EVENTS_PER_SECOND)
         for source in self._sources:
@@ -77,6 +78,7 @@ class Start:
         """Does nothing, because this source has no observations to collect."""
 
     def take(self, now: float, topology: Topology) -> RecordEvent | None:  # noqa: ARG002 - it is due at once
+        """Returns the "node.started" event once, as soon as the topology includes this node."""
         row = None if self._reported else topology.node(self._node)
         if row is None:
             return None

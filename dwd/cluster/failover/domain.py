@@ -137,6 +137,7 @@ class DomainFailover:
             await self._parts.handing.transfer_back(job, frozenset(details.nodes))
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the failed-over nodes lead no group and can be shut down. A failback is only recorded."""
         details = from_json(Details, job.plan.details)
         if details.returning:
             job.conclude(f"{details.subject} is serving again; {await self._parts.history.record_outcome(job, DONE)}")

@@ -133,6 +133,7 @@ class LeaderFailover:
                 )
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the group has a leader, or transfers the node's remaining leaderships. Records the outcome."""
         details = from_json(Details, job.plan.details)
         if details.group is None:
             await self._parts.handing.transfer_away(job, {NodeId(details.source)})

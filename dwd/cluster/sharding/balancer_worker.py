@@ -73,6 +73,7 @@ class BalancerWorker:
         return {group: load for group, load in loads if load >= least}
 
     async def work(self) -> Progress:
+        """Runs the shard balancer once per measurement window, if this node leads the control group."""
         now = self._clock.monotonic()
         leads = self._meta.leads(CONTROL_GROUP) and self._meta.version(CONTROL_GROUP) >= VERSION
         if not leads:

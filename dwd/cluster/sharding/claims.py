@@ -46,6 +46,7 @@ class ClaimsWorker:
         return self._idle_groups.seconds_until_recheck(led, self._meta.position, self._clock.monotonic())
 
     async def work(self) -> Progress:
+        """Releases one page of unused claims in each shard that this node leads."""
         if not self._meta.view.topology().shard_map.last_group:  # no shard was ever split
             return Progress.IDLE
         led = [group for group in self._meta.shards() if self._meta.leads(group)]

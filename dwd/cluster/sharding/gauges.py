@@ -40,6 +40,7 @@ class Gauges:
         return max(SHORTEST_REST_SECONDS, self._began + length - self._clock.monotonic())
 
     async def work(self) -> Progress:
+        """Collects the replicas' load counters, and ends the measurement window when it is due."""
         self._collect()
         now, length = self._clock.monotonic(), WINDOW.effective_value(self._meta.view.topology())
         if now - self._began >= length:

@@ -83,6 +83,7 @@ class MergeKind:
         await (self._steps.begin_resharding(job) if job.step_name == RESERVE else self._steps.switch_to_children(job))
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the new shard has replaced both old ones and responds to reads."""
         (left, right), children = decode_resharding_details(job).parents, await self._steps.verify(job)
         job.conclude(f"Shards {left} and {right} were merged into {' and '.join(map(str, children))}.")
 

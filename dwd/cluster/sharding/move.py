@@ -115,6 +115,7 @@ class MoveKind:
             await self._wait_for_members(job, move)
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the target is a voter of the shard, and that the source no longer is."""
         move = from_json(Details, job.plan.details)
         shard, topology = await self._read_shard_facts(move), self._meta.view.topology()
         source, target = node_name(topology, move.source), node_name(topology, move.target)

@@ -79,6 +79,7 @@ class SplitKind:
             await self._steps.wait_for_trim(job)
 
     async def verify(self, job: RunningJob) -> None:
+        """Checks that the new shards have replaced the old one and respond to reads."""
         children = await self._steps.verify(job)
         if len(children) != 2:  # the job was paused, and others have split or merged the children
             return job.conclude(

@@ -73,6 +73,7 @@ class Autopilot:
         ]
 
     async def work(self) -> Progress:
+        """Starts removing at most one dead node, if this node leads the control group."""
         now = self._clock.monotonic()
         if not self._meta.leads(CONTROL_GROUP):
             self._waiting_since = None

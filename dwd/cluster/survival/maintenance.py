@@ -78,6 +78,7 @@ class Maintenance:
                 )
 
     async def work(self) -> Progress:
+        """Removes expired absence notices, but keeps a maintenance notice while its node is down."""
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         topology, now_ms = self._meta.view.topology(), self._now_ms()

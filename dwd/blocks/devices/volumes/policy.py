@@ -38,6 +38,7 @@ class VolumePolicy:
 
     @property
     def segment_bytes(self) -> int:
+        """The target size of one volume."""
         return self._volume_bytes
 
     @property
@@ -52,6 +53,7 @@ class VolumePolicy:
         return self._directory / volume_name(segment)
 
     def header_content(self, segment: int) -> bytes:  # noqa: ARG002 - the header's number says it all
+        """Returns the extra data to store in a volume's header. There is none."""
         return b""
 
     def opening(self, segment: int) -> Sequence[Frame]:  # noqa: ARG002 - volumes stand alone

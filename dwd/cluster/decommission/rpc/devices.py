@@ -24,6 +24,7 @@ class GrpcDeviceFleet:
         self._channels = channels
 
     async def devices(self, order: str) -> Mapping[DeviceId, ScrubProgress]:
+        """Fetches every device's progress on the scrub request with the ID `order`."""
         stub = devices_pb2_grpc.DevicesStub(self._channels.to(self._node))
         reply = await call(stub.ListDevices, pb.ListDevicesRequest(), seconds=LIST_SECONDS, mutation=False)
         return {DeviceId(parse_hex_id(device.id)): _decode_progress(device, order) for device in reply.devices}
@@ -31,6 +32,7 @@ class GrpcDeviceFleet:
     async def order_scrub(
         self, node: NodeId, order: str, devices: Collection[DeviceId], *, full_speed: bool, cancel: bool = False
     ) -> None:
+        """Asks the node to start or cancel a scrub of the devices."""
         stub = devices_pb2_grpc.DevicesStub(self._channels.to(node))
         request = pb.OrderScrubRequest(
             order=order, devices=[hex_id(device) for device in devices], full_speed=full_speed, cancel=cancel

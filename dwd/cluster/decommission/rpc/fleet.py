@@ -30,6 +30,7 @@ class GrpcFleet:
         self._view = view
 
     async def groups(self) -> tuple[GroupFacts, ...]:
+        """Fetches the status of every Raft group."""
         stub = consensus_pb2_grpc.ConsensusStub(self._channels.to(self._node))
         request = consensus_pb2.RaftStatusRequest()
         reply = await call(stub.RaftStatus, request, seconds=GROUPS_SECONDS, mutation=False)

@@ -17,6 +17,7 @@ class ChannelSender:
         self._store, self._clock = store, clock
 
     def known(self) -> tuple[Channel, ...]:
+        """Returns the channels in the local replica, sorted by name."""
         return self._store.list_local()
 
     async def send(self, channel: str, notification: Notification) -> Outcome:

@@ -98,6 +98,7 @@ class Evaluation:
         return (self._evaluated_at // LIVE_SECONDS + 1) * LIVE_SECONDS - self._clock.monotonic()
 
     async def work(self) -> Progress:
+        """Runs one round of rule evaluation and stores its results, if this node leads the control group."""
         if not self._leads():
             self._tenure, self._unfinished, self.unjudged = None, (), {}
             self._failing_since, self._write_error = None, ""

@@ -135,6 +135,7 @@ class QuorumLossNotifier:
         return 0.0 if self.outage is not None else UNTIL_CHANGE
 
     async def work(self) -> Progress:
+        """Raises the alert while the control group is leaderless or unwritable, and resolves it afterward."""
         if not self._loaded:
             self._loaded = True
             self.outage = await self._outage_file.load()

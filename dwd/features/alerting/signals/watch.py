@@ -60,6 +60,7 @@ class StateWatch:
             yield
 
     async def work(self) -> Progress:
+        """Samples the state gauges, unless the cluster is idle and the last sample is still current."""
         context, samples = self._context, defaultdict(list)
         devices = list(node.device_gauges(await context.blocks.devices(recount=False)))
         period, is_recent = context.workers.quiet.period, context.clock.monotonic() - self._sampled_at < QUIET_SECONDS

@@ -73,9 +73,11 @@ class Anomaly(SignalCondition):
         return replace(self, z=limit)
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the query for the signal's history over all seasons."""
         return (self.signal.build_query(self.span),)
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Finds the series whose latest value has a z-score beyond the limit."""
         if readings.silent:  # the past would lack that node's share, while the others carry it now
             return ConditionResult(
                 doubts=(MissingData(reason="the metrics history of an unreachable node is missing"),)

@@ -41,9 +41,11 @@ class Both:
         return replace(self, first=self.first.with_limit(limit))
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the metric queries of both conditions."""
         return (*self.first.needs(), *self.second.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Finds the instances of the first condition for which the second is also true."""
         first, second = self.first.judge(readings), self.second.judge(readings)
         verdicts = {labels: second.state_for(_select_labels(labels, self.second.labels)) for labels in first.holding}
         unknown = (labels for labels, verdict in verdicts.items() if verdict is ConditionState.UNKNOWN)
@@ -86,9 +88,11 @@ class Incomplete:
         return replace(self, first=self.first.with_limit(limit))
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the metric queries of both conditions."""
         return (*self.first.needs(), *self.blind.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Evaluates the first condition, and marks its data as incomplete while `blind` is true."""
         result = self.first.judge(readings)
         if not self.blind.judge(readings).instances:
             return result
@@ -125,9 +129,11 @@ class Absence:
         return self
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the metric queries of the signal and of `expected`."""
         return (self.signal.build_query(), *self.expected.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Finds the instances of `expected` for which the signal has no value."""
         present, expected = self.signal.get_latest_values(readings), self.expected.judge(readings)
         missing = (labels for labels in expected.holding if labels not in present)
         return ConditionResult(

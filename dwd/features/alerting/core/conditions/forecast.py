@@ -39,9 +39,11 @@ class Forecast(SignalCondition):
         return replace(self, within_seconds=limit)
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the query for the signal's recent history."""
         return (self.signal.build_query(self.span),)
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Finds the series that will reach zero within `within_seconds` at their current rate of decline."""
         instances, clear, doubts = [], [], []
         for labels, series in self.signal.series(readings, self.span).items():
             left = series.last

@@ -50,6 +50,7 @@ class Threshold(SignalCondition):
         return replace(self, bound=limit)
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Finds the series whose latest value satisfies the comparison with `bound`."""
         values = self.signal.get_latest_values(readings)
         beyond = {labels: value for labels, value in values.items() if self.comparison.compare(value, self.bound)}
         instances = _make_instances(beyond, self.says, self.signal.unit, self.limit)
@@ -76,6 +77,7 @@ class Rate(SignalCondition):
         return replace(self, at_least=limit)
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Finds the counters that increased by `at_least` or more within the query's window."""
         says = f"{self.says} in the last {Unit.SECONDS.format_value(self.signal.query.window_seconds)}"
         return Threshold(self.signal, Is.AT_LEAST, self.at_least, says).judge(readings)
 
@@ -113,9 +115,11 @@ class Ratio:
         return replace(self, bound=limit)
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the metric queries of the numerator and the denominator."""
         return (self.part.build_query(), self.whole.build_query())
 
     def judge(self, readings: Readings) -> ConditionResult:
+        """Compares each `part` / `whole` with `bound`, skipping wholes below `whole_min`."""
         parts, wholes = self.part.get_latest_values(readings), self.whole.get_latest_values(readings)
         shares = {key: parts[key] / whole for key, whole in wholes.items() if whole >= self.whole_min and key in parts}
         beyond = {labels: share for labels, share in shares.items() if self.comparison.compare(share, self.bound)}

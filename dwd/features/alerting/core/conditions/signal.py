@@ -143,7 +143,9 @@ class SignalCondition:
 
     @property
     def every_seconds(self) -> int:
+        """The evaluation interval."""
         return self.signal.every_seconds
 
     def needs(self) -> tuple[Need, ...]:
+        """Returns the signal's metric query."""
         return (self.signal.build_query(),)
