@@ -33,7 +33,9 @@ class MountRequest:
 class Mount(Protocol):
     """A handler for all requests under one path prefix."""
 
-    async def answer(self, incoming: MountRequest) -> Reply: ...
+    async def answer(self, incoming: MountRequest) -> Reply:
+        """Handles an HTTP request under the mount's path prefix."""
+        ...
 
     async def close(self) -> None:
         """Ends the streaming responses that would otherwise stay open."""

@@ -29,13 +29,17 @@ class ReadRequest(Protocol):
     """A request to read one object. `head` holds the bucket, the key and the headers."""
 
     @property
-    def head(self) -> RequestHead: ...
+    def head(self) -> RequestHead:
+        """The request's parsed method, bucket, key, query and headers."""
+        ...
 
     @property
     def caller(self) -> Caller: ...
 
     @property
-    def objects(self) -> Objects: ...
+    def objects(self) -> Objects:
+        """The object API that serves the read."""
+        ...
 
     def deadline(self) -> float:
         """Returns the deadline for looking up the object, on the monotonic clock."""

@@ -35,12 +35,20 @@ class StoredState(Protocol):
     """What a rollback check can read."""
 
     @property
-    def meta(self) -> MetaClient: ...
+    def meta(self) -> MetaClient:
+        """The client for the metadata Raft groups."""
+        ...
+
     @property
-    def ring(self) -> Keyring: ...
+    def ring(self) -> Keyring:
+        """The keyring that decrypts stored secrets."""
+        ...
+
     @property
     def clock(self) -> Clock: ...
-    def deadline(self) -> float: ...
+    def deadline(self) -> float:
+        """Returns the monotonic deadline for a metadata read that starts now."""
+        ...
 
 
 @frozen

@@ -54,7 +54,9 @@ class EntityHandler(Handler[E]):
     removal_method: str
 
     @abstractmethod
-    def decode(self, attributes: Attributes) -> E: ...
+    def decode(self, attributes: Attributes) -> E:
+        """Converts an entity's stored IAM attributes to its entry in a configuration file."""
+        ...
 
     async def read(self) -> dict[str, E]:
         """Returns the stored entities of this kind by name, and records which names are in use."""
