@@ -49,6 +49,7 @@ class Download:
         return (item.size for item in self.items())
 
     def items(self) -> Iterator[Item]:
+        """Yields the selected object, or all objects under the prefix except the prefix's own directory marker."""
         if self.only is not None:
             yield self.only
             return
@@ -59,6 +60,7 @@ class Download:
                 )
 
     def copy_small(self, items: Sequence[Item]) -> None:
+        """Downloads new and changed objects in one batch, and creates a directory for each directory marker."""
         due: list[Item] = []
         for item in items:
             with self.tally.catch_file_errors(item.path):
@@ -70,6 +72,7 @@ class Download:
             self.bucket.nodes.call_with_retries(partial(self._get_batch, due))
 
     def copy_large(self, item: Item, meter: Meter) -> None:
+        """Downloads a new or changed object in ranges, and resumes a partial download where possible."""
         if not self._needs_copy(item):
             return
         listed = _require_listed(item)

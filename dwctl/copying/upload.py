@@ -56,6 +56,7 @@ class Upload:
         return (entry.size for entry in self._list_entries() if entry.regular)
 
     def items(self) -> Iterator[Item]:
+        """Yields the regular files with valid keys, and counts all other entries as failed or skipped."""
         for entry in self._list_entries():
             key = self.bucket.prefix + ("" if self.only else entry.path)
             if trouble := entry.trouble or _find_key_problem(key):
@@ -69,6 +70,7 @@ class Upload:
         """Does nothing: an object is durable once it is acknowledged."""
 
     def copy_small(self, items: Sequence[Item]) -> None:
+        """Uploads the new and changed files in one batch."""
         read: dict[Item, bytes] = {}
         for item in items:
             with self.tally.catch_file_errors(item.path), self.tree.read(item.path) as file:
@@ -81,6 +83,7 @@ class Upload:
             self.bucket.nodes.call_with_retries(partial(self._put_batch, list(read), read))
 
     def copy_large(self, item: Item, meter: Meter) -> None:
+        """Uploads a new or changed file, as a multipart upload if it is larger than PART_BYTES."""
         with self.tree.read(item.path) as file:
             source = Source(file, item)
             if self._needs_copy(file, item):

@@ -78,6 +78,7 @@ class Client(AdminMethods):
         wait_until(self._connections.connect, checks, time.monotonic() + _parse_timeout(timeout), lambda _: None)
 
     def _call(self, file: str, service: str, method: str, fields: dict[str, Any], *, changing: bool) -> Any:
+        """Sends the RPC of a generated method. Calls that plan a job get at least the planning timeout."""
         seconds = max(self._seconds, planning_timeout(fields["kind"])) if method in _PLANNING else self._seconds
         return Method(file, service, method, changing=changing).call(self._connections, fields, seconds)
 

@@ -168,6 +168,7 @@ class TrimWorker:
             self._info.restype = _Mallinfo2
 
     async def work(self) -> Progress:
+        """Collects garbage after a burst of work or memory growth, and trims the heaps if they are fragmented."""
         now = self._clock.monotonic()
         await self._adapt_to_demand(now)
         holes_bytes_max = HOLES_BYTES_MAX if self._pooling_until is None else self._pool_bytes

@@ -86,6 +86,7 @@ class OsFile:
             return None
 
     def sync(self) -> None:
+        """Calls fdatasync. Raises StorageFailed if that fails, or if the file was removed while open."""
         try:
             os.fdatasync(self._descriptor)
             linked = os.fstat(self._descriptor).st_nlink
@@ -112,6 +113,7 @@ class OsFile:
         portable.drop_cache(self._descriptor, offset, length)
 
     def bypass_cache(self) -> None:
+        """Makes later large writes try O_DIRECT."""
         self._writes_direct = True
 
     def close(self) -> None:

@@ -70,6 +70,7 @@ class ThreadLanes:
         self._loop = asyncio.get_running_loop()
 
     def lane(self, name: str) -> ThreadLane:
+        """Creates a serial queue that runs its work on the shared thread pool."""
         return ThreadLane(self._pool, self._loop, name)
 
     async def run(self, work: Callable[[], T]) -> T:
@@ -100,6 +101,7 @@ class ThreadLane:
             self._last.add_done_callback(self._log_close_failure)
 
     async def closed(self) -> None:
+        """Waits until the task passed to `close` has run. Returns at once if `close` was not called."""
         if self._last is not None:
             await asyncio.wait([self._last])
 

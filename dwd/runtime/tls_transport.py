@@ -73,6 +73,7 @@ class _Handshake(asyncio.Protocol):
         self.transport: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Hands the connection to the real protocol, with a transport that defers `pause_reading`."""
         self.transport = cast("asyncio.Transport", transport)
         transport.set_protocol(self._protocol)
         self._protocol.connection_made(cast("asyncio.Transport", _DeferredPauseTransport(self.transport)))

@@ -87,6 +87,7 @@ class SlowFragments(LocalFragments):
         return await super().get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
 
     def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
+        """Reads a fragment from the cache, but reports a miss while a delay is set."""
         return None if self._delay_seconds() > 0 else super().cached(device, key, offset, length)
 
     async def _wait(self) -> None:

@@ -129,6 +129,7 @@ class _FaultyFile:
         self._path = path
 
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> int:
+        """Writes the buffers. An injected crash, write error or full disk may leave a partial write."""
         content = b"".join(buffers)
         try:
             self._files.step()

@@ -179,6 +179,7 @@ class _MemoryFile:
         return read_whole_range(self, offset, length)
 
     def sync(self) -> None:
+        """Makes unsynced changes durable. If `loses_next_sync` is set, loses the writes and fails with EIO."""
         with self._files.lock:
             self._require_open()
             inode = self._inode
@@ -211,6 +212,7 @@ class _MemoryFile:
             return len(self._inode.seen)
 
     def drop_cache(self, offset: int, length: int) -> None:
+        """Makes the writes that a failed sync lost disappear from reads. The range is ignored."""
         del offset, length
         with self._files.lock:
             inode = self._inode

@@ -46,6 +46,7 @@ class _FullVfsFile(apsw.VFSFile):
         super().xLock(level)
 
     def xWrite(self, data: bytes, offset: int) -> None:  # noqa: N802 - SQLite's name
+        """Writes the data, but refuses to grow the file while the disk is full."""
         if self._is_full() and offset + len(data) > self.xFileSize():
             raise apsw.FullError("the disk was told to be full")
         super().xWrite(data, offset)

@@ -81,6 +81,7 @@ class _LoggingServer(MachineServer):
     _has_applied = False
 
     def _run(self, operation: Operation, number: int, arguments: Sequence[bytes]) -> list[bytes]:
+        """Runs the operation, and logs an event the first time that it applies entries."""
         results = super()._run(operation, number, arguments)
         if operation is Operation.APPLY and not self._has_applied:
             self._has_applied = True

@@ -44,6 +44,7 @@ class StrongWriter:
         self._unused = unused
 
     async def write(self, pact: Pact, row: BucketRow, change: Change, *, once: Once | None, deadline: float) -> Receipt:
+        """Stores the change as a pending write in the local shard, and then commits it across regions by Paxos."""
         if pact.state is not PactState.ACTIVE:
             raise strong_changing_error(row.name)
         if row.versioning is not Versioning.OFF:
@@ -80,6 +81,7 @@ class StrongWriter:
     async def resume(
         self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
     ) -> bool:
+        """Commits the pending write of an earlier attempt, and returns whether the object existed before."""
         if pact.state is not PactState.ACTIVE:
             raise strong_changing_error(row.name)
         motion = Motion(draft=draft_stamp(name), condition=condition)

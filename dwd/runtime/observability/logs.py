@@ -237,6 +237,7 @@ class _StandardLogHandler(logging.Handler):
         self._line, self._budget = line, budget
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Writes the record unless its call site is over the rate limit. Counts suppressed and failed lines."""
         kind = (record.pathname, record.lineno)  # libraries put values into their messages
         if (left_out := self._budget.admit(kind)) is None:
             _SUPPRESSED.add()

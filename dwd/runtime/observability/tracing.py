@@ -110,6 +110,7 @@ class Recording(Span):
         super().__init__(Trace(clock), name, {})
 
     def end(self, error: BaseException | None = None) -> None:
+        """Ends the root span, and closes the trace to new spans."""
         # Tasks that the request has started keep its context, and some of them live for days.
         self.trace.is_open = False
         super().end(error)

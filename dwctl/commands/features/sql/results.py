@@ -72,14 +72,17 @@ class _Arrow(Printer):
     encoding = "arrow"
 
     def add(self, data: bytes) -> None:
+        """Prints a chunk of the Arrow stream."""
         print_bytes([data])
 
     def break_off(self) -> None:
+        """Ends the Arrow stream with a marker that shows it is incomplete."""
         print_bytes([BROKEN_END])
 
 
 class _Plan(Printer):
     def end(self, summary: sql_pb2.QuerySummary) -> None:
+        """Prints the query plan, or the whole summary in a machine-readable format."""
         if self._sink.as_json:
             self._sink.print_result({"summary": as_document(summary)}, "")
         else:
@@ -94,6 +97,7 @@ class _Lines(Printer):
         self._unfinished: list[bytes] = []
 
     def add(self, data: bytes) -> None:
+        """Passes complete lines to `_add_lines`, and buffers the rest."""
         whole, end, rest = data.rpartition(b"\n")
         if end:
             lines, self._unfinished = b"".join((*self._unfinished, whole, end)), []
@@ -101,6 +105,7 @@ class _Lines(Printer):
         self._unfinished.append(rest)
 
     def _add_lines(self, lines: str) -> None:
+        """Prints the lines, escaped if the output is a terminal."""
         self._begun = True
         print_exact(escape_json_text(lines) if sys.stdout.isatty() else lines, end="")
 
@@ -127,10 +132,12 @@ class _Json(_Lines):
     """Prints one JSON document on a single line, without parsing the rows."""
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
+        """Closes the array of rows, and ends the document with the summary."""
         opening = "" if self._begun else self._format_document_start()
         print_exact(f'{opening}], "summary": {json.dumps(as_document(summary))}}}')
 
     def _add_lines(self, lines: str) -> None:
+        """Prints the lines as elements of the array of rows, and opens the document on the first call."""
         super()._add_lines((", " if self._begun else self._format_document_start()) + lines[:-1].replace("\n", ", "))
 
     def _format_document_start(self) -> str:
@@ -144,10 +151,12 @@ class _Yaml(_Lines):
         self._rows: list[Any] = []
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:
+        """Prints the columns, the buffered rows and the summary as one YAML document."""
         columns = [as_document(column) for column in self._columns]
         print_exact(forms.yaml_text({"columns": columns, "rows": self._rows, "summary": as_document(summary)}))
 
     def _add_lines(self, lines: str) -> None:
+        """Parses the rows, and buffers them until `end`."""
         self._rows += (json.loads(line, parse_float=_parse_exact_number) for line in lines[:-1].split("\n"))
 
 
@@ -165,10 +174,12 @@ class _Table(_Lines):
         self._rows: list[list[str]] = []
 
     def end(self, summary: sql_pb2.QuerySummary) -> None:  # noqa: ARG002 - the footer tells it
+        """Prints the remaining rows. In a pipe, an empty result still gets its header."""
         if self._rows or not (self._begun or self._sink.on_terminal):
             self._flush()
 
     def _add_lines(self, lines: str) -> None:
+        """Buffers the rows, and prints them in batches of TABLE_ROWS_MAX."""
         for line in lines[:-1].split("\n"):
             self._rows.append(
                 [_format_cell(value) for value in json.loads(line, parse_float=_Digits, parse_int=_Digits)]

@@ -43,6 +43,7 @@ class SpanExporter(OTLPSpanExporter):
     """An exporter that raises Rejected if the collector drops spans."""
 
     def _initialize_channel_and_stub(self) -> None:
+        """Creates the gRPC stub, and makes its exports raise Rejected if the collector rejects any span."""
         super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
         _install_rejection_check(self._client, "rejected_spans")
 
@@ -51,6 +52,7 @@ class MetricExporter(OTLPMetricExporter):
     """An exporter that raises Rejected if the collector drops data points."""
 
     def _initialize_channel_and_stub(self) -> None:
+        """Creates the gRPC stub, and makes its exports raise Rejected if the collector rejects any data point."""
         super()._initialize_channel_and_stub()  # type: ignore[no-untyped-call]
         _install_rejection_check(self._client, "rejected_data_points")
 
