@@ -51,7 +51,9 @@ class Lane(Protocol):
 class Lanes(Protocol):
     """Creates lanes that share threads. Call its methods on the event loop."""
 
-    def lane(self, name: str) -> Lane: ...
+    def lane(self, name: str) -> Lane:
+        """Creates a serial queue, whose work runs in order and one task at a time."""
+        ...
 
     async def run(self, work: Callable[[], T]) -> T:
         """Runs work outside any lane."""
