@@ -77,30 +77,30 @@ def probe(address: str, ours: Credentials, pair: str) -> ProbeResult:
     try:
         connected = _connect(address)
     except TimeoutError:
-        return _report_no_answer(address, "does not respond")
+        return _build_no_answer_result(address, "does not respond")
     except OSError as error:
         verb = "cannot be resolved" if isinstance(error, socket.gaierror) else "is unreachable"
-        return _report_no_answer(address, f"{verb}: {error.strerror or error}")
+        return _build_no_answer_result(address, f"{verb}: {error.strerror or error}")
     peer_certificate: bytes | None = None
     try:
         with connected, _build_tls_context(pair).wrap_socket(connected, suppress_ragged_eofs=False) as tls:
             peer_certificate = tls.getpeercert(binary_form=True)
-            problem = _check_certificate(address, peer_certificate, ours)
+            problem = _find_certificate_problem(address, peer_certificate, ours)
             if problem is None and not tls.recv(1):  # Python 3.11.2 raises nothing at such an end
-                problem = _report_refusal(address, ConnectionError(), ours)
+                problem = _build_refusal_result(address, ConnectionError(), ours)
     except TimeoutError:
-        return _report_no_answer(address, "accepts connections but does not respond")
+        return _build_no_answer_result(address, "accepts connections but does not respond")
     except OSError as error:
         if peer_certificate is not None:
-            return _report_refusal(address, error, ours)
+            return _build_refusal_result(address, error, ours)
         why = getattr(error, "reason", None) or error.strerror
-        return _detect_plain_http(address) or _report_no_answer(address, f"closed the connection: {why}")
-    return problem or _report_no_answer(
+        return _detect_plain_http(address) or _build_no_answer_result(address, f"closed the connection: {why}")
+    return problem or _build_no_answer_result(
         address, "responds now, but dropped the request: it may be starting or overloaded"
     )
 
 
-def _report_no_answer(address: str, finding: str) -> ProbeResult:
+def _build_no_answer_result(address: str, finding: str) -> ProbeResult:
     return ProbeResult(address=address, trouble=Trouble.NO_ANSWER, finding=finding, hint=RUNNING)
 
 
@@ -117,7 +117,7 @@ def _build_tls_context(pair: str) -> ssl.SSLContext:
     return context
 
 
-def _check_certificate(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult | None:
+def _find_certificate_problem(address: str, theirs: bytes | None, ours: Credentials) -> ProbeResult | None:
     """Returns the problem with the peer's certificate, or None."""
     from cryptography import x509
 
@@ -157,7 +157,7 @@ def _check_certificate(address: str, theirs: bytes | None, ours: Credentials) ->
     )
 
 
-def _report_refusal(address: str, error: OSError, ours: Credentials) -> ProbeResult:
+def _build_refusal_result(address: str, error: OSError, ours: Credentials) -> ProbeResult:
     """Returns the result for a server that rejected the operator's certificate.
 
     A grpc server gives no reason. Other servers send a TLS alert, which the result includes.

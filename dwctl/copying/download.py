@@ -69,7 +69,7 @@ class Download:
                 elif self._needs_copy(item):
                     due.append(item)
         if due:
-            self.bucket.nodes.call_with_retries(partial(self._get_batch, due))
+            self.bucket.nodes.call_with_retries(partial(self._download_batch, due))
 
     def copy_large(self, item: Item, meter: Meter) -> None:
         """Downloads a new or changed object in ranges, and resumes a partial download where possible."""
@@ -84,7 +84,7 @@ class Download:
             resumed = file.seek(0, os.SEEK_END) > 0
             for last in (False, True) if resumed else (True,):
                 while file.seek(0, os.SEEK_END) < item.size:
-                    self.bucket.nodes.call_with_retries(partial(self._read_next_range, file, listed, meter))
+                    self.bucket.nodes.call_with_retries(partial(self._download_next_range, file, listed, meter))
                 if self._matches_object(file, listed, parts):
                     break
                 file.truncate(0)
@@ -116,7 +116,7 @@ class Download:
             self.tally.count_copied(item.size)
         return not self.dry_run
 
-    def _get_batch(self, due: list[Item], client: AdminClient) -> None:
+    def _download_batch(self, due: list[Item], client: AdminClient) -> None:
         request = client.bulk_pb.GetObjectsRequest(bucket=self.bucket.name)
         for item in due:
             request.objects.add(key=item.key, etag=_require_listed(item).etag, size=item.size)
@@ -132,7 +132,7 @@ class Download:
             if not self._matches_object(file, listed, parts):
                 raise _make_corrupt_error()
 
-    def _read_next_range(self, file: BinaryIO, listed: Listed, meter: Meter, client: AdminClient) -> None:
+    def _download_next_range(self, file: BinaryIO, listed: Listed, meter: Meter, client: AdminClient) -> None:
         start = file.seek(0, os.SEEK_END)
         end = min(listed.size, start + RANGE_BYTES)
         if start >= end:

@@ -23,7 +23,7 @@ CALL_SECONDS = 30.0
 BYTES_PER_SECOND_MIN = 64 * KIB
 
 
-def seconds_for(size: int) -> float:
+def compute_transfer_timeout(size: int) -> float:
     """Returns the timeout in seconds for a call that transfers `size` bytes.
 
     This function is kept only for programs that were written for release 1.2.

@@ -241,7 +241,7 @@ class IdentityPlanner:
             return
         translated = translate_minio_policy(key.policy or {})
         policy = translated.document
-        problem = translated.problem or self._check_field("key.id", key.id) or self._check_key_reuse(key)
+        problem = translated.problem or self._find_field_problem("key.id", key.id) or self._find_key_reuse_problem(key)
         if key.policy is not None and not problem:
             problem = plan.check("iam-policy", policy).problem if policy else "its policy allows nothing in S3"
             problem = problem or (
@@ -287,7 +287,7 @@ class IdentityPlanner:
         request = self._client.iam_pb.VerifyAccessKeyRequest(id=key.id, secret=key.secret)
         return bool(self._client.ask(self._client.iam.VerifyAccessKey, request).matches)
 
-    def _check_key_reuse(self, key: Key) -> str:
+    def _find_key_reuse_problem(self, key: Key) -> str:
         try:
             _ = self._has_regions and self._has_same_secret(key)
         except AlreadyExists:
@@ -302,7 +302,7 @@ class IdentityPlanner:
         stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=key.id))
         return is_same_policy(stored.policy, translate_minio_policy(policy).document or "{}")
 
-    def _check_field(self, field: str, value: str) -> str:
+    def _find_field_problem(self, field: str, value: str) -> str:
         client = self._client
         return client.ask(
             client.validation.TestField, client.validation_pb.TestFieldRequest(name=field, value=value.encode())

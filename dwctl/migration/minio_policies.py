@@ -125,7 +125,7 @@ def _describe_wider_denial(statement: Statement) -> Iterator[str]:
         yield "a Deny on objects also covers their ACLs"
     if len(named & _LISTINGS) == 1:
         yield "a Deny on either kind of listing refuses listing versions"
-    if "s3:ListAllMyBuckets" in named and "*" in _match_buckets(_get_patterns(statement)):
+    if "s3:ListAllMyBuckets" in named and "*" in _to_bucket_patterns(_get_patterns(statement)):
         yield "the list of buckets is refused, where MinIO shortens it"
     if any(action.endswith("VersionTagging") and action.replace("Version", "") not in named for action in named):
         yield "a Deny on the tags of versions takes effect, which MinIO ignores"
@@ -207,7 +207,7 @@ def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[t
     Bucket actions and object actions share one pair, unless that would change what the statement matches.
     """
     objects = _add_trailing_slash_forms(_get_patterns(statement))
-    buckets = _match_buckets(objects)
+    buckets = _to_bucket_patterns(objects)
     whole = {bucket if bucket in objects and bucket.endswith("*") else f"{bucket}/*" for bucket in buckets}
     adds_objects = any(
         _has_wildcard(bucket.removesuffix("*")) or ("*" in bucket and f"{bucket}/*" not in objects)
@@ -233,7 +233,7 @@ def _loses_object_acls(statement: Statement) -> bool:
     kept = {
         name for actions, names in _split_for_user(statement, ACTIONS) if actions & ON_OBJECT_ACLS for name in names
     }
-    buckets = _match_buckets(_get_patterns(statement))
+    buckets = _to_bucket_patterns(_get_patterns(statement))
     return "NotResource" in statement or any(kept.isdisjoint({bucket, f"{bucket}/*"}) for bucket in buckets)
 
 
@@ -251,7 +251,7 @@ def _drop_inapplicable(statement: Statement, actions: frozenset[str], patterns: 
     return actions | expand_actions(pattern for pattern in written if expand_actions([pattern]) & actions)
 
 
-def _match_buckets(patterns: Iterable[str]) -> set[str]:
+def _to_bucket_patterns(patterns: Iterable[str]) -> set[str]:
     """Converts MinIO resource patterns to patterns on bucket names.
 
     The result matches exactly the buckets that MinIO would match with `patterns`.

@@ -54,7 +54,7 @@ class Poller:
             screen.wake()
 
 
-def build_picture(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
+def update_rates_and_panels(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
     """Updates `rates` with the overview and builds the panels."""
     rates.update(found)
     return Picture(found=found, rates=rates, panels=build_panels(found, rates))
@@ -65,7 +65,7 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
     first = next(answers)
     if isinstance(first, DwError):
         raise first
-    picture, last_reply, error = build_picture(first, Rates()), time.monotonic(), ""
+    picture, last_reply, error = update_rates_and_panels(first, Rates()), time.monotonic(), ""
     with Screen() as screen, suppress(EOFError):
         poller = Poller(answers, screen)
         while not view.done:
@@ -73,7 +73,7 @@ def run(answers: Iterator[diagnosis_pb2.Overview | DwError], view: View, interva
             if isinstance(answer, DwError):
                 error = f", trying other nodes: {answer.message}"
             elif answer is not None:
-                picture, last_reply, error = build_picture(answer, picture.rates), time.monotonic(), ""
+                picture, last_reply, error = update_rates_and_panels(answer, picture.rates), time.monotonic(), ""
             age = time.monotonic() - last_reply
             seconds_left = interval_seconds + LATE_SECONDS - age
             trouble = f"out of date for {age:.0f} s{error}" if error or seconds_left <= 0 else ""

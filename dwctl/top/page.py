@@ -105,7 +105,9 @@ def _render_panel(
     summary = f"{first + 1}-{first + count} of {len(rows)}" if count < len(rows) else str(len(rows) or "none")
     sorting = f"by {panel.columns[column].name} {'↓' if descending else '↑'}" if focused and rows else ""
     lines = [
-        _render_rule(f"{number + 1} {panel.name}" if live else panel.name, summary, sorting, width, focused=focused)
+        _render_title_bar(
+            f"{number + 1} {panel.name}" if live else panel.name, summary, sorting, width, focused=focused
+        )
     ]
     if not on_screen:
         return lines
@@ -150,7 +152,7 @@ def _align_cells(panel: Panel, sizes: dict[int, int], cells: Line) -> Line:
     return line[:-1]
 
 
-def _render_rule(title: str, text: str, remark: str, width: int, *, focused: bool) -> Line:
+def _render_title_bar(title: str, text: str, remark: str, width: int, *, focused: bool) -> Line:
     style = "cyan" if focused else "dim"
     left: Line = [("─ ", style), (title, "bold cyan" if focused else "bold"), (f" · {text} " if text else " ", "dim")]
     right: Line = [(f" {remark} ", "dim"), ("─", style)] if remark else []
@@ -180,7 +182,7 @@ def _render_fields(title: str, facts: Sequence[tuple[str, str]], view: View, wid
             lines.append([(" ", ""), *label, (" " * PADDING, ""), (part, "")])
     view.scrolled = max(0, min(view.scrolled, len(lines) - (room - 1)))
     more = "more ↓" if view.scrolled + room - 1 < len(lines) else ""
-    return [_render_rule(title, "", more, width, focused=True), *lines[view.scrolled :]][:room]
+    return [_render_title_bar(title, "", more, width, focused=True), *lines[view.scrolled :]][:room]
 
 
 def _render_footer(view: View, width: int) -> Line:

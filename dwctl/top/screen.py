@@ -50,7 +50,7 @@ class Screen:
 
     def __enter__(self) -> Self:
         handlers: dict[signal.Signals, Callable[[int, object], None]] = {
-            signal.SIGWINCH: self._redraw,
+            signal.SIGWINCH: self._request_redraw,
             signal.SIGTSTP: self._suspend,
             signal.SIGTERM: self._exit_on_signal,
             signal.SIGHUP: self._exit_on_signal,
@@ -103,14 +103,14 @@ class Screen:
     def _enter_full_screen(self) -> None:
         tty.setcbreak(self._keyboard, termios.TCSANOW)
         _write(ENTER)
-        self._redraw()
+        self._request_redraw()
 
     def _restore_terminal(self) -> None:
         with suppress(OSError, termios.error):  # it may have hung up
             termios.tcsetattr(self._keyboard, termios.TCSANOW, self._modes)
             _write(LEAVE)
 
-    def _redraw(self, *_: object) -> None:
+    def _request_redraw(self, *_: object) -> None:
         self._drawn = []
         self.wake()
 

@@ -34,7 +34,7 @@ def summary_lines(view: layout_pb2.LayoutView) -> Iterator[str]:
         yield "updated only when an operator applies a layout (automate with `dwctl layout auto on`)"
     for epoch in view.epochs[1:]:
         if not epoch.retired:
-            yield f"layout {epoch.epoch} {_describe_use(epoch)}"
+            yield f"layout {epoch.epoch} {_describe_epoch_usage(epoch)}"
     if view.HasField("staged"):
         yield f"staged: layout {view.staged.epoch}, plan {view.staged.hash[:16]} (`dwctl layout apply`)"
 
@@ -188,7 +188,7 @@ def _format_totals(devices: list[layout_pb2.LayoutDeviceView], device: str = "")
     return device, str(weight), f"{share:.2f} %", f"{wanted:.2f} %", str(slots), off, state
 
 
-def _describe_use(epoch: layout_pb2.LayoutEpochView) -> str:
+def _describe_epoch_usage(epoch: layout_pb2.LayoutEpochView) -> str:
     """Returns what keeps an older layout from being retired."""
     if epoch.blocks:
         return f"is still used by {'' if epoch.counted else 'at least '}{counted(epoch.blocks, 'block')}"

@@ -63,7 +63,7 @@ def checksum_pages(content: bytes | bytearray | memoryview, page_bytes: int) -> 
     return [_routine(0, page, page_bytes) for page in whole] + [_routine(0, last, address + size - last)]
 
 
-def combine_pages(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:
+def combine_page_checksums(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:
     """Continues `crc` over whole pages with these checksums, without reading their bytes.
 
     A CRC is linear: crc(A + B) = shift(crc(A)) ^ crc(B), where `shift` depends only on the length of B.

@@ -1,7 +1,7 @@
 """Identifies the errors that report a fixed limit, such as the maximum number of buckets. Retrying them cannot help.
 
 Most of them are raised as Busy, which normally means "try again later". They keep that class because scripts rely on
-its exit code. `is_fixed_limit` tells them apart, so that HTTP APIs report a 4xx status and jobs do not retry.
+its exit code. `is_fixed_limit_error` tells them apart, so that HTTP APIs report a 4xx status and jobs do not retry.
 """
 
 from __future__ import annotations
@@ -31,5 +31,5 @@ _CODES = frozenset(
 )
 
 
-def is_fixed_limit(error: DwError) -> bool:
+def is_fixed_limit_error(error: DwError) -> bool:
     return isinstance(error, Busy | Conflict) and error.code in _CODES

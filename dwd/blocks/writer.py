@@ -291,7 +291,7 @@ class _BlockWrite:
             spare = self._find_substitute(sent.index, avoid=self._slow)
             if spare is not None and len(self._tried[sent.index]) < ATTEMPTS_MAX:
                 places = [spare if i == sent.index else d for i, d in enumerate(self._places)]
-                if self._survives_another_loss(places, self._list_hedges(sent.index)):
+                if self._survives_another_loss(places, self._list_hedge_devices(sent.index)):
                     sent.slow_at = deadline
                     self._send(sent.index, spare, deadline)
                     continue
@@ -323,7 +323,7 @@ class _BlockWrite:
         order = self.layout.device_list(self.layout.partition_of(self.encoded.block))
         return choose_substitute(
             index,
-            [*self._places, *self._list_hedges(index)],
+            [*self._places, *self._list_hedge_devices(index)],
             dict.fromkeys(chain(order, sorted(devices))),
             {device: view.node for device, view in devices.items()},
             self.terms.willing,
@@ -331,7 +331,7 @@ class _BlockWrite:
             domains=goal_domains(self.writer.topology, self.terms.goal),
         )
 
-    def _list_hedges(self, besides: int) -> list[DeviceId]:
+    def _list_hedge_devices(self, besides: int) -> list[DeviceId]:
         """Returns the devices of hedged writes in flight. They count as in use, because either write may win."""
         pending = [s for s in self._active.requests.values() if s.index != besides and s.index not in self._stored]
         return [s.device for s in pending if s.device != self._places[s.index]]
@@ -341,7 +341,7 @@ class _BlockWrite:
         missing = self._places.count(None)
         if missing and not (self.terms.short and missing <= self._count_unreachable()):
             raise self._no_placement_error()
-        if not self._survives_another_loss(self._places, self._list_hedges(-1)):
+        if not self._survives_another_loss(self._places, self._list_hedge_devices(-1)):
             raise self._no_placement_error()
 
     def _count_unreachable(self) -> int:

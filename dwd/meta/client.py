@@ -278,7 +278,7 @@ class MetaClient:
         )
         if notifies:
             with suppress(DwError):  # the bucket is gone all the same, and the worker objects.outbox ends its rules
-                await self._publish_notifications(name, deadline)
+                await self._send_notification_rules(name, deadline)
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
         """Sets how the bucket stores new objects, and waits for every shard. Raises NotFound or Conflict."""
@@ -295,9 +295,9 @@ class MetaClient:
         command = SetBucketDocument(bucket=name, kind=kind, document=document, fenced=fenced, replaces=replaces)
         await bucket_settings.apply_settings_change(self, command, tell=fenced, deadline=deadline)
         if kind == NOTIFICATION:
-            await self._publish_notifications(name, deadline)
+            await self._send_notification_rules(name, deadline)
 
-    async def _publish_notifications(self, bucket: str, deadline: float) -> None:
+    async def _send_notification_rules(self, bucket: str, deadline: float) -> None:
         """Gives the bucket's shards the notification rules that the control group has now."""
         await self.refresh_view(deadline=deadline)
         if self.version(CONTROL_GROUP) < OUTBOX_VERSION:

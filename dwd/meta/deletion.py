@@ -92,7 +92,7 @@ async def delete_bucket(
         return
     await _run_hooks(steps, row, checks, deadline)
     seal = SealBucket(bucket=name, bucket_epoch=epoch)
-    sealed = [await _seal(steps, group, seal, deadline) for group in steps.holders(name)]
+    sealed = [await _close_to_writes(steps, group, seal, deadline) for group in steps.holders(name)]
     if (refusal := _find_refusal(name, sealed)) is not None:
         await _cancel_deletion(steps, name, epoch, deadline)
         raise refusal
@@ -124,7 +124,7 @@ async def _read_deleting_bucket(steps: Steps, name: str, epoch: int, deadline: f
     return row
 
 
-async def _seal(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
+async def _close_to_writes(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
     """Closes the bucket to writes in one shard, and waits briefly for its tombstones to reach the other regions.
 
     Deleting the bucket also deletes its tombstones. A region that had not received them would still have the deleted

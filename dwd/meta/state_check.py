@@ -82,7 +82,7 @@ class StateChecker:
         self.to_rescan.add(group)  # the quarantine may end before the next check
         changes.notify()
 
-    def record_suspicion(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
+    def suspect(self, group: GroupId, replica: ReplicaId, reason: str) -> None:
         """Records that a replica of the group may have diverged. This node checks the report if it leads the group.
 
         NO_REPLICA stands for all replicas, and also schedules a scan of the local replica.

@@ -175,7 +175,7 @@ class ControlView:
         """
         return bool(self.replicated_bucket_state(name, identity).seen)
 
-    def bucket_undeleted_at(self, name: str, identity: int) -> int:
+    def find_undelete_write_id(self, name: str, identity: int) -> int:
         """Returns the ID of the replicated write that last undid a deletion of the bucket, or 0."""
         notes = self.replicated_bucket_state(name, identity)
         return max((note.dot for note in notes.kept if note.name == accounts.LIVE and note.dot != identity), default=0)
@@ -305,7 +305,7 @@ class ControlView:
         """Reads a key, its attributes and its user's attributes in one transaction, without caching."""
         return self._read(partial(read.read_key_with_attributes, name=access_key))
 
-    def was_key_shared(self, access_key: str) -> bool:
+    def was_access_key_replicated(self, access_key: str) -> bool:
         return self._read(partial(iam_regions.was_key_replicated, name=access_key))
 
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:

@@ -99,7 +99,7 @@ def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseExcep
         claim=claim,
         starts=starts,
         epochs=epochs,
-        data_is_old=starts.is_old(paths.data),
+        data_is_old=starts.is_outdated_copy(paths.data),
         domain=Domain(region=node.region, zone=node.zone, rack=node.rack),
         started=clock.monotonic(),
         descriptors=compute_fd_budget(settings, resource.getrlimit(resource.RLIMIT_NOFILE)[0]),

@@ -108,12 +108,12 @@ class Daemon:
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         lag.pulse = metadata.host.pulse
         window = await stack.enter_async_context(guard_version(node_context, metadata))
-        audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.audit_log)
+        audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
         collector = await stack.enter_async_context(export_traces(self._settings, metadata.client.view))
         background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
         stack.callback(start_disk_workers(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
-        checks = {SET_UP_CHECK: self._check_set_up} if self._pending_set_up else {}
+        checks = {SET_UP_CHECK: self._explain_pending_setup} if self._pending_set_up else {}
         listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
         self._listeners = listeners
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
@@ -137,7 +137,7 @@ class Daemon:
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
         self._shutdown = shutdown
-        self._readiness = tasks.spawn(self._report_ready(node_context, listeners), name="readiness")
+        self._readiness = tasks.spawn(self._finish_startup(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
             _ = tasks.spawn(self._ping_watchdog(), name="watchdog")
 
@@ -171,10 +171,10 @@ class Daemon:
         _log.error("a node task failed", task=name)
         self._fail(error)
 
-    def _check_set_up(self) -> str:
+    def _explain_pending_setup(self) -> str:
         return "the store is still being set up" if self._pending_set_up else ""
 
-    async def _report_ready(self, node_context: NodeContext, listeners: Listeners) -> None:
+    async def _finish_startup(self, node_context: NodeContext, listeners: Listeners) -> None:
         health = listeners.context.health
         while not all(check.passed or check.name == SET_UP_CHECK for check in health.check_startup().results):  # noqa: ASYNC110 - readiness turns with time too, nothing announces it
             await asyncio.sleep(READY_SECONDS)

@@ -65,7 +65,7 @@ def build_feature_context(
         operator_life=timedelta(minutes=node_context.settings.identity.operator_certificate_minutes),
         finder=background.finder,
         known_nodes=lambda: (node_context.identity.node_id, *network.membership.addresses()),
-        note_event=metadata.audit_log.note,
+        note_event=metadata.trail.note,
         node_name=node_context.settings.node.name,
         rng=node_context.rng,
         files=node_context.files,

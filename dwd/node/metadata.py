@@ -63,7 +63,7 @@ class Metadata:
     trail_parts: AuditContext
 
     @property
-    def audit_log(self) -> AuditLog:
+    def trail(self) -> AuditLog:
         return self.trail_parts.recorder
 
     def begin_shutdown(self, seconds: float = LEAVE_SECONDS) -> None:
@@ -150,7 +150,7 @@ async def open_audit_log(
 
     async def report_suspect(holder: NodeId, why: str) -> None:
         if holder == node:
-            checker.record_suspicion(AUDIT_GROUP, NO_REPLICA, why)
+            checker.suspect(AUDIT_GROUP, NO_REPLICA, why)
         else:
             await remote.suspect(holder, AUDIT_GROUP, NO_REPLICA, why, seconds=SUSPECT_SECONDS)
 

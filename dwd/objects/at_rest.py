@@ -76,7 +76,7 @@ class ObjectKeys:
 
     def new_bucket_key(self, bucket: str) -> bytes:
         """Generates a bucket key, and returns it encrypted for storage in the bucket's row."""
-        return self._buckets.seal(bucket, new_key())
+        return self._buckets.encrypt_key(bucket, new_key())
 
     def bucket(self, row: BucketRow) -> WrappingKey:
         """Decrypts and returns the bucket's key encryption key.

@@ -48,7 +48,7 @@ async def list_visible_buckets(context: Context, caller: Caller, *, deadline: fl
     async for row in _iter_bucket_rows(context, "" if sees_all or shared or caller.rights else caller.user, deadline):
         is_own = decision.allowed and row.owner == caller.user
         may_be_shown = caller.rights or (row.name in shared and _mentions_user(view.documents(row.name), caller.user))
-        if sees_all or is_own or (may_be_shown and await _is_shown(context, caller, row)):
+        if sees_all or is_own or (may_be_shown and await _is_visible_to_caller(context, caller, row)):
             visible.append(bucket_info(row))
     return tuple(visible)
 
@@ -76,7 +76,7 @@ def _mentions_user(documents: Mapping[str, bytes], user: str) -> bool:
     return any(user.encode() in documents.get(kind, b"") for kind in (POLICY, ACL))
 
 
-async def _is_shown(context: Context, caller: Caller, row: BucketRow) -> bool:
+async def _is_visible_to_caller(context: Context, caller: Caller, row: BucketRow) -> bool:
     try:
         rules = await context.rules.load_rules(row)
     except (Corrupt, InvalidArgument):  # one bucket's damaged rules must not hide all others

@@ -124,7 +124,7 @@ async def store_document(
     """Stores the document without an access check, and waits until this node's replica of the control group has it."""
     require_control_version(context, _SINCE.get(kind, DOCUMENTS_VERSION))
     if kind == NOTIFICATION and context.meta.version(CONTROL_GROUP) < OUTBOX_VERSION:
-        _require_feed_events(document)
+        _require_supported_events(document)
         document = to_legacy_rules(document)
     federation, pact = context.meta.view.federation(), context.meta.view.get_strong_config(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
@@ -149,7 +149,7 @@ async def store_document(
     await context.meta.refresh_view(deadline=deadline)
 
 
-def _require_feed_events(rules: bytes) -> None:
+def _require_supported_events(rules: bytes) -> None:
     if not all(OFFERED_BY_FEED.issuperset(rule.events) for rule in decode_rules(rules)):
         raise upgrade_pending_error()
 

@@ -57,7 +57,7 @@ async def put(
     upload = Upload(context, target, protection.packer, batcher=context.batcher, short_blocks=True, deadline=deadline)
     stored = await upload.run(body)
     if majority is not None and upload.deadline - deadline > RENEW_MAJORITY_SECONDS:
-        majority = await _renew_majority(context, caller, target, upload)
+        majority = await _restart_quorum_write(context, caller, target, upload)
     deadline = upload.deadline
     checksum, (inline, sealing) = checksum_if_supported(context, body.checksum()), protection.seal(stored.inline)
 
@@ -92,7 +92,7 @@ async def put(
     return _build_object_info(protection, stored, headers, checksum, receipt)
 
 
-async def _renew_majority(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
+async def _restart_quorum_write(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
     """Starts the cross-region quorum write again, because a slow request body has used up the original deadline."""
     try:
         return await begin_write(context, caller, target.row, target.key, blind=True, deadline=upload.deadline)

@@ -260,7 +260,7 @@ class Upload:
             record_packing_metrics(len(block), len(packed.data))
         plain, batcher = len(block) if packed.packing else 0, self._batcher
         if batcher is None or not self._may_share(batcher):
-            return await self._write_alone(packed, plain)
+            return await self._write_unshared_block(packed, plain)
         row = self._row
         batch_key = BatchKey(row.name, row.created, self._context.meta.view.group_of(row.name, self._key), self._policy)
         written = await batcher.write(batch_key, self._key, packed.data, deadline=self.deadline)
@@ -285,7 +285,7 @@ class Upload:
             and self._context.meta.version(CONTROL_GROUP) >= bundles.VERSION
         )
 
-    async def _write_alone(self, packed: Packed, plain: int) -> StoredBlock:
+    async def _write_unshared_block(self, packed: Packed, plain: int) -> StoredBlock:
         owner = Owner(bucket=self._row.name, key=self._key)
         stored = await self._context.blocks.write(packed.data, policy=self._policy, owner=owner, deadline=self.deadline)
         return _apply_packing(stored, packed, plain)
@@ -361,7 +361,7 @@ class Upload:
             if bundled is None or member is None or error.code != BUNDLE_CLOSED:
                 raise
         async with self._context.budgets.writing.hold(member.length, deadline=self.deadline, line=self):
-            self.stored.blocks = [await self._write_alone(bundled[1], member.plain)]
+            self.stored.blocks = [await self._write_unshared_block(bundled[1], member.plain)]
         self._bundled, self.stored.member, self.stored.bundle_key = None, None, ""
         return await self.commit_or_discard(proposing())
 

@@ -251,10 +251,10 @@ class ByteBudget:
 
     def _cancel_waiter(self, waiter: _Waiter, line: Hashable) -> None:
         if waiter in self._lines.get(line, ()):
-            self._drop(waiter, line)
+            self._remove_waiter(waiter, line)
         self._admit_waiters()
 
-    def _drop(self, waiter: _Waiter, line: Hashable) -> None:
+    def _remove_waiter(self, waiter: _Waiter, line: Hashable) -> None:
         queue = self._lines[line]
         queue.remove(waiter)
         if not queue:
@@ -286,10 +286,10 @@ class ByteBudget:
 
     def _admit_waiters(self) -> None:
         """Grants requests round robin until one does not fit. Lines at their own limit are skipped."""
-        while (entry := self._find_next_line()) is not None:
+        while (entry := self._find_next_queue()) is not None:
             line, queue = entry
             if queue[0].turn.cancelled():
-                self._drop(queue[0], line)  # the waiter was canceled but has not run since
+                self._remove_waiter(queue[0], line)  # the waiter was canceled but has not run since
                 continue
             if not self._fits(queue[0].size, line):
                 return
@@ -301,5 +301,5 @@ class ByteBudget:
             self._grant(waiter.size, line)
             waiter.turn.set_result(self._clock.monotonic())
 
-    def _find_next_line(self) -> tuple[Hashable, deque[_Waiter]] | None:
+    def _find_next_queue(self) -> tuple[Hashable, deque[_Waiter]] | None:
         return next((item for item in self._lines.items() if self._is_within_share(item[1][0].size, item[0])), None)

@@ -52,9 +52,9 @@ def install_fastest_crc32c() -> None:
         return
     sample = memoryview(bytes(range(256)) * (checksum.PIECE_BYTES // 256))
     default, arguments = checksum.extend_with_google_crc32c, (1, address_of(sample), len(sample))
-    if isal(*arguments) == default(*arguments) and _measure(isal, *arguments) < _measure(default, *arguments):
+    if isal(*arguments) == default(*arguments) and _time_routine(isal, *arguments) < _time_routine(default, *arguments):
         checksum.install(isal)
 
 
-def _measure(routine: checksum.Routine, *arguments: int) -> float:
+def _time_routine(routine: checksum.Routine, *arguments: int) -> float:
     return min(timeit.repeat(lambda: routine(*arguments), timer=time.thread_time, repeat=TRIALS, number=TRIALS))

@@ -126,38 +126,40 @@ class Passes:
         self._passes[name] = replace(current, cursor=b"", done=current.done + done, is_finished=True)
         await self._save(name)
 
-    async def add_note(self, name: str, note: object) -> None:
-        """Stores a finding that the pass must check again later. `read_due_note` returns it.
+    async def add_finding(self, name: str, note: object) -> None:
+        """Stores a finding that the pass must check again later. `read_due_finding` returns it.
 
         `note` is a frozen value. Raises NoSpace, StorageFailed and Busy.
         """
         notes, content = self._notes[name], to_json(note)
         note_id = self._clock.unix_ms(), 1 + max((number for _, number in notes), default=0)
-        await self._write(_format_note_filename(name, note_id), content)
+        await self._write(_format_finding_filename(name, note_id), content)
         notes[note_id] = b"" if self._directory else content
 
-    async def read_due_note(self, name: str, shape: type[N], age_seconds: float) -> tuple[NoteId, N] | None:
+    async def read_due_finding(self, name: str, shape: type[N], age_seconds: float) -> tuple[NoteId, N] | None:
         """Returns a stored finding that is due for rechecking, or None.
 
         A note is due if its timestamp is at least `age_seconds` in the past or future. It stays stored until
-        `remove_note` is called.
+        `remove_finding` is called.
         """
         _ = await self.read(name)
         now_ms = self._clock.unix_ms()
         for note_id, content in list(self._notes.get(name, {}).items()):
             if abs(now_ms - note_id[0]) >= age_seconds * 1000:
                 try:
-                    return note_id, from_json(shape, content or await self._read(_format_note_filename(name, note_id)))
+                    return note_id, from_json(
+                        shape, content or await self._read(_format_finding_filename(name, note_id))
+                    )
                 except (Corrupt, StorageFailed):
-                    await self.remove_note(name, note_id)
+                    await self.remove_finding(name, note_id)
         return None
 
-    async def remove_note(self, name: str, note_id: NoteId) -> None:
+    async def remove_finding(self, name: str, note_id: NoteId) -> None:
         self._notes[name].pop(note_id, None)
         if directory := self._directory:
             with suppress(DwError):
                 await directory.run(
-                    lambda: directory.files.remove(directory.path / _format_note_filename(name, note_id))
+                    lambda: directory.files.remove(directory.path / _format_finding_filename(name, note_id))
                 )
 
     async def _save(self, name: str) -> None:
@@ -196,5 +198,5 @@ def _write_file(directory: PassDirectory, file_name: str, content: bytes) -> Non
     directory.files.write_durably(directory.path / file_name, content)
 
 
-def _format_note_filename(name: str, note_id: NoteId) -> str:
+def _format_finding_filename(name: str, note_id: NoteId) -> str:
     return f"{name}.{note_id[0]}-{note_id[1]}.note"

@@ -103,10 +103,10 @@ def run_shard_process(
     with speed_up_imports():
         from dwd.node.config.load import load
         from dwd.node.shard_processes.process import run_process
-        from dwd.testing.ports import open_machine_server
+        from dwd.testing.ports import open_shard_server
 
     settings = load(config, os.environ)
-    run_process(descriptor, partial(open_machine_server, settings, faults, record_unsynced, ignore_syncs or ()))
+    run_process(descriptor, partial(open_shard_server, settings, faults, record_unsynced, ignore_syncs or ()))
 
 
 if __name__ == "__main__":

@@ -163,7 +163,7 @@ class _MemoryFile:
         content = b"".join(buffers)
         with self._files.lock:
             self._require_open()
-            self._reserve(offset + len(content))
+            self._require_space(offset + len(content))
             if content:
                 change = Write(offset=offset, content=content)
                 apply_content(self._inode.seen, change)
@@ -197,13 +197,13 @@ class _MemoryFile:
         with self._files.lock:
             self._require_open()
             if length > len(self._inode.seen):
-                self._reserve(length)
+                self._require_space(length)
                 self._resize(length)
 
     def truncate(self, length: int) -> None:
         with self._files.lock:
             self._require_open()
-            self._reserve(length)
+            self._require_space(length)
             self._resize(length)
 
     def size(self) -> int:
@@ -232,7 +232,7 @@ class _MemoryFile:
         apply_content(self._inode.seen, change)
         self._inode.unsynced.append(change)
 
-    def _reserve(self, end: int) -> None:
+    def _require_space(self, end: int) -> None:
         growth = end - len(self._inode.seen)
         if growth > 0 and self._files.used_bytes() + growth > self._files.capacity_bytes:
             raise NoSpace("storage.no_space", f"no space left while writing {self._path}", errno="ENOSPC")

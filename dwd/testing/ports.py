@@ -58,7 +58,7 @@ async def device_ports(
 
 
 @asynccontextmanager
-async def open_machine_server(
+async def open_shard_server(
     settings: Settings, rules: Path | None, undo: Path | None, ignoring: Sequence[Path]
 ) -> AsyncIterator[MachineServer]:
     """Yields the server of a shard process, which is a child process that applies Raft log entries to shard databases.

@@ -23,7 +23,7 @@ from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.listing import read_list_query, render_object_listing
 from dwd.api.s3.core.object_headers import read_object_headers
 from dwd.api.s3.core.ranges import parse_range
-from dwd.api.s3.core.sigv4 import build_canonical_tail, read_claim
+from dwd.api.s3.core.sigv4 import build_canonical_tail, parse_credentials
 from dwd.api.s3.core.uploads import read_completion
 from dwd.base.errors import DwError
 from dwd.base.ids import Stamp
@@ -117,13 +117,13 @@ def heads() -> Iterator[Case]:
 
     def signature() -> None:
         head = parse_head("GET", "/bkt", given)
-        build_canonical_tail(head, read_claim(head, now_seconds=1_704_067_200, region="us-east-1"))
+        build_canonical_tail(head, parse_credentials(head, now_seconds=1_704_067_200, region="us-east-1"))
 
     yield "64 KiB of signed headers", signature
     twice = {**given, "authorization": claim.format("host;" * 2_900)}
     yield (
         "one header signed 2,900 times",
-        lambda: read_claim(parse_head("GET", "/bkt", twice), now_seconds=1_704_067_200, region="us-east-1"),
+        lambda: parse_credentials(parse_head("GET", "/bkt", twice), now_seconds=1_704_067_200, region="us-east-1"),
     )
     yield (
         "125 parameters in 16 KiB",

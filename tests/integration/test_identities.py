@@ -49,7 +49,7 @@ def recoveries_in_trail(three: Faulty) -> int:
 
 def days_left(three: Faulty, name: str, skewed: SkewedClock) -> float:
     found = identities.load(three.root / name / "identity", clock=skewed)
-    return identities.certificate_life(found).seconds_left(skewed.unix_ms()) / 86_400
+    return identities.get_node_validity_period(found).seconds_left(skewed.unix_ms()) / 86_400
 
 
 @pytest.mark.campaign

@@ -171,7 +171,7 @@ def test_a_region_says_what_to_do_and_catches_up_when_its_certificate_has_expire
     world.dev("start", "us")
 
     def ends_unix_ms() -> int:
-        return identity.certificate_life(
+        return identity.get_node_validity_period(
             identity.load(us.root / "n1" / "identity", clock=clock, although_expired=True)
         ).ends_unix_ms
 

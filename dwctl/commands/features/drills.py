@@ -136,7 +136,7 @@ def run(
             sink.print_result({"job": job}, job)
             return
         ended = follow_job(client, sink, job)
-        _show_report(client, sink, job, files)
+        _show_and_save_report(client, sink, job, files)
     if ended.state != "done":
         raise typer.Exit(1)
 
@@ -175,7 +175,7 @@ def report(
 ) -> None:
     """Show a drill report, or write it to signed files."""
     with admin(context) as client:
-        _show_report(client, sink, drill, _map_report_formats(out))
+        _show_and_save_report(client, sink, drill, _map_report_formats(out))
 
 
 @app.command(epilog="Example: dwctl drill check j142.pdf --signer 5f0c...")
@@ -276,7 +276,7 @@ def _confirm_plan(
     return str(plan.hash)
 
 
-def _show_report(client: Client, sink: Output, drill: str, files: Mapping[Path, str]) -> None:
+def _show_and_save_report(client: Client, sink: Output, drill: str, files: Mapping[Path, str]) -> None:
     request = client.drills_pb.GetDrillReportRequest
     reply = client.ask(client.drills.GetDrillReport, request(drill=drill))
     report = json.loads(reply.content)

@@ -131,7 +131,7 @@ def verify(sink: Output, bucket: BucketArgument = "", region: RegionOption = "",
     If they differ, lists the differences and exits 1.
     """
     with admin(context) as client:
-        reply = _compare_regions(client, bucket, region, mend=False)
+        reply = _verify_or_sync_regions(client, bucket, region, mend=False)
     if bucket and not reply.comparisons:
         raise InvalidArgument("geo.no_peer", f"bucket {bucket} is not replicated between these regions")
     _print_comparisons(sink, reply)
@@ -160,7 +160,7 @@ def sync(
     began = time.monotonic()
     seconds = parse_duration(f"{timeout}s" if timeout.isdecimal() else timeout)
     with admin(context) as client:
-        first = latest = _compare_regions(client, bucket, region, mend=True)
+        first = latest = _verify_or_sync_regions(client, bucket, region, mend=True)
         pause = max(WAIT_SECONDS_MIN, time.monotonic() - began)
         if missing := sum(comparison.missing for comparison in first.comparisons):
             sink.note(f"missing versions being resent: {missing}")
@@ -172,7 +172,7 @@ def sync(
             if latest is first:
                 sink.note(f"waiting for {awaited}")
             time.sleep(pause)
-            latest = _compare_regions(client, bucket, region, mend=True)
+            latest = _verify_or_sync_regions(client, bucket, region, mend=True)
     _print_comparisons(sink, latest)
     if any(comparison.trouble or comparison.refused or comparison.damaged for comparison in latest.comparisons):
         raise typer.Exit(Exit.FAILED)
@@ -219,7 +219,7 @@ def _fetch_status(client: Client) -> geo_pb2.GeoStatusReply:
     return client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest())
 
 
-def _compare_regions(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
+def _verify_or_sync_regions(client: Client, bucket: str, region: str, *, mend: bool) -> geo_pb2.CompareRegionsReply:
     """Compares this region's object versions with those of its peer regions. With `mend`, missing versions are resent.
 
     Fetches all pages of the result, and merges them into one comparison per bucket and peer region.

@@ -214,7 +214,7 @@ def replay(
             key=info.key,
             id=info.id,
             seen=info.seen,
-            keep=_repeat_choice(decision, info),
+            keep=_choose_side_for_replay(decision, info),
             suffix=suffix,
             hook=hook,
         )
@@ -313,7 +313,7 @@ def _find_decision(client: Client, bucket: str, key: str, id_: str) -> pb.Confli
     raise NotFound("dwctl.no_such_decision", "this region has no record of that decision", hint=hint)
 
 
-def _repeat_choice(decision: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
+def _choose_side_for_replay(decision: pb.ConflictOutcome, conflict: pb.ConflictInfo) -> str:
     """Returns which side of `conflict` to keep in order to repeat an earlier decision.
 
     If the decision kept one region's version, the same region's version is chosen, whether it is now "current" or

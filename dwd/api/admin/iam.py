@@ -85,6 +85,6 @@ async def validate_policy(document: str, context: AdminContext | None = None) ->
     text = document.strip()
     blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file
     policy = await run_in_steps(read_policy((text[:1] + blank_lines + text[1:]).encode(), None))
-    if context is not None and policy.is_extended and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
+    if context is not None and policy.has_extended_syntax and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
         raise version_needed_error("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
     return text

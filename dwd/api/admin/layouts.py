@@ -30,7 +30,7 @@ from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.layouts import widths_in_use
 from dwd.blocks.placement.policies import choose_for_layout, describe_conversions, predict_conversions
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
-from dwd.blocks.placement.stored import make_empty_load, read_loads
+from dwd.blocks.placement.stored import make_empty_usage, read_profile_usage
 from dwd.blocks.placement.topology import layout_devices
 from dwd.cluster.decommission.core.goals import describe_lost_goals
 from dwd.cluster.decommission.gather import policies_in_use
@@ -204,8 +204,8 @@ async def _assess_and_stage(context: AdminContext, before: Layout | None, after:
 
 async def _assess_change(context: AdminContext, before: Layout | None, after: Layout, *, what_if: bool) -> Planned:
     settings = context.meta.view.topology()
-    default = make_empty_load(Policy(profile=DEFAULT_PROFILE.effective_value(settings)), before or after, settings)
-    stored = await read_loads(context.meta, before or after, deadline=context.deadline())
+    default = make_empty_usage(Policy(profile=DEFAULT_PROFILE.effective_value(settings)), before or after, settings)
+    stored = await read_profile_usage(context.meta, before or after, deadline=context.deadline())
     loads = predict_conversions((*stored, default), after)
     data_bytes = Counter[Profile]()
     for load in stored:

@@ -167,7 +167,7 @@ async def create_access_key(
     if user == STS_USER:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if given is not None:
-        check_given_key(given)
+        check_imported_key(given)
         await require_unused_key_id(context, given.id)
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
@@ -183,7 +183,7 @@ async def create_access_key(
     return key
 
 
-def check_given_key(key: AccessKey) -> None:
+def check_imported_key(key: AccessKey) -> None:
     _KEY_ID.check(key.id)
     if not (SECRET_CHARACTERS_MIN <= len(key.secret) <= SECRET_CHARACTERS_MAX and key.secret.isprintable()):
         message = f"a secret must have {SECRET_CHARACTERS_MIN} to {SECRET_CHARACTERS_MAX} printable characters"
@@ -197,7 +197,7 @@ async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
     keep the old secret and replicate it.
     """
     await context.meta.refresh_view(deadline=context.deadline())
-    if context.meta.view.was_key_shared(access_key):
+    if context.meta.view.was_access_key_replicated(access_key):
         message = f"the id {access_key} is or was in use, and regions cannot use an id twice"
         raise AlreadyExists("key.id_used", message, hint="choose another id")
 

@@ -46,7 +46,7 @@ async def put_vault_key(context: AdminContext, name: str, transit: vault.Transit
     except Unavailable as error:  # a client would repeat the call
         hint = "check the address and the credentials, whose policy must allow encrypt and decrypt"
         raise InvalidArgument("vault.unusable", error.message, hint=hint) from None
-    box = OpenedKeys(context.keyring(), purpose=NAMED_PURPOSE).seal(name, to_json(wrapped))
+    box = OpenedKeys(context.keyring(), purpose=NAMED_PURPOSE).encrypt_key(name, to_json(wrapped))
     if row is None:
         _ = await context.meta.control(CreateNamedKey(name=name, sealed_key=box), deadline=context.deadline())
         return

@@ -136,23 +136,23 @@ def _format_scalar(value: object) -> str:
     return str(value) if value or value == 0 else "none"
 
 
-def _allow_unknown(render: Callable[[Any], str]) -> Callable[[Any], str]:
+def _wrap_with_none_as_dash(render: Callable[[Any], str]) -> Callable[[Any], str]:
     return lambda value: UNKNOWN if value is None else render(value)
 
 
 FILTERS: dict[str, Callable[..., Any]] = {
     "ago": render_relative_time,
-    "bytes": _allow_unknown(format_bytes),
+    "bytes": _wrap_with_none_as_dash(format_bytes),
     "counted": counted,
     "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
-    "duration": _allow_unknown(format_duration),
+    "duration": _wrap_with_none_as_dash(format_duration),
     "fill_tone": fill_tone,
     "first_few": join_first_few,
     "json_rows": json_rows,
-    "left": _allow_unknown(format_time_left),
+    "left": _wrap_with_none_as_dash(format_time_left),
     "marked": render_markdown,
     "moment": render_time,
-    "number": _allow_unknown("{:,.0f}".format),
+    "number": _wrap_with_none_as_dash("{:,.0f}".format),
     "optional": get_optional_field,
     "owner": lambda name: "(system)" if name == STS_USER else name,
     "percent": percent,

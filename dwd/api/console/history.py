@@ -40,7 +40,7 @@ class Recorded:
         return self.series(query).get("") or [None] * len(self.unix_ms)
 
 
-def chosen_span(view: View) -> str:
+def parse_time_range(view: View) -> str:
     """Returns the selected time range, or the default. Raises InvalidArgument."""
     span = view.arguments["span"] or SPAN_DEFAULT
     if span not in SPANS:

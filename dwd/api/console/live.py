@@ -90,7 +90,7 @@ class Live:
 
     async def render_initial(self, page: Page, part: Part, view: View) -> Markup:
         """Renders a part for a page that is being served, and keeps it for the stream that the page will open."""
-        html, key = await self._render(page, part, view), _make_feed_key(page, part, view)
+        html, key = await self._render(page, part, view), _make_sharing_key(page, part, view)
         if key in self._feeds:
             self._publish(self._feeds[key], html)
         else:
@@ -159,7 +159,7 @@ class Live:
             return _encode_event("ended", error.message)
 
     def _subscribe(self, stream: _Stream, page: Page, part: Part) -> _Feed:
-        key = _make_feed_key(page, part, stream.view)
+        key = _make_sharing_key(page, part, stream.view)
         if (feed := self._feeds.get(key)) is None:
             feed = self._kept.pop(key, None)
             if feed is None or self._clock.monotonic() - feed.at > BEAT_SECONDS:
@@ -194,7 +194,7 @@ class Live:
                 stream.stirred.set()
 
 
-def _make_feed_key(page: Page, part: Part, view: View) -> _Key:
+def _make_sharing_key(page: Page, part: Part, view: View) -> _Key:
     """Returns the key under which viewers share a part's HTML.
 
     A part of the layout around all pages, such as the cluster status, has the same key on every page.

@@ -56,11 +56,11 @@ class SignIn:
         try:
             row = require_valid_token(secret, row, None, self._clock.unix_ms())
         except Unauthenticated:
-            raise _make_wrong_key_error() from None
+            raise _make_bad_credentials_error() from None
         if not any(hmac.compare_digest(user, name.encode()) for name in (row.name, row.token)):
-            raise _make_wrong_key_error()
+            raise _make_bad_credentials_error()
         if row.created_by.startswith(SINGLE_SIGN_ON):  # it would begin a session that only the provider may begin
-            raise _make_wrong_key_error()
+            raise _make_bad_credentials_error()
         _ = operator_role(row.role)
         return bearer_of(row), row.name
 
@@ -115,7 +115,7 @@ def parse_return_url(cookie: str) -> str:
     return unquote(cookie.partition(".")[2])
 
 
-def _make_wrong_key_error() -> Unauthenticated:
+def _make_bad_credentials_error() -> Unauthenticated:
     """Returns the same error for every cause, so that an attacker learns nothing."""
     hint = "enter the name of a valid token as the user, and its secret as the key"
     return Unauthenticated("console.wrong_key", "incorrect user or key", hint=hint)

@@ -206,7 +206,7 @@ class RestServer:
             path, query = split_target(request.raw_path)
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
                 record.operation = "console"
-                await self._require_capacity(ticket, headers)
+                await self._acquire_request_slot(ticket, headers)
                 reply = await mount.answer(self._build_mount_request(request, headers, body, record))
                 return reply if reply.stream is None else await self._admit_reply(reply, record)
             if not self._is_loaded and path not in self._probe_paths:
@@ -214,8 +214,8 @@ class RestServer:
             endpoint, variables = self._router.find(request.method, path)
             record.operation, record.bucket = endpoint.operation.name, variables.get("bucket", "")
             if endpoint.operation.roles:  # probes and metrics are always answered: they show why a node is busy
-                self._admit(endpoint, record)
-                await self._require_capacity(ticket, headers)
+                self._admit_and_start_trace(endpoint, record)
+                await self._acquire_request_slot(ticket, headers)
             pairs = parse_query(query)
             head = RequestHead(
                 method=request.method,
@@ -310,14 +310,14 @@ class RestServer:
         console = self._build_request(Interface.CONSOLE, head, record)
         return MountRequest(head=head, body=body, record=record, request=console, secure=secure, private=private)
 
-    def _admit(self, endpoint: Endpoint, record: AccessRecord) -> None:
+    def _admit_and_start_trace(self, endpoint: Endpoint, record: AccessRecord) -> None:
         if endpoint.operation.tag == BLOBS:
             if self.admission() is Admission.CLOSED:
                 raise Unavailable("rest.failed_over", "this node is out of service", hint="use another node")
             self.clients.add(record.request_id)
             record.trace = sampling.begin_request(self._clock)
 
-    async def _require_capacity(self, ticket: Ticket, headers: dict[str, str]) -> None:
+    async def _acquire_request_slot(self, ticket: Ticket, headers: dict[str, str]) -> None:
         if not (self._options.requests_max and await self.requests.admit(ticket, headers, ticket.record.operation)):
             raise _build_overload_error()
 
@@ -350,7 +350,7 @@ class RestServer:
 
     def _enforce_rate(self, caller: str, request: Request) -> None:
         """Raises Busy rest.too_many_requests if the caller exceeds its rate limit."""
-        if error := self._rates.take_or_refuse(caller, self._clock.monotonic(), "rest.too_many_requests"):
+        if error := self._rates.take_or_get_error(caller, self._clock.monotonic(), "rest.too_many_requests"):
             telemetry.count_rejection("rate")
             request.refused = True
             raise error

@@ -14,7 +14,7 @@ from dataclasses import replace
 from dwd.api.s3.core.head import RequestHead, bucket_of_host
 from dwd.api.s3.core.post_policy import read_form_claim, verify_form
 from dwd.api.s3.core.sigv2 import is_presigned_v2, read_query_claim, verify_presigned_v2
-from dwd.api.s3.core.sigv4 import is_signed, read_claim, verify
+from dwd.api.s3.core.sigv4 import is_signed, parse_credentials, verify
 from dwd.api.s3.core.verification import ChunkSigning
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.clock import Clock
@@ -64,7 +64,7 @@ class Authenticator:
             return await self._authenticate_v2(head, sender, now_ms, request)
         if not is_signed(head):
             return await self.admit_anonymous(head, sender, request)
-        claim = read_claim(head, now_seconds=now_seconds, region=self._region)
+        claim = parse_credentials(head, now_seconds=now_seconds, region=self._region)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
         verify(head, claim, key)
@@ -106,7 +106,7 @@ class Authenticator:
         """
         if not is_signed(head):
             raise Unauthenticated("sts.unsigned", "This action requires a request signed with Signature Version 4.")
-        claim = read_claim(head, now_seconds=self._clock.unix_ms() // 1_000, region=None, sts_payload=payload)
+        claim = parse_credentials(head, now_seconds=self._clock.unix_ms() // 1_000, region=None, sts_payload=payload)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         verify(head, claim, self._keys.key(credential.secret, claim.date, claim.region, claim.service))
         _record_caller(request, credential, presigned=claim.presigned)

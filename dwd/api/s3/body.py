@@ -281,7 +281,7 @@ class UploadBody:
         self._taken += len(data)
         if self._hashing is not None:
             await self._hashing
-        self._hashing = self._verify(data, events)
+        self._hashing = self._start_verification(data, events)
         if len(self.sample) < SAMPLE_BYTES:
             self.sample += data[: SAMPLE_BYTES - len(self.sample)]
         return data
@@ -344,7 +344,7 @@ class UploadBody:
         self._waiting.extend([ChunkData(memoryview(piece))] if self._decoder is None else self._decoder.feed(piece))
         return True
 
-    def _verify(self, block: memoryview, events: list[Event]) -> asyncio.Future[None] | None:
+    def _start_verification(self, block: memoryview, events: list[Event]) -> asyncio.Future[None] | None:
         if self._executor is None or self._verifier.checks_only_length or len(block) < OFFLOAD_BYTES:
             self._verifier.update(block, events)
             return None

@@ -12,7 +12,7 @@ from dwd.api.s3.core.versions import deletion_headers
 from dwd.base import errors
 from dwd.base.card_numbers import mask_card_numbers
 from dwd.base.errors import DwError
-from dwd.base.fixed_limits import is_fixed_limit
+from dwd.base.fixed_limits import is_fixed_limit_error
 from dwd.base.formats.compliance import REFUSAL
 from dwd.base.frozen import frozen
 from dwd.objects.s3protocol.xml_write import document, element
@@ -186,7 +186,7 @@ def s3_error(error: DwError) -> S3Error:
     mapped = BY_CODE.get(error.code)
     if mapped is not None:
         return mapped
-    if is_fixed_limit(error):
+    if is_fixed_limit_error(error):
         return S3Error("InvalidRequest", 400)
     # Clients show only the message, and it has to name the control and the remedy.
     if isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto.")):

@@ -68,7 +68,9 @@ class Exchange:
         """The API for policies, ACLs and other access settings."""
         return self.objects.access
 
-    def guard_object(self, effect: Effect, bucket: str, key: str, version: str) -> AbstractAsyncContextManager[None]:
+    def authorize_extra_object(
+        self, effect: Effect, bucket: str, key: str, version: str
+    ) -> AbstractAsyncContextManager[None]:
         """Returns a context in which the middleware checks and audits access to one additional object."""
         return self.middleware.wrap_request(self.request.create_subrequest(effect, bucket, key, version))
 

@@ -69,7 +69,7 @@ async def send(
                 await _write_part(request, writer, span, record, idle_seconds)
             writer.end()
         else:
-            await _write_span(request, writer, [reply.body] if writer.has_body else [], record, idle_seconds)
+            await _write_buffers(request, writer, [reply.body] if writer.has_body else [], record, idle_seconds)
         if record.bytes_out >= FLUSHED_FROM_BYTES and _is_buffering(request):
             await _wait_for_client(request, idle_seconds, flush=True)
     except (TimeoutError, ConnectionError, DwError) as error:
@@ -101,11 +101,11 @@ async def _write_part(
     """
     pace = current_pace()
     if pace is None:
-        await _write_span(request, writer, span, record, idle_seconds)
+        await _write_buffers(request, writer, span, record, idle_seconds)
         return
     transfer = get_transfer(request)
     sent, waited = record.bytes_out, transfer.waited_seconds
-    await _write_span(request, writer, span, record, idle_seconds)
+    await _write_buffers(request, writer, span, record, idle_seconds)
     if pace.span_bytes and writer.left != 0:
         connection = _require_socket(request)
         if count_unsent_bytes(connection) >= UNSENT_BYTES_LOW:
@@ -113,7 +113,7 @@ async def _write_part(
         pace.record(record.bytes_out - sent, transfer.waited_seconds - waited, estimate_writable_bytes(connection))
 
 
-async def _write_span(
+async def _write_buffers(
     request: web.BaseRequest, writer: ResponseWriter, span: list[Buffer], record: AccessRecord, idle_seconds: float
 ) -> None:
     """Writes the buffers in `span` and empties that list.

@@ -113,7 +113,7 @@ class RequestLimiter:
         """
         slots = self._small
         if _is_large(headers):
-            if not self._add_transfers(ticket, 1):
+            if not self._try_reserve_transfers(ticket, 1):
                 return False
             slots = self._large
         elif self._connections.busy > self._crowded_from and line in _DOWNLOAD_LINES and not self.shed_slowest():
@@ -142,7 +142,7 @@ class RequestLimiter:
         ticket = self.admitted.get(record.request_id)
         if ticket is None or ticket.transfers:
             return True
-        if self._add_transfers(ticket, 1 + len(reply.body) // TRANSFER_BYTES):
+        if self._try_reserve_transfers(ticket, 1 + len(reply.body) // TRANSFER_BYTES):
             ticket.release_slot()
             return True
         if reply.stream is not None:
@@ -174,7 +174,7 @@ class RequestLimiter:
                 return True
         return False
 
-    def _add_transfers(self, ticket: Ticket, count: int) -> bool:
+    def _try_reserve_transfers(self, ticket: Ticket, count: int) -> bool:
         while self.transfers >= self._limits.transfers:
             if not self.shed_slowest(only_transfers=True):
                 return False
@@ -185,9 +185,9 @@ class RequestLimiter:
     def _watch_for_slow_client(self, ticket: Ticket) -> None:
         self._watched.add(ticket)
         if self._timer is None:
-            self._timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._release_slow_clients)
+            self._timer = asyncio.get_running_loop().call_later(SLOW_SECONDS, self._free_slow_clients_slots)
 
-    def _release_slow_clients(self) -> None:
+    def _free_slow_clients_slots(self) -> None:
         watched, self._watched, self._timer = self._watched, set(), None
         for ticket in watched:
             if ticket.transfer.waited_seconds < SLOW_SECONDS:

@@ -34,7 +34,7 @@ from dwd.api.s3.exchange import Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import build_middleware_request, run_request
 from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
-from dwd.api.s3.minio.keys import require_unambiguous, resolve_target
+from dwd.api.s3.minio.keys import normalize_head, require_unambiguous
 from dwd.api.s3.minio.listing_metadata import wants_metadata
 from dwd.api.s3.minio.options import check_options
 from dwd.api.s3.operations.table import HANDLERS
@@ -260,7 +260,7 @@ class S3Server:
                 return await self._main_server.carry_out(target, headers, body, record)
             return answer_endpoint(target, self.health)
         site = parse_website_head(record.method, target, headers, self._options.website_domain)
-        head = site or resolve_target(self._objects, parse_head(record.method, target, headers, self._options.domains))
+        head = site or normalize_head(self._objects, parse_head(record.method, target, headers, self._options.domains))
         record.bucket, record.key = head.bucket[:64], head.key
         if head.pairs:
             head = with_query_headers(head)
@@ -352,7 +352,7 @@ class S3Server:
         This runs after authentication, so that nobody can use up another caller's allowance.
         """
         if self._rates is not None and (
-            error := self._rates.take_or_refuse(caller, self._clock.monotonic(), "s3.slow_down")
+            error := self._rates.take_or_get_error(caller, self._clock.monotonic(), "s3.slow_down")
         ):
             telemetry.count_rate_limited()
             raise error

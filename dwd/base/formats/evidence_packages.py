@@ -48,7 +48,7 @@ def verify(stream: IO[bytes], signed: Signed, trail: Callable[[Iterator[bytes]],
         with zipfile.ZipFile(_BoundedStream(stream)) as archive:
             manifest = _read_manifest(archive, signed)
             _verify_members(archive, {member["name"]: member for member in manifest["members"]})
-            if not _is_sealed(stream, signed):
+            if not _has_valid_file_signature(stream, signed):
                 raise _corrupt_error(
                     "repacked", "all files match the signed manifest, but the zip file itself was changed"
                 )
@@ -118,7 +118,7 @@ def _hash_member(archive: zipfile.ZipFile, name: str) -> str:
         return ""
 
 
-def _is_sealed(stream: IO[bytes], signed: Signed) -> bool:
+def _has_valid_file_signature(stream: IO[bytes], signed: Signed) -> bool:
     digest, remaining = hashlib.sha256(), stream.seek(0, os.SEEK_END) - SEAL_BYTES
     stream.seek(0)
     while piece := stream.read(min(remaining, MIB)):

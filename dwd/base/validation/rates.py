@@ -43,7 +43,7 @@ class Rates:
         self._evict_callers(now)
         return 0.0
 
-    def take_or_refuse(self, caller: str, now: float, code: str) -> Busy | None:
+    def take_or_get_error(self, caller: str, now: float, code: str) -> Busy | None:
         """Takes one token, or returns the error with `code` that tells the caller how long to wait."""
         seconds = self.take(caller, now)
         if not seconds:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dwd.base.frozen import frozen
 
 
-def _no_facts(_: str) -> Mapping[str, int]:
+def _no_error_fields(_: str) -> Mapping[str, int]:
     return {}
 
 
@@ -26,7 +26,7 @@ class Rule:
     name: str
     allowed: str
     holds: Callable[[str], bool]
-    facts: Callable[[str], Mapping[str, int]] = _no_facts
+    facts: Callable[[str], Mapping[str, int]] = _no_error_fields
     """Returns numeric details about a rejected string, for its error."""
 
 

@@ -44,7 +44,7 @@ from dwd.blocks.devices.marker import Lock, Marker, read_marker, refuses_writes
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
-from dwd.blocks.devices.volumes.sizes import live_share_min
+from dwd.blocks.devices.volumes.sizes import get_compaction_threshold
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Files
@@ -214,7 +214,7 @@ class Device:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(STATS_SECONDS):
                 with contextlib.suppress(DwError):
-                    await (self._measure() if recount else self.check())  # only counting writes to the index
+                    await (self._collect_stats() if recount else self.check())  # only counting writes to the index
                 hung = False
         fragments, live = self._held if self.serves else (0, 0)
         return DeviceStats(
@@ -232,7 +232,7 @@ class Device:
             full_seconds=self.space.full_seconds(self._clock.monotonic()),
         )
 
-    async def _measure(self) -> None:
+    async def _collect_stats(self) -> None:
         if self.serves:
             await self._check_health()
             volumes = self.volumes
@@ -332,7 +332,7 @@ class Device:
         """Returns the share of live data below which a volume is worth compacting now."""
         with contextlib.suppress(DwError):
             await self._check_health()
-        return live_share_min(self.space.available, self.space.reserve)
+        return get_compaction_threshold(self.space.available, self.space.reserve)
 
     async def _check_health(self) -> None:
         """Checks space, dwd-device.json and writability, unless just done. On error, fails the device and raises."""

@@ -43,7 +43,7 @@ class DeviceHost:
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
         self._tasks = tasks = Tasks("device workers", _log_stuck_task)
         self.scrub = ScrubWorker(
-            local=fragments, findings=self.findings, period_days=self._get_period, clock=clock, tasks=tasks
+            local=fragments, findings=self.findings, period_days=self._get_scrub_period_days, clock=clock, tasks=tasks
         )
         self.upkeep: tuple[Worker, ...] = (
             IndexWorker(fragments, tasks),
@@ -79,7 +79,7 @@ class DeviceHost:
         await self._tasks.close()
         await self.fragments.close()
 
-    def _get_period(self) -> float:
+    def _get_scrub_period_days(self) -> float:
         return self.scrub_days()
 
 

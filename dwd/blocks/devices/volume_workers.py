@@ -113,16 +113,16 @@ class CompactionWorker:
 
     async def _advance_compaction(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
         try:
-            if state.under_way is None and not await self._choose_volume(volumes, state):
+            if state.under_way is None and not await self._start_compaction_or_purge(volumes, state):
                 return False
-            await self._move_piece(volumes, state)
+            await self._run_compaction_step(volumes, state)
         except NoSpace as error:  # nothing is lost, and it is tried again
             state.is_urgent = True
             _log.warning("not enough free space to compact a volume", device=hex_id(state.device.id), error=str(error))
             return False
         return True
 
-    async def _choose_volume(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
+    async def _start_compaction_or_purge(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
         """Begins a compaction or advances a purge. Returns False if there is nothing to do."""
         device = state.device
         share = await device.get_compaction_threshold()
@@ -141,7 +141,7 @@ class CompactionWorker:
         state.under_way = Compaction(volumes, segment, partial(self._on_bad, device.id))
         return True
 
-    async def _move_piece(self, volumes: Volumes, state: _DeviceCompaction) -> None:
+    async def _run_compaction_step(self, volumes: Volumes, state: _DeviceCompaction) -> None:
         compaction, state.under_way = state.under_way, None
         if compaction is None:
             return

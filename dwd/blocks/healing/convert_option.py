@@ -21,7 +21,7 @@ def list_warnings(meta: MetaClient, bucket: str, policy: Policy, *, convert: boo
     """Returns a warning to show the operator if the job will change the bucket's auto-convert setting."""
     if is_auto(policy) and not convert:
         return (f"the bucket's {AUTO_CONVERT.name} is turned off: stored objects gain no protection from new devices",)
-    if is_auto(policy) and _is_off(meta, bucket):
+    if is_auto(policy) and _is_auto_convert_off(meta, bucket):
         return (f"the bucket's {AUTO_CONVERT.name} returns from off to the cluster's value",)
     return ()
 
@@ -32,11 +32,11 @@ async def disable_auto_convert(meta: MetaClient, job: RunningJob) -> None:
 
 async def reset_auto_convert(meta: MetaClient, job: RunningJob) -> None:
     """Returns the bucket's auto-convert setting to the cluster's value, if the bucket has it turned off."""
-    if _is_off(meta, job.arguments["bucket"]):
+    if _is_auto_convert_off(meta, job.arguments["bucket"]):
         await _write_setting(meta, job, "")
 
 
-def _is_off(meta: MetaClient, bucket: str) -> bool:
+def _is_auto_convert_off(meta: MetaClient, bucket: str) -> bool:
     return meta.view.topology().setting(AUTO_CONVERT.key(bucket=bucket)) == "off"
 
 

@@ -124,7 +124,7 @@ class Converter:
     ) -> RepairResult:
         """Re-encodes one block with `scheme`, and replaces its row.
 
-        Raises NoSpace, Unavailable, and whatever reading, writing and `Reencoder.swap` raise.
+        Raises NoSpace, Unavailable, and whatever reading, writing and `Reencoder.commit_replacement` raise.
         """
         if scheme.scheme == owned.stored.profile:
             return await self._clear_wanted(group, owned.stored, deadline)
@@ -142,7 +142,7 @@ class Converter:
         async def commit(before: StoredBlock, after: StoredBlock) -> None:
             await self._catalogue.replace_block(group, before, after, deadline=deadline)
 
-        if await Reencoder(self._store).swap(old, new, commit) is ReencodeResult.GONE:
+        if await Reencoder(self._store).commit_replacement(old, new, commit) is ReencodeResult.GONE:
             return RepairResult(outcome=Outcome.GONE)
         return RepairResult(
             outcome=Outcome.WHOLE,

@@ -80,7 +80,7 @@ async def count_remaining_blocks(
                 answer = await meta.read_group(group, query, deadline=deadline)
                 remaining = _add_placed_counts(answer, layouts[epoch].width, remaining)
             if counts.not_fully_redundant:
-                handed_off = await _count_handed_off(
+                handed_off = await _count_displaced_blocks(
                     meta, group, topology, wanted, counts.not_fully_redundant, deadline
                 )
                 remaining = remaining.plus(handed_off.blocks, handed_off.bytes)
@@ -107,7 +107,7 @@ def _add_placed_counts(answer: PlacedCounts, width: int, total: Remaining) -> Re
     return total
 
 
-async def _count_handed_off(
+async def _count_displaced_blocks(
     meta: Shards,
     group: GroupId,
     topology: Topology,

@@ -165,10 +165,10 @@ class OrphanWorker:
 
     async def _advance_sweep(self, device: SweptDevice) -> bool:
         name = f"orphans-{hex_id(device.id)}"
-        if due := await self._passes.read_due_note(name, _Suspects, self._options.grace_seconds):
+        if due := await self._passes.read_due_finding(name, _Suspects, self._options.grace_seconds):
             note_id, suspects = due
             await self._remove_confirmed_orphans(device, suspects)
-            await self._passes.remove_note(name, note_id)
+            await self._passes.remove_finding(name, note_id)
             self.noted = max(0, self.noted - len(suspects.copies))
             return True
         return await self._sweep_page(device, name)
@@ -193,7 +193,7 @@ class OrphanWorker:
                 copies=tuple(copy.copy for copy in unreferenced),
                 shard_ms=max(times),
             )
-            await self._passes.add_note(name, suspects)
+            await self._passes.add_finding(name, suspects)
             self.noted += len(unreferenced)
         if len(page) < options.page:
             await self._passes.finish(name)

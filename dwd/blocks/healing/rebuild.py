@@ -204,7 +204,7 @@ class Rebuilder:
         report.decoded = True
         report.read_bytes += profile.data * size
         report.read += tuple(FragmentAt(index=i, device=device) for i, device in places.items() if i < profile.data)
-        columns = {index: _slice_column(views, index * size, size) for index in range(profile.data)}
+        columns = {index: _slice_zero_padded(views, index * size, size) for index in range(profile.data)}
         return [
             (data, page_checksums(data)) for data in rebuild(profile, columns, [target.index for target in block.make])
         ]
@@ -275,7 +275,7 @@ def _get_owner(block: BlockOrder) -> Owner:
     return Owner(bucket=block.owned.bucket, key=block.owned.key)
 
 
-def _slice_column(views: Sequence[memoryview], start: int, size: int) -> Buffer:
+def _slice_zero_padded(views: Sequence[memoryview], start: int, size: int) -> Buffer:
     """Returns `size` bytes of a block from `start`, padded with zeros. Avoids a copy if one view covers the range."""
     parts = []
     for view in views:

@@ -45,7 +45,7 @@ class BlockState:
         return not self.stored.needs_repair and all(s is FragmentState.SOUND for _, s in self.fragments)
 
     @property
-    def losses_left(self) -> int:
+    def spare_fragments(self) -> int:
         """How many more fragments may be lost. It is negative if the block is unreadable."""
         sound = sum(state is FragmentState.SOUND for _, state in self.fragments)
         return sound - parse_scheme(self.stored.profile).data

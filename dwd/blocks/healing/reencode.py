@@ -93,9 +93,11 @@ class Reencoder:
                 _ = await self._store.read(old, owner=owner, offset=0, length=1, deadline=deadline)
             stored = await self._store.store_as(b"".join(views), scheme, owner=owner, deadline=deadline)
             del views
-        return await self.swap(old, stored, commit, wanted=wanted)
+        return await self.commit_replacement(old, stored, commit, wanted=wanted)
 
-    async def swap(self, old: StoredBlock, stored: StoredBlock, commit: Commit, *, wanted: str = "") -> ReencodeResult:
+    async def commit_replacement(
+        self, old: StoredBlock, stored: StoredBlock, commit: Commit, *, wanted: str = ""
+    ) -> ReencodeResult:
         """Replaces `old` with the new block, and discards the new block if the commit certainly failed.
 
         Raises the same errors as `reencode`.
@@ -124,7 +126,7 @@ class Reencoder:
         _REENCODED.add(1, scheme=new.profile)
         return ReencodeResult.STORED
 
-    async def reencode_if_needed(
+    async def upgrade(
         self, catalogue: BlockCatalogue, group: GroupId, owned: OwnedBlock, *, deadline: float
     ) -> ReencodeResult | None:
         """Re-encodes a block with the profile in its `wanted` field, if enough devices are now available.

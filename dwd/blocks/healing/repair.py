@@ -173,7 +173,7 @@ class Repairer:
         results, works = [RepairResult() for _ in blocks], []
         for owned, result in zip(blocks, results, strict=True):
             try:
-                upgraded = await self._reencoder.reencode_if_needed(self._catalogue, group, owned, deadline=deadline)
+                upgraded = await self._reencoder.upgrade(self._catalogue, group, owned, deadline=deadline)
                 if upgraded is not None:
                     result.decoded = upgraded is ReencodeResult.STORED
                     result.outcome = Outcome.WHOLE if result.decoded else Outcome.GONE

@@ -72,7 +72,7 @@ class VerifyProgress:
             fragments_found=self.fragments_found + kinds.count(FragmentState.SOUND),
             fragments_bad=self.fragments_bad + kinds.count(FragmentState.BAD),
             blocks_degraded=self.blocks_degraded + (not state.is_fully_redundant),
-            blocks_unreadable=self.blocks_unreadable + (state.losses_left < 0 and not has_unreachable),
+            blocks_unreadable=self.blocks_unreadable + (state.spare_fragments < 0 and not has_unreachable),
             blocks_unknown=self.blocks_unknown + has_unreachable,
         )
 

@@ -122,7 +122,7 @@ class Walker:
 
         Single-copy blocks that await conversion count as at risk.
         """
-        walks = self._list_counted()
+        walks = self._list_finished_counts()
         total = sum_walk_counts(walk.counting for walk in walks)
         for walk in walks:
             stored = self._get_inventory(walk.group)
@@ -137,7 +137,7 @@ class Walker:
             return total
         world, domains = self._read_cluster_state(), layout_domains(self._topology.layout())
         for group in self._catalogue.groups():
-            stored, walk = self._get_inventory(group), self._get_counted(group)
+            stored, walk = self._get_inventory(group), self._get_finished_count(group)
             total.single_copy_blocks += stored.schemes[parse_scheme("none")]
             total.underprotected_blocks += stored.underprotected.total()
             total.unconverted_buckets |= stored.unconverted_buckets
@@ -162,7 +162,7 @@ class Walker:
         world, now = self._read_cluster_state(), self._clock.monotonic()
         reports = []
         for group in self._catalogue.groups():
-            walk = self._get_counted(group)
+            walk = self._get_finished_count(group)
             walk = walk if walk is not None and walk.world.down == world.down else None
             if not world.down or (walk is not None and not walk.full and not walk.met_down_device):
                 reports.append(Survival(group=group, rows_tell=True))
@@ -176,7 +176,7 @@ class Walker:
 
     def list_uncounted_shards(self) -> tuple[GroupId, ...]:
         """Returns the shards that this node leads but has not finished counting once. `sum_counts` omits them."""
-        return tuple(group for group in self._catalogue.groups() if self._get_counted(group) is None)
+        return tuple(group for group in self._catalogue.groups() if self._get_finished_count(group) is None)
 
     def get_scan_progress(self) -> tuple[int, int]:
         """Returns the number of running passes over all rows, and the rows that they have seen."""
@@ -356,12 +356,12 @@ class Walker:
     def _get_inventory(self, group: GroupId) -> ShardInventory:
         return ShardInventory() if self._inventory is None else self._inventory.get(group)
 
-    def _get_counted(self, group: GroupId) -> Walk | None:
+    def _get_finished_count(self, group: GroupId) -> Walk | None:
         return self._shards[group].counted if group in self._shards else None
 
-    def _list_counted(self) -> list[Walk]:
+    def _list_finished_counts(self) -> list[Walk]:
         groups = self._catalogue.groups() if self._shards else ()  # a joining node has no shard map yet
-        return [walk for walk in map(self._get_counted, groups) if walk is not None]
+        return [walk for walk in map(self._get_finished_count, groups) if walk is not None]
 
     def _read_cluster_state(self) -> ClusterState:
         return cluster_state_of(

@@ -109,7 +109,7 @@ class PinRegistry:
                 break
         else:
             if sum(blocks.reserved_bytes for blocks in self._loads) >= LIST_BYTES_MAX:
-                raise _build_refusal("too many huge downloads are running")
+                raise _build_busy_error("too many huge downloads are running")
             blocks = BlockList(meta, clock, query)
             self._loads[blocks] = tasks.spawn(blocks.load(), name="block list")
             self._lists.setdefault(query.manifest, []).append(blocks)
@@ -122,7 +122,7 @@ class PinRegistry:
             blocks.needed_now.set()
             _ = await asyncio.wait([self._loads[blocks]], timeout=PAGE_SECONDS / 2)
             if not blocks.is_complete:
-                raise _build_refusal("the object's shard is being merged")
+                raise _build_busy_error("the object's shard is being merged")
 
     def close_list(self, blocks: BlockList) -> None:
         blocks.readers -= 1
@@ -170,7 +170,7 @@ class PinRegistry:
         ]
 
 
-def _build_refusal(reason: str) -> Busy:
+def _build_busy_error(reason: str) -> Busy:
     return Busy(
         "budget.no_turn", f"cannot load the block list: {reason}", hint="retry later, or read in smaller ranges"
     )

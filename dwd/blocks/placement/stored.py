@@ -46,7 +46,7 @@ async def read_block_counts(meta: MetaClient, group: GroupId, *, deadline: float
     return [holding for holding in holdings if not is_remote_tier(holding.profile)]
 
 
-async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tuple[Load, ...]:
+async def read_profile_usage(meta: MetaClient, layout: Layout, *, deadline: float) -> tuple[Load, ...]:
     """Returns the stored bytes for each profile in use. Raises Unavailable or DeadlineExceeded.
 
     A bucket's bytes are split among its schemes in proportion to their block counts. Even an erasure-coded bucket
@@ -64,7 +64,7 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
     policies = {row.name: policy_of(row, settings) for row in meta.view.buckets()}
     async for held in iter_bucket_usage(meta, policies, deadline=deadline):
         sizes[held.bucket] += held.stored
-    empty = {policy: make_empty_load(policy, layout, settings) for policy in set(policies.values())}
+    empty = {policy: make_empty_usage(policy, layout, settings) for policy in set(policies.values())}
     for bucket, policy in policies.items():
         own = replace(empty[policy], is_kept=not AUTO_CONVERT.effective_value(settings, bucket=bucket))
         counts = schemes.get(bucket) or Counter([own.profile.scheme])
@@ -76,14 +76,14 @@ async def read_loads(meta: MetaClient, layout: Layout, *, deadline: float) -> tu
 
 
 async def read_bytes_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:
-    """Sums the bytes of `read_loads` by profile."""
+    """Sums the bytes of `read_profile_usage` by profile."""
     totals = Counter[Profile]()
-    for load in await read_loads(meta, layout, deadline=deadline):
+    for load in await read_profile_usage(meta, layout, deadline=deadline):
         totals[load.profile] += load.data_bytes
     return dict(totals)
 
 
-def make_empty_load(policy: Policy, layout: Layout, settings: Stored) -> Load:
+def make_empty_usage(policy: Policy, layout: Layout, settings: Stored) -> Load:
     """Returns a `Load` of zero bytes, with the profile that the policy gives to new blocks."""
     auto = replace(policy, tier=policy.tier or TIER.effective_value(settings)) if is_auto(policy) else None
     return Load(profile=choose_for_layout(policy, layout, settings).profile, data_bytes=0, auto=auto)

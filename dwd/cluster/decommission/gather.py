@@ -17,7 +17,7 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.movement import Load
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import predict_drain_conversions
-from dwd.blocks.placement.stored import read_loads
+from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
@@ -133,7 +133,7 @@ class Survey:
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:
         """Reads how much data is stored with each redundancy profile. Omits profiles that have no data to lose."""
         deadline = self.clock.monotonic() + ASK_SECONDS
-        return tuple(load for load in await read_loads(self.meta, layout, deadline=deadline) if load.data_bytes)
+        return tuple(load for load in await read_profile_usage(self.meta, layout, deadline=deadline) if load.data_bytes)
 
 
 def policies_in_use(view: ControlView) -> dict[Policy, str]:

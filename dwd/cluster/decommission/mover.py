@@ -103,10 +103,10 @@ class Mover:
             left = [group for group in groups if _may_be_member(group, node, everything=everything)]
             if not left:
                 return
-            await job.report(blocker=self._describe_votes_blocker(left, node, name))
+            await job.report(blocker=self._describe_replica_blocker(left, node, name))
             await job.wait(POLL_SECONDS)
 
-    def _describe_votes_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
+    def _describe_replica_blocker(self, left: Sequence[GroupFacts], node: NodeId, name: str) -> str:
         leaderless = [group.name for group in left if not group.leader]
         if leaderless:
             return f"a leader for {join_first_few(leaderless, GROUPS_NAMED_MAX)}"
@@ -131,9 +131,9 @@ class Mover:
         wanted = await self._survey.aside(partial(plan_layout_without, facts, node, row))
         if wanted is None:
             raise Unavailable("node.no_device", "no other device accepts data", hint="add a node or a device")
-        await self._apply(job, wanted)
+        await self._apply_layout(job, wanted)
 
-    async def _apply(self, job: RunningJob, wanted: Layout) -> None:
+    async def _apply_layout(self, job: RunningJob, wanted: Layout) -> None:
         try:
             await job.control(ApplyLayout(epoch=wanted.epoch, layout=encode_layout(wanted)))
         except Conflict as error:

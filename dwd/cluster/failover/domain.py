@@ -92,7 +92,7 @@ class DomainFailover:
             subject=subject, nodes=tuple(row.node for row in going), drain_seconds=drain_seconds, forced=force
         )
         checks = await self._run_preflight(details)
-        if objection := _find_objection(checks, details):
+        if objection := _describe_shutdown_risk(checks, details):
             hint = "see `dwctl topology tree`" + ("" if checks.blockers else "; pass --force to override")
             raise SafetyRefused("failover.unsafe", objection, hint=hint)
         return JobPlan(
@@ -143,7 +143,7 @@ class DomainFailover:
             job.conclude(f"{details.subject} is serving again; {await self._parts.history.record_outcome(job, DONE)}")
             return
         await self._parts.handing.transfer_away(job, frozenset(details.nodes))
-        if objection := _find_objection(await self._run_preflight(details), details):
+        if objection := _describe_shutdown_risk(await self._run_preflight(details), details):
             raise Unavailable("failover.unsafe", f"do not shut it down yet: {objection}")
         if self._level == "zone":
             await self._require_zone_failed_over(job.arguments["zone"])
@@ -162,7 +162,7 @@ class DomainFailover:
         if any((node in away) != details.returning for node in details.nodes):
             change = f"{details.subject} was {'failed back' if details.returning else 'failed over'} by another job"
         else:
-            change = "" if details.returning else _find_objection(await self._run_preflight(details), details)
+            change = "" if details.returning else _describe_shutdown_risk(await self._run_preflight(details), details)
         if change:
             raise Conflict(PLAN_CHANGED, f"the plan is out of date: {change}", hint="review the plan again")
         manner = "return" if details.returning else self._level
@@ -210,7 +210,7 @@ class DomainFailover:
         )
 
 
-def _find_objection(checks: Preflight, details: Details) -> str:
+def _describe_shutdown_risk(checks: Preflight, details: Details) -> str:
     reasons = checks.blockers or (() if details.forced else checks.refusals)
     return f"if {details.subject} were shut down, {'; '.join(reasons)}" if reasons else ""
 

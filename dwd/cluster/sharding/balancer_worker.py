@@ -62,14 +62,14 @@ class BalancerWorker:
         return max(SHORTEST_REST_SECONDS, self._last_poll + length - self._clock.monotonic())
 
     @property
-    def watches(self) -> Mapping[GroupId, Watch]:
+    def load_histories(self) -> Mapping[GroupId, Watch]:
         """The load history of each shard. Empty until this node has led the control group for a window."""
         return self._balancer.watches if self._balancer else {}
 
     def get_busy_shard_loads(self) -> dict[GroupId, float]:
         """Returns the operations per second of the shards that are busy enough to affect leader balancing."""
         least = NOTABLE_SHARE * read_sharding_rules(self._meta.view.topology()).operations_limit
-        loads = ((group, watch.forecaster.load) for group, watch in self.watches.items())
+        loads = ((group, watch.forecaster.load) for group, watch in self.load_histories.items())
         return {group: load for group, load in loads if load >= least}
 
     async def work(self) -> Progress:

@@ -49,7 +49,7 @@ class Gauges:
                 windows.close(now, length)
         return Progress.IDLE
 
-    async def build_reports(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
+    async def tell(self, groups: Collection[GroupId] = (), *, keys: bool = False) -> list[Report]:
         """Returns load reports for the local replicas of `groups`, or for all local shards if `groups` is empty.
 
         Raises Unavailable if this node has no copy of the cluster topology.
@@ -59,7 +59,7 @@ class Gauges:
         for group, windows in list(self._windows.items()):
             if groups and group not in groups:
                 continue
-            leads = await self._read_leadership(group)
+            leads = await self._read_leader_stats(group)
             now, writes = self._clock.monotonic(), leads is not None
             load = windows.load(now, length, with_writes=writes)
             key_load = windows.compute_load_by_key(now, with_writes=writes) if keys else None
@@ -78,7 +78,7 @@ class Gauges:
         self._windows = {group: before.get(group) or Windows(now) for group in here}
         self._counts = {group: known for group, known in self._counts.items() if group in self._windows}
 
-    async def _read_leadership(self, group: GroupId) -> Leadership | None:
+    async def _read_leader_stats(self, group: GroupId) -> Leadership | None:
         """Returns the shard statistics that a leader reports, or None if this replica does not lead or cannot be read.
 
         Object and byte counts are cached until the replica applies another entry.

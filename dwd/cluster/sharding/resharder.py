@@ -146,7 +146,7 @@ class Resharder:
 
     def _is_switching(self) -> bool:
         return any(
-            self._node in change.voters and _may_close(change) and not self._is_done(change)
+            self._node in change.voters and _are_all_voters_ready(change) and not self._is_done(change)
             for change in self._list_running()
         )
 
@@ -183,7 +183,7 @@ class Resharder:
         makes a follower apply committed entries without the usual delay, so this node sees the closing sooner.
         """
         standing = await self._databases.readers(parent).answer(GetShardStanding(), index_min=ZERO_INDEX)
-        if standing.closed_for or not _may_close(change):
+        if standing.closed_for or not _are_all_voters_ready(change):
             return standing
         return await self._local.answer(parent, GetShardStanding(), deadline=self._make_deadline())
 
@@ -191,7 +191,7 @@ class Resharder:
         """Copies more of the parents, and reports when this voter is ready. Returns whether pages are left."""
         self._mirrored.update(change.parents)
         for parent in change.parents:
-            if not await self._run_on_copies(parent, lambda mirrors: mirrors.copy_next_pages(children)):
+            if not await self._run_on_parent_copies(parent, lambda mirrors: mirrors.copy_next_pages(children)):
                 return True
         if self._node not in change.ready and all(map(self._is_voter_of, change.parents)):
             await self._meta.control(
@@ -221,7 +221,9 @@ class Resharder:
             return False
         self._meta.freshness.require()  # an old copy of control could found a replica again that was removed since
         for child in unborn:
-            copies = [await self._run_on_copies(parent, partial(Mirrors.finish, child=child)) for parent in one.parents]
+            copies = [
+                await self._run_on_parent_copies(parent, partial(Mirrors.finish, child=child)) for parent in one.parents
+            ]
             await self._host.found(child, replica, partial(self._databases.make_child, copies, one, child))
             self._founded.add(child)
             _log.info("shard created", group=child, parents=one.parents)
@@ -264,11 +266,13 @@ class Resharder:
                 await self._host.drop_replica(group)
                 self._stored.remove(group)
             elif group in self._mirrored and self._host.serves(group):
-                await self._run_on_copies(group, Mirrors.discard)
+                await self._run_on_parent_copies(group, Mirrors.discard)
             self._mirrored.discard(group)
 
-    async def _run_on_copies(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
-        return await self._host.examine(group, lambda _machine: _guard_copy(work, self._databases.mirrors(group)))
+    async def _run_on_parent_copies(self, group: GroupId, work: Callable[[Mirrors], T]) -> T:
+        return await self._host.examine(
+            group, lambda _machine: _run_or_discard_copies(work, self._databases.mirrors(group))
+        )
 
     def _make_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
@@ -296,11 +300,11 @@ def _collect_errors(errors: list[DwError]) -> Iterator[None]:
         errors.append(error)
 
 
-def _may_close(change: Resharding) -> bool:
+def _are_all_voters_ready(change: Resharding) -> bool:
     return set(change.ready) >= set(change.voters)
 
 
-def _guard_copy(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
+def _run_or_discard_copies(work: Callable[[Mirrors], T], mirrors: Mirrors) -> T:
     """Runs `work` on the copies of a parent. On StorageFailed, discards the copies and raises Busy instead.
 
     A failed copy must not stop the parent's replica, whose own file is intact.

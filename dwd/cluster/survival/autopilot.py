@@ -66,7 +66,7 @@ class Autopilot:
         """
         dead = self._list_dead()
         due = [node.row for node in dead if not node.waits_for]
-        objections = {row.node: await self._find_objection(row) for row in due[:PLANNED_MAX]}
+        objections = {row.node: await self._find_removal_blocker(row) for row in due[:PLANNED_MAX]}
         later = "nodes that have been down longer are removed first"
         return [
             node if node.waits_for else replace(node, waits_for=objections.get(node.row.node, later)) for node in dead
@@ -84,7 +84,7 @@ class Autopilot:
         due = [node.row for node in self._list_dead() if not node.waits_for] if settled else []
         for row in due[:PLANNED_MAX]:
             self._waiting_since = now
-            if objection := await self._find_objection(row):
+            if objection := await self._find_removal_blocker(row):
                 await self._record_event("autopilot.refused", row, f"Autopilot did not remove {row.name}: {objection}")
             else:
                 await self._remove(row)
@@ -94,7 +94,7 @@ class Autopilot:
     def _list_dead(self) -> list[DeadNode]:
         return dead_nodes(self._meta.view.topology(), self._jobs.live(), self._now_ms())
 
-    async def _find_objection(self, row: NodeRow) -> str:
+    async def _find_removal_blocker(self, row: NodeRow) -> str:
         arguments = {"node": row.name}
         page = await self._jobs.page(
             over=True, kind=RemoveKind.name, limit=REMOVALS_READ, deadline=self._make_deadline()

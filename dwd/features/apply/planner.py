@@ -83,7 +83,7 @@ class Planner:
         for section in reversed(sections) if self._prune else ():
             await self._plan_removals(section, document[section])
         await self._check_references(document)
-        await self._check_unused()
+        await self._check_removed_not_in_use()
         self._plan.notes += self.list_warnings()
         return self._plan
 
@@ -185,7 +185,7 @@ class Planner:
                     )
                     self._plan.problems.append(Problem((section, name, target.field_name), message, hint))
 
-    async def _check_unused(self) -> None:
+    async def _check_removed_not_in_use(self) -> None:
         removed = {(change.section, change.name) for change in self._plan.changes if change.action == "remove"}
         for section, handler in self._handlers.items() if removed else ():
             async for name, entry in iter_yielding((await self._read(section) | self._wanted.get(section, {})).items()):

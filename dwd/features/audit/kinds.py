@@ -15,7 +15,7 @@ from dwd.meta.records import Records
 _OWN_LOG = LeftOut("A new cluster starts its own audit log, with its own key.")
 
 
-async def _list_unreadable(state: StoredState) -> list[str]:
+async def _list_downgrade_blockers(state: StoredState) -> list[str]:
     keys = Records(KEY_KIND, BootstrapState, meta=state.meta, clock=state.clock).each()
     archives = Records(VAULT_KIND, ArchiveState, meta=state.meta, clock=state.clock).each()
     rotated = ["the audit log has a rotated key" async for key in keys if key.value.former]
@@ -52,7 +52,7 @@ KINDS = (
             RollbackCheck(
                 version=RENEWAL_VERSION,
                 when="a rotated key or a restart",
-                find=_list_unreadable,
+                find=_list_downgrade_blockers,
                 message="{}, which earlier releases cannot read",
                 hint="stay on this release, or restore a backup from before the upgrade into a new cluster",
             ),

@@ -67,20 +67,20 @@ async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
         if bucket is None:
             return keys
         owner = SavedUser(name=bucket.owner, admin=False, standing=Standing.ENABLED)
-        return replace(keys, users=(owner,), buckets=(_save_bucket(view, bucket, portable[bucket.name]),))
-    buckets = (_save_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
+        return replace(keys, users=(owner,), buckets=(_snapshot_bucket(view, bucket, portable[bucket.name]),))
+    buckets = (_snapshot_bucket(view, row, portable[row.name]) for page in view.bucket_pages() for row in page)
     remotes = await meta.read(ListRemotes(), deadline=dr.deadline())
     return replace(
         keys,
         buckets=tuple(await run_in_steps(collect(buckets, BUCKETS_A_TURN))),
         tokens=tuple([token async for token in _list_tokens(dr)]),
-        users=tuple([user async for user in _save_users(dr)]),
-        entities=tuple(await run_in_steps(collect(_save_entities(view), BUCKETS_A_TURN))),
+        users=tuple([user async for user in _snapshot_users(dr)]),
+        entities=tuple(await run_in_steps(collect(_snapshot_iam_entities(view), BUCKETS_A_TURN))),
         settings=tuple(portable[""]),
         deleted_buckets=tuple((name, tuple(own)) for name, own in portable.items() if name and not view.bucket(name)),
         local_settings=tuple(local),
         records=await snapshot_records(dr),
-        remotes=tuple(_save_remote(dr, row) for row in remotes.remotes),
+        remotes=tuple(_snapshot_remote(dr, row) for row in remotes.remotes),
     )
 
 
@@ -151,7 +151,7 @@ def _split_settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], li
     return portable, local
 
 
-def _save_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
+def _snapshot_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, str]]) -> SavedBucket:
     return SavedBucket(
         name=row.name,
         owner=row.owner,
@@ -164,17 +164,17 @@ def _save_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str, st
     )
 
 
-async def _save_users(dr: DrContext) -> AsyncIterator[SavedUser]:
+async def _snapshot_users(dr: DrContext) -> AsyncIterator[SavedUser]:
     after, more = "", True
     while more:
         page = await dr.meta.read(ListUsers(after=after), deadline=dr.deadline())
         more = page.more
         for row in page.users:
             after = row.name
-            yield await _save_user(dr, row)
+            yield await _snapshot_user(dr, row)
 
 
-async def _save_user(dr: DrContext, row: UserRow) -> SavedUser:
+async def _snapshot_user(dr: DrContext, row: UserRow) -> SavedUser:
     ring = dr.ring.for_purpose(access_keys.PURPOSE)
     listing = await dr.meta.read(ListAccessKeys(user=row.name), deadline=dr.deadline())
     view = dr.meta.view
@@ -194,7 +194,7 @@ async def _save_user(dr: DrContext, row: UserRow) -> SavedUser:
     return SavedUser(name=row.name, admin=row.admin, standing=row.standing, quota=quota, keys=keys, iam=iam)
 
 
-def _save_entities(view: ControlView) -> Iterator[SavedEntity]:
+def _snapshot_iam_entities(view: ControlView) -> Iterator[SavedEntity]:
     for kind in Entity:
         for name in view.iam_names(kind):
             if attributes := view.iam_attributes(kind, name):
@@ -212,7 +212,7 @@ async def _list_tokens(dr: DrContext) -> AsyncIterator[ApiTokenRow]:
                 yield row
 
 
-def _save_remote(dr: DrContext, row: RemoteRow) -> SavedRemote:
+def _snapshot_remote(dr: DrContext, row: RemoteRow) -> SavedRemote:
     ring = dr.ring.for_purpose(remote_keys.PURPOSE)
     keys = row.sealed_keys and ring.open(row.sealed_keys, context=remote_keys.remote_key_context(row.name))
     return SavedRemote(row=replace(row, sealed_keys=b""), keys=keys)

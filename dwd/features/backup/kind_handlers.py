@@ -129,7 +129,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         check_name(name, "repository")
         reserve_name(self._names, name, REPOS_MAX, "repositories")
         _check_recipients(wanted)
-        calls, upkeep = [], self._plan_upkeep(name, wanted, None if wanted.take_over else current)
+        calls, upkeep = [], self._plan_maintenance(name, wanted, None if wanted.take_over else current)
         if current:
             require_unchanged(wanted, current, "location", hint="add a repository with another name")
             if current.recipients is None and any(getattr(wanted, key) is not None for key in _ON_TARGET):
@@ -139,7 +139,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         elif (existing := self._by_location.setdefault(wanted.location.rstrip("/"), name)) != name:
             raise InvalidField("location", f"repository {existing} has the same location", hint="choose another")
         if current is None or wanted.take_over:
-            current = await self._check_addition(wanted)
+            current = await self._preview_addition(wanted)
             keys = {"identity": reveal_secret(wanted.identity), "take_over": wanted.take_over}
             fields = keys if wanted.identity else wanted.model_dump(include=set(_ON_TARGET), exclude_none=True)
             calls.append(Call("Repositories/AddRepository", {"name": name, "location": wanted.location, **fields}))
@@ -160,7 +160,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             self.warnings.append(f"repository {name} cannot be opened, so exports omit its recipients and lock_days")
             return {}
 
-    async def _check_addition(self, wanted: RepositoryEntry) -> RepositoryEntry:
+    async def _preview_addition(self, wanted: RepositoryEntry) -> RepositoryEntry:
         """Returns the entry as it will be once the repository is added."""
         if wanted.read_only + wanted.take_over != bool(wanted.identity) or not (wanted.identity or wanted.recipients):
             hint = "give `recipients` for a new one, or `identity` with either `read_only` or `take_over`"
@@ -204,7 +204,7 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             raise InvalidField("lock_days", "this target does not support object lock", hint=hint)
         return entry
 
-    def _plan_upkeep(self, name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> list[Call]:
+    def _plan_maintenance(self, name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> list[Call]:
         if wanted.upkeep is None:
             return []
         works = [work for work in status.WORKS if not (wanted.read_only and work == status.PRUNE)]
@@ -239,7 +239,7 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
     def list_references(self, _name: str, entry: BackupPolicyEntry) -> Iterable[Reference]:
         yield Reference("repo", "backup_repositories", entry.repo)
         if entry.bucket:
-            yield self.refer_to_bucket("bucket", entry.bucket)
+            yield self.build_bucket_reference("bucket", entry.bucket)
 
     async def plan_put(self, name: str, wanted: BackupPolicyEntry, _current: BackupPolicyEntry | None) -> list[Call]:
         check_name(name, "policy")

@@ -27,7 +27,7 @@ def start(context: FeatureContext) -> None:
     dr.meta.deletion_finalizers.append(partial(_retain_bucket_key, dr))
     dr.meta.deletion_checks.append(partial(require_restored, dr.objects))
     dr.objects.restores.port = LazyRestores(context)
-    context.get(JobRunner).is_unfit = partial(lacks_directory, dr)
+    context.get(JobRunner).is_unfit = partial(is_job_repo_unmounted, dr)
     if was_ordered := starts_from_backup(context):
         lazy.load_now("dwd.features.backup.wiring:bootstrap_workers")(context)  # a damaged file stops the start
 
@@ -82,7 +82,7 @@ async def _retain_bucket_key(dr: DrContext, row: BucketRow, deadline: float) -> 
         await (await lazy.load("dwd.features.backup.capture.deleted_buckets:retain_bucket_key"))(dr, row, deadline)
 
 
-async def lacks_directory(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
+async def is_job_repo_unmounted(dr: DrContext, kind: str, arguments: Mapping[str, str]) -> bool:
     """Returns whether the job needs a repository directory that this node has not mounted."""
     reference = "dwd.features.backup.catalogue.lookup:is_repo_unmounted"
     return kind.startswith("backup.") and await (await lazy.load(reference))(dr, arguments)

@@ -112,7 +112,7 @@ FEATURE = Feature(
     extensions=(
         KINDS.add("dwd.features.compliance.kinds:KINDS"),
         SETTINGS_CHECKS.add("dwd.features.compliance.enforcement.floors:require_compliant"),
-        NOT_ROLLED_BACK.add("dwd.features.compliance.enforcement.core.switches:is_switch"),
+        NOT_ROLLED_BACK.add("dwd.features.compliance.enforcement.core.switches:is_framework_setting"),
         GUARDED_BUCKETS.add("dwd.features.compliance.classification.audit_levels:is_regulated"),
         GUARDED_BUCKETS.add("dwd.features.compliance.enforcement.guards:is_under_a_framework"),
         SESSION_LIMITS.add("dwd.features.compliance.startup:logoff_seconds"),

@@ -82,7 +82,7 @@ class Evaluation:
 
         Raises InvalidArgument if the result grows too large.
         """
-        ranges = list(self._find_ranges(chunk, min(until, chunk.end)))
+        ranges = list(self._find_slot_ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
         ends = list(self._find_ends(chunk, min(until, chunk.end), ranges)) if self._is_sum_across_nodes() else None
@@ -92,7 +92,7 @@ class Evaluation:
                     self._accumulate_series(labels, parts, ranges, chunk.step)
                 elif MEAN in parts:
                     self._read_window_ends(labels, parts, ends)
-            if self._should_yield(len(ranges) * len(parts)):
+            if self._charge_and_check_yield(len(ranges) * len(parts)):
                 yield
 
     def build_partial(self) -> Work[Partial]:
@@ -102,11 +102,11 @@ class Evaluation:
             named = {**dict(labels), NODE: self.node}
             group = tuple((name, named[name]) for name in names if named.get(name))
             _merge_parts(groups.setdefault(group, {}), self._compute_contribution(parts), self.query)
-            if self._should_yield(len(self.windows) * len(parts)):
+            if self._charge_and_check_yield(len(self.windows) * len(parts)):
                 yield
         return groups
 
-    def _should_yield(self, values: int) -> bool:
+    def _charge_and_check_yield(self, values: int) -> bool:
         self._effort += values + 4
         if self._effort < VALUES_A_PIECE:
             return False
@@ -117,7 +117,7 @@ class Evaluation:
         named = {**dict(labels), NODE: self.node}
         return all(matcher.matches(named.get(matcher.label, "")) for matcher in self.query.where)
 
-    def _find_ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
+    def _find_slot_ranges(self, chunk: Chunk, until: float) -> Iterator[_Range]:
         for point, (begin, end) in enumerate(self.windows):
             if end > chunk.start and begin < until:
                 first, last = max(0, begin - chunk.start) / chunk.step, (min(end, until) - chunk.start) / chunk.step
@@ -153,19 +153,19 @@ class Evaluation:
                 if _is_wanted(read, part, parts):
                     _add_increases(self._ensure_column(labels, part), column, ranges)
         elif read is Read.VALUE:
-            _fold(
+            _fold_windows(
                 self._ensure_column(labels, MEAN), parts[MEAN], ranges, operator.itemgetter(-1), lambda _, later: later
             )
         elif read is Read.MIN:
-            _fold(self._ensure_column(labels, MEAN), parts.get(MIN, parts[MEAN]), ranges, min, min)
+            _fold_windows(self._ensure_column(labels, MEAN), parts.get(MIN, parts[MEAN]), ranges, min, min)
         elif read is Read.MAX:
-            _fold(self._ensure_column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
+            _fold_windows(self._ensure_column(labels, MEAN), parts.get(MAX, parts[MEAN]), ranges, max, max)
         elif read is Read.MEAN:
             # Slots weigh by their length, for a window may span resolutions.
-            _fold(
+            _fold_windows(
                 self._ensure_column(labels, MEAN), parts[MEAN], ranges, lambda values: step * sum(values), operator.add
             )
-            _fold(
+            _fold_windows(
                 self._ensure_column(labels, COUNT), parts[MEAN], ranges, lambda values: step * len(values), operator.add
             )
 
@@ -235,7 +235,7 @@ def _is_wanted(read: Read, part: str, parts: Parts) -> bool:
     return read in {Read.RATE, Read.INCREASE} and part == COUNT
 
 
-def _fold(
+def _fold_windows(
     into: Column, column: Column, ranges: list[_Range], reduce: Callable[[Sequence[float]], float], fold: Fold
 ) -> None:
     for point, low, high, _, _ in ranges:

@@ -42,7 +42,7 @@ class LiveAnswers:
             if not (sample := samples[query.metric]):
                 answers.append({})
                 continue
-            answers.append((yield from self._reduce(node, query, sample, held)))
+            answers.append((yield from self._evaluate_cached(node, query, sample, held)))
             if (values := values + count_values(answers[-1])) > VALUES_MAX:
                 raise result_too_large_error(query)
             if (effort := effort + len(sample) + _QUERY_EFFORT) >= SERIES_A_PIECE:
@@ -50,7 +50,7 @@ class LiveAnswers:
                 yield
         return answers
 
-    def _reduce(self, node: str, query: Query, sample: Sample, held: Held) -> Work[Partial]:
+    def _evaluate_cached(self, node: str, query: Query, sample: Sample, held: Held) -> Work[Partial]:
         cached = self._answers.get((node, query))
         if cached is not None and cached[0] == sample:
             return cached[1]

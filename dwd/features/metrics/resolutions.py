@@ -77,11 +77,11 @@ def downsample(chunks: Iterable[Chunk], resolution: Resolution, start: int) -> C
         for labels, parts in chunk.series.items():
             into = coarse.series.setdefault(labels, {})
             for part, column, reduce, fold in _list_reductions(parts):
-                _reduce(into.setdefault(part, empty_column(coarse.slots)), column, slices, reduce, fold)
+                _reduce_into_slots(into.setdefault(part, empty_column(coarse.slots)), column, slices, reduce, fold)
             if MEAN in parts:
-                _mark_ends(into.setdefault(ENDED, empty_column(coarse.slots)), parts, slices)
+                _mark_series_ends(into.setdefault(ENDED, empty_column(coarse.slots)), parts, slices)
     for parts in coarse.series.values():
-        _finish(parts)
+        _convert_sums_to_means(parts)
     return coarse
 
 
@@ -108,13 +108,15 @@ def _list_reductions(parts: Parts) -> list[tuple[str, Column, _Reduce, _Fold]]:
     ]
 
 
-def _reduce(into: Column, column: Column, slices: list[tuple[int, slice]], reduce: _Reduce, fold: _Fold) -> None:
+def _reduce_into_slots(
+    into: Column, column: Column, slices: list[tuple[int, slice]], reduce: _Reduce, fold: _Fold
+) -> None:
     for slot, inside in slices:
         if values := without_gaps(column[inside]):
             into[slot] = reduce(values) if math.isnan(into[slot]) else fold(into[slot], reduce(values))
 
 
-def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> None:
+def _mark_series_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> None:
     for slot, inside in slices:
         if not math.isnan(last_value(parts, inside.stop - 1)):
             into[slot] = GAP
@@ -122,7 +124,7 @@ def _mark_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]]) -> N
             into[slot] = 1
 
 
-def _finish(parts: Parts) -> None:
+def _convert_sums_to_means(parts: Parts) -> None:
     """Turns the sums of a downsampled gauge into means.
 
     Varying means and histogram sums are rounded to about seven digits, which halves their size on disk.

@@ -80,7 +80,7 @@ def digest_entry(entry: Any) -> str:
     Secrets are masked because they may differ between regions. Also, a weak secret could be guessed from its hash.
     """
     document = entry.model_dump(mode="json", exclude_defaults=True) if isinstance(entry, BaseModel) else entry
-    return _digest(json.dumps(document, sort_keys=True).encode())
+    return _hash_document(json.dumps(document, sort_keys=True).encode())
 
 
 def _read_settings(topology: Topology) -> dict[str, dict[str, str]]:
@@ -101,7 +101,7 @@ async def _digest_notifications(context: FeatureContext) -> dict[str, str]:
     view, digests = context.meta.view, {}
     for bucket in view.buckets_with_document(notifications.KIND):
         if rules := notifications.decode_rules(view.documents(bucket).get(notifications.KIND, b"")):
-            digests[bucket] = _digest(repr(sorted(repr(replace(rule, rule_id="")) for rule in rules)).encode())
+            digests[bucket] = _hash_document(repr(sorted(repr(replace(rule, rule_id="")) for rule in rules)).encode())
         await asyncio.sleep(0)
     return digests
 
@@ -115,5 +115,5 @@ async def _list_backup_scopes(context: FeatureContext) -> list[str]:
     return scopes
 
 
-def _digest(document: bytes) -> str:
+def _hash_document(document: bytes) -> str:
     return hashlib.sha256(document).hexdigest()[:12]

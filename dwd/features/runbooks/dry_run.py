@@ -41,7 +41,7 @@ class DryRun:
         entries: dict[str, Entry] = {}
         try:
             async with asyncio.timeout(SECONDS_MAX):
-                while (turn := await run_in_pool(interpreter.next_turn, entries, Mode.REHEARSE)).tasks:
+                while (turn := await run_in_pool(interpreter.plan_next_steps, entries, Mode.REHEARSE)).tasks:
                     task = turn.tasks[0]
                     entry = await self._simulate_step(
                         task, task.create_entry(len(entries) + 1, self._context.clock.unix_ms())

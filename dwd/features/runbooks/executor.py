@@ -146,7 +146,7 @@ class StepExecutor:
                 case Action.DO:
                     return await self._call(task, entry)
                 case Action.CHECK:
-                    return await self._check(task, entry)
+                    return await self._poll_check_step(task, entry)
                 case Action.NOTIFY:
                     await self._notify(task)
                 case Action.WAIT:
@@ -179,7 +179,7 @@ class StepExecutor:
         self._unsealed[task.path] = encode_secrets(secrets)
         return await run_in_pool(task.apply_result, entry, result)
 
-    async def _check(self, task: Task, entry: Entry) -> Entry:
+    async def _poll_check_step(self, task: Task, entry: Entry) -> Entry:
         while True:
             result = await self._call(task, entry)
             if result.state is State.DONE or self._now() >= entry.tried_unix_ms + task.step.timeout_ms:
@@ -283,7 +283,7 @@ class StepExecutor:
             entry = record.value if record else entry
             if advance(entry).state is not waiting:
                 entry = await self._retry(
-                    lambda: self._journal.amend(self._job.id, task.path, advance, self._job.fence)
+                    lambda: self._journal.update_step(self._job.id, task.path, advance, self._job.fence)
                 )
             self.entries[task.path] = entry
         return entry
@@ -298,7 +298,7 @@ class StepExecutor:
                 else current
             )
 
-        entry = await self._retry(lambda: self._journal.amend(self._job.id, task.path, cancel, self._job.fence))
+        entry = await self._retry(lambda: self._journal.update_step(self._job.id, task.path, cancel, self._job.fence))
         self.entries[task.path] = entry
         return entry
 
@@ -336,7 +336,7 @@ class StepExecutor:
             def begin_waiting(current: Entry) -> Entry:  # a write that is repeated must not wipe a reply
                 return current if current.state is entry.state else entry
 
-            await self._retry(lambda: self._journal.amend(job.id, entry.path, begin_waiting, job.fence))
+            await self._retry(lambda: self._journal.update_step(job.id, entry.path, begin_waiting, job.fence))
         else:
             key = run_record_name(job.id, entry.path)
             await self._retry(lambda: self._journal.steps.put(key, entry, secret=secret, fence=job.fence))

@@ -95,7 +95,9 @@ class Journal:
             [record.value async for record in self.steps.each(run_record_name(job, ""))], key=lambda entry: entry.number
         )
 
-    async def amend(self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None) -> Entry:
+    async def update_step(
+        self, job: JobId, path: str, change: Callable[[Entry], Entry], fence: Fence | None = None
+    ) -> Entry:
         """Updates a step's record atomically, because operators and the runner may write it concurrently."""
 
         def apply_change(entry: Entry | None) -> Entry:

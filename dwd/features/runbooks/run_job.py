@@ -57,7 +57,7 @@ class RunbookKind:
             )
         source = ""
         if "order" in arguments:
-            await self._read_order(arguments)
+            await self._read_run_request(arguments)
         else:
             source = await RunbookStore(self._context).read_source(arguments.get("runbook", ""))
             bind_parameters(runbook := await load(self._context, source), _extract_parameters(arguments), {})
@@ -94,7 +94,7 @@ class RunbookKind:
         context, journal = self._context, Journal(self._context)
         row = await context.jobs.get(job.id, deadline=context.deadline())
         record = await journal.runs.find(run_record_name(job.id))
-        run = record.value if record else await self._begin(journal, job, row)
+        run = record.value if record else await self._create_run_record(journal, job, row)
         if run.state:
             return run
         if "order" in job.arguments:
@@ -116,9 +116,9 @@ class RunbookKind:
         await journal.close(job.id, run, job.fence)
         return run
 
-    async def _begin(self, journal: Journal, job: RunningJob, row: JobRow) -> Run:
+    async def _create_run_record(self, journal: Journal, job: RunningJob, row: JobRow) -> Run:
         if "order" in job.arguments:
-            order = await self._read_order(job.arguments)
+            order = await self._read_run_request(job.arguments)
             if order.value.starter.name != row.asked_by:
                 raise PermissionDenied("runbook.not_starter", "the run was requested by someone else")
             run, secret = order.value, journal.orders.decrypt_secret(order)
@@ -137,7 +137,7 @@ class RunbookKind:
         await journal.runs.put(run_record_name(job.id), run, secret=secret, fence=job.fence)
         return run
 
-    async def _read_order(self, arguments: Mapping[str, str]) -> Kept[Run]:
+    async def _read_run_request(self, arguments: Mapping[str, str]) -> Kept[Run]:
         order = await Journal(self._context).orders.find(arguments["order"])
         if order is None or arguments != {"order": order.name, "runbook": order.value.runbook}:
             raise NotFound("runbook.no_order", "run request not found", hint="use `dwctl runbook run`")
@@ -155,7 +155,7 @@ async def _execute_steps(job: RunningJob, interpreter: Interpreter, executor: St
                     {path: running for path, running in working.items() if not running.done()},
                     {**executor.entries},
                 )
-                turn = await run_in_pool(interpreter.next_turn, entries, mode)
+                turn = await run_in_pool(interpreter.plan_next_steps, entries, mode)
                 if not turn.tasks:
                     return turn
                 for task in turn.tasks:

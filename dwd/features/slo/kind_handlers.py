@@ -48,17 +48,17 @@ class ObjectiveHandler(Handler[ObjectiveEntry]):
             for objective in objectives
             if objective.source == APPLIED
         }
-        self._documents = {name: _write_openslo(name, entry) for name, entry in entries.items()}
+        self._documents = {name: _format_openslo(name, entry) for name, entry in entries.items()}
         return entries
 
     def list_references(self, _name: str, entry: ObjectiveEntry) -> Iterable[Reference]:
-        return [self.refer_to_bucket("bucket", entry.bucket)] if entry.bucket else []
+        return [self.build_bucket_reference("bucket", entry.bucket)] if entry.bucket else []
 
     async def plan_put(self, name: str, wanted: ObjectiveEntry, _current: ObjectiveEntry | None) -> list[Call]:
         """Validates the objective, and returns a call that applies it along with all the others."""
         if len(self._documents.keys() | {name}) > APPLIED_MAX:
             raise InvalidField("", f"at most {APPLIED_MAX} objectives are allowed", hint="remove some first")
-        await _check(document := _write_openslo(name, wanted))
+        await _validate_openslo(document := _format_openslo(name, wanted))
         self._documents[name] = document
         return self._plan()
 
@@ -74,7 +74,7 @@ class ObjectiveHandler(Handler[ObjectiveEntry]):
         return [Call(_APPLY, {"openslo": "\n---\n".join(self._documents.values())})]
 
 
-async def _check(document: str) -> None:
+async def _validate_openslo(document: str) -> None:
     try:
         _ = await asyncio.to_thread(read_objectives, document)
     except InvalidArgument as error:
@@ -82,7 +82,7 @@ async def _check(document: str) -> None:
         raise InvalidField("", error.message.removeprefix("line 1: "), hint=hint) from None
 
 
-def _write_openslo(name: str, entry: ObjectiveEntry) -> str:
+def _format_openslo(name: str, entry: ObjectiveEntry) -> str:
     measured = {"indicator": entry.indicator, "bucket": entry.bucket, "class": entry.request_class}
     source = {"metricSource": {"type": "dwd", "spec": {key: value for key, value in measured.items() if value}}}
     metric: object = {"thresholdMetric": source} if entry.bound_seconds else {"ratioMetric": {"raw": source}}

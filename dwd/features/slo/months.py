@@ -119,7 +119,7 @@ class ReportWorker:
         newer = (
             await self._build_first_edition(month)
             if report is None
-            else await self._amend(report)
+            else await self._rebuild_with_late_counts(report)
             if amending
             else None
         )
@@ -141,7 +141,7 @@ class ReportWorker:
             return None
         return replace(await self._months.build_report(objectives, period), edition=1)
 
-    async def _amend(self, old: Report) -> Report | None:
+    async def _rebuild_with_late_counts(self, old: Report) -> Report | None:
         """Rebuilds a stored report to include counts that arrived late. Returns None if there is nothing to add.
 
         The report is sent again only if a count of bad events or a verdict changed.
@@ -159,6 +159,6 @@ class ReportWorker:
 def build_report_workers(context: FeatureContext) -> tuple[ReportWorker]:
     async def send(report: Report) -> None:
         message = await (await lazy.load("dwd.features.slo.rendering:build_report_message"))(report)
-        _ = await alert_service(context).queue_report(message.dedup_key, message)
+        _ = await alert_service(context).send(message.dedup_key, message)
 
     return (ReportWorker(meta=context.meta, clock=context.clock, send=send),)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from dwd.api.console.graph import Graph, Line
-from dwd.api.console.history import SPANS, chosen_span, query_history
+from dwd.api.console.history import SPANS, parse_time_range, query_history
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Page, Part, Section, Transfer, TransferRoute, Values, View
 from dwd.api.console.pages.downloads import attachment_headers
@@ -18,7 +18,7 @@ PERIODS = {"": "Last 30 days", "this": "This month", "last": "Last month"}
 
 
 async def _load_page(view: View) -> Values:
-    return {"periods": PERIODS, "span": chosen_span(view), "spans": SPANS}
+    return {"periods": PERIODS, "span": parse_time_range(view), "spans": SPANS}
 
 
 async def _load_objectives(view: View) -> Values:
@@ -52,7 +52,7 @@ async def _load_burn(view: View) -> Values:
         {"metric": "dwd.slo.budget.left", "read": "min", "where": [objective], "combine": "min"},
         {"metric": "dwd.slo.burn", "read": "max", "where": [objective, windows], "by": ["window"], "combine": "max"},
     )
-    past = await query_history(view, queries, SPANS[chosen_span(view)])
+    past = await query_history(view, queries, SPANS[parse_time_range(view)])
     rates = [Line(label=f"over {window}", values=values) for window, values in past.series(1).items()]
     return {
         "budget": Graph(unix_ms=past.unix_ms, lines=[Line(label="left", values=past.values(0))], unit="%"),

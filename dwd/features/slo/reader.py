@@ -92,9 +92,11 @@ class SloReader:
             SumTallies(series=tuple(slo.series for slo in objectives), spans=budget_query_spans(period, now))
         )
         pairs = zip(objectives, answer.series, strict=True)
-        return tuple([await self._add_gaps(budget_status(slo, sums, period, now), period) for slo, sums in pairs])
+        return tuple(
+            [await self._add_unmeasured_time(budget_status(slo, sums, period, now), period) for slo, sums in pairs]
+        )
 
-    async def _add_gaps(self, status: BudgetStatus, period: Period) -> BudgetStatus:
+    async def _add_unmeasured_time(self, status: BudgetStatus, period: Period) -> BudgetStatus:
         """Returns the status with `unmeasured_seconds` set.
 
         The last hour is ignored, because nodes may not yet have reported time without violations.

@@ -52,12 +52,12 @@ class Samplers:
 
     def __call__(self, objective: Objective, /) -> Sample | None:
         return (
-            self._sample_exposure(objective.bucket)
+            self._sample_redundancy(objective.bucket)
             if objective.indicator is Indicator.EXPOSURE
             else self._sample_lag(objective)
         )
 
-    def _sample_exposure(self, bucket: str) -> Sample:
+    def _sample_redundancy(self, bucket: str) -> Sample:
         """Samples whether data or metadata currently has reduced redundancy.
 
         Metadata is included, because it holds small objects and the locations of all blocks.

@@ -272,7 +272,7 @@ class NodeUpgrader:
             return explain_pending_repair(snapshot, passage.short_before) if self._heals else ""
         node = snapshot.nodes[passage.node]
         waiting.marks = snapshot.commit_indexes() | waiting.marks
-        self._reset_timeout_on_progress(waiting, _count_entries_left(node, waiting.marks))
+        self._reset_timeout_on_progress(waiting, _count_unapplied_entries(node, waiting.marks))
         return explain_not_caught_up(snapshot, node, waiting.marks)
 
     async def _enter_next_stage(self, passage: NodeUpgrade, snapshot: ClusterSnapshot) -> NodeUpgrade:
@@ -330,7 +330,7 @@ def _find_fault(passage: NodeUpgrade, installation: Installation | None) -> str:
     return f"it has crashed {installation.crashes} times" if installation.crashes >= CRASHES_MAX else ""
 
 
-def _count_entries_left(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
+def _count_unapplied_entries(node: NodeSnapshot, marks: Mapping[GroupId, int]) -> int | None:
     return (
         sum(max(0, marks.get(group, 0) - index) for group, index in node.applied.items())
         if node.is_responding

@@ -69,7 +69,7 @@ class RollbackKind:
         _require_adjacent_series(upgrade)
         await self._require_no_finalizing(upgrade)
         lowers = needs_version_downgrade(upgrade)
-        lowering = await self._plan_lowering(upgrade) if lowers else ()
+        lowering = await self._plan_version_downgrade(upgrade) if lowers else ()
         await self._require_installed(upgrade)
         return JobPlan(
             steps=(TAKE_OVER, LOWER, WAVES) if lowers else (TAKE_OVER, WAVES),
@@ -127,7 +127,7 @@ class RollbackKind:
             return
         await self._require_no_finalizing(upgrade)
         if details.lowers:  # finalization may have advanced since the plan, and a rollback cannot be undone
-            await self._plan_lowering(upgrade)
+            await self._plan_version_downgrade(upgrade)
         if upgrade.number == details.number and await self._context.live_job(upgrade.job):
             await _cancel(job, JobId(upgrade.job))
 
@@ -146,7 +146,7 @@ class RollbackKind:
 
         await self._store.change(details.number, change, fence=job.fence)
 
-    async def _plan_lowering(self, upgrade: Upgrade) -> tuple[str, ...]:
+    async def _plan_version_downgrade(self, upgrade: Upgrade) -> tuple[str, ...]:
         """Describes the effects of lowering the active version. Raises SafetyRefused if it cannot be lowered.
 
         Every node must run the upgrade's source or target release. Any other node would not be rolled back. If it ran a

@@ -166,7 +166,7 @@ class Rollout:
         if self._back and not failed and sequence is None:  # a broken node blocks all other restarts
             failed = [node.name for node in nodes if _is_broken(snapshot, node)]
         wave = next_wave(snapshot, failed or names, goal=goal, at_once=order.at_once, sequence=sequence)
-        while len(wave) > 1 and (explain_unhealthy(snapshot) or await self._find_objection(wave, forced=False)):
+        while len(wave) > 1 and (explain_unhealthy(snapshot) or await self._explain_unsafe_stop(wave, forced=False)):
             wave = wave[: len(wave) // 2]
         return wave, await self._find_blocker(snapshot, wave, ())
 
@@ -184,7 +184,7 @@ class Rollout:
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
         if self._back or not why:
             if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
-                why = await self._find_objection(
+                why = await self._explain_unsafe_stop(
                     wave, forced=self._forced or not why or await self._has_incomplete_upgrade(names)
                 )
             else:  # the operator has accepted what one restart costs, but not what two at once do
@@ -205,7 +205,7 @@ class Rollout:
             if name in names
         )
 
-    async def _find_objection(self, wave: Sequence[NodeSnapshot], *, forced: bool) -> str:
+    async def _explain_unsafe_stop(self, wave: Sequence[NodeSnapshot], *, forced: bool) -> str:
         return "; ".join(await self._cluster.objections([node.row.node for node in wave], forced=forced))
 
     async def _read_forward_upgrades(self) -> dict[str, NodeUpgrade]:

@@ -35,7 +35,7 @@ class LocalScan:
             node=self.node, verdict=ScanOutcome.UNKNOWN, is_configured=True, doubts=(why,)
         )
 
-    def publish_scans(self, latest: Callable[[], NodeScan | None]) -> None:
+    def set_scan_source(self, latest: Callable[[], NodeScan | None]) -> None:
         """Makes `latest` the source of this node's scan results, and starts reporting them as gauges.
 
         A node without an advisory source never calls this, so it has no gauge readings or alerts.

@@ -37,7 +37,7 @@ def scan_worker(context: FeatureContext) -> ScanWatch:
         kept_at=context.paths.last_scan,
     )
     watch = ScanWatch(plan, components=own.components, files=context.files, meta=context.meta, clock=context.clock)
-    own.publish_scans(watch.latest)
+    own.set_scan_source(watch.latest)
     return watch
 
 

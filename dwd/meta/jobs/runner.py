@@ -16,7 +16,7 @@ import structlog
 from dwd.base import backoff
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.base.fixed_limits import is_fixed_limit
+from dwd.base.fixed_limits import is_fixed_limit_error
 from dwd.base.ids import JobId, NodeId, job_name
 from dwd.meta.core.control.commands import AskJob, LeaseJob
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
@@ -377,7 +377,7 @@ class JobRunner:
             except DwError as error:
                 if error.code == FENCED:
                     raise LeaseLost(error.code, error.message) from error
-                if not error.retryable or is_fixed_limit(error):
+                if not error.retryable or is_fixed_limit_error(error):
                     raise
                 failures = 1 if job.progress != before else failures + 1
                 before = job.progress

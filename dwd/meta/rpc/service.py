@@ -98,7 +98,7 @@ class MetaService(meta_pb2_grpc.MetaServicer):
     async def Suspect(self, request: meta_pb2.SuspectRequest, context: Any) -> meta_pb2.SuspectReply:
         """Receives another node's report that a replica may have diverged."""
         _require_node(context)
-        self._checker.record_suspicion(GroupId(request.group), ReplicaId(request.replica), request.reason)
+        self._checker.suspect(GroupId(request.group), ReplicaId(request.replica), request.reason)
         return meta_pb2.SuspectReply()
 
     async def TellLeaderships(

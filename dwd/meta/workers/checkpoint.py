@@ -149,7 +149,7 @@ class CheckpointWorker:
         if rot is None or status.quarantined is not None or not status.leader_node:
             return
         if status.leader_node == self._node:
-            self._checker.record_suspicion(status.group, status.replica, rot)
+            self._checker.suspect(status.group, status.replica, rot)
             return
         await self._peers.suspect(status.leader_node, status.group, status.replica, rot, seconds=ASK_SECONDS)
 
@@ -229,11 +229,13 @@ class CheckpointWorker:
         for wrong in own or verdict.wrong:
             _log.error("replica has diverged", group=group, wrong=hex_id(wrong.replica), reason=wrong.reason)
             if wrong.node == self._node:
-                await self._step_down(status, verdict, wrong)
+                await self._step_down_and_quarantine(status, verdict, wrong)
             else:
                 await self._peers.quarantine(wrong.node, group, wrong.replica, wrong.reason, seconds=ASK_SECONDS)
 
-    async def _step_down(self, status: GroupStatus, verdict: StateComparison, wrong: DivergedReplica) -> None:
+    async def _step_down_and_quarantine(
+        self, status: GroupStatus, verdict: StateComparison, wrong: DivergedReplica
+    ) -> None:
         """Briefly tries to transfer leadership to a correct replica, then quarantines the local replica.
 
         Quarantine ends the leadership even if the transfer fails.

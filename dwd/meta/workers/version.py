@@ -72,14 +72,14 @@ class VersionWorker:
         raised = False
         for group in behind:
             try:
-                raised = await self._raise_version(group) or raised
+                raised = await self._upgrade_group_version(group) or raised
             except DwError as error:
                 errors.append(error)
         if errors:
             raise errors[0]
         return Progress.BUSY if raised else Progress.IDLE
 
-    async def _raise_version(self, group: GroupId) -> bool:
+    async def _upgrade_group_version(self, group: GroupId) -> bool:
         version, by = self._client.version(group) + 1, ""
         deadline = self._clock.monotonic() + CALL_SECONDS
         if version > AUTOMATIC:  # a rollback lowers control first, and the copy here may not know that yet

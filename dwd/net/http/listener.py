@@ -274,7 +274,7 @@ class Listener:
 
     async def _connect(self, accepted: socket.socket, place: Permit, *, has_header: bool) -> None:
         try:
-            place.proxied = await self._read_sender(accepted, has_header=has_header)
+            place.proxied = await self._read_proxied_client(accepted, has_header=has_header)
             await self._attach_protocol(accepted, partial(self._make, place))
         except (OSError, asyncio.CancelledError) as error:  # the handshake failed, or its time was over
             if has_header and isinstance(error, OSError) and error.errno == errno.EPROTO:
@@ -286,7 +286,7 @@ class Listener:
         protocol, is_attached = RefusalProtocol(self._refusal), False
         try:
             async with asyncio.timeout(REFUSAL_SECONDS):
-                _ = await self._read_sender(accepted, has_header=has_header)
+                _ = await self._read_proxied_client(accepted, has_header=has_header)
                 await self._attach_protocol(accepted, lambda: protocol)
                 is_attached = True
                 await protocol.closed.wait()
@@ -297,7 +297,7 @@ class Listener:
         finally:
             self._slots.connections.discard(accepted)
 
-    async def _read_sender(self, accepted: socket.socket, *, has_header: bool) -> Sender | None:
+    async def _read_proxied_client(self, accepted: socket.socket, *, has_header: bool) -> Sender | None:
         """Consumes any PROXY header, and returns the client that a trusted header names. Raises OSError."""
         if has_header:
             async with asyncio.timeout(HANDSHAKE_SECONDS):

@@ -147,7 +147,7 @@ class OpenedKeys:
         self._ring = ring.for_purpose(purpose)
         self._opened: dict[str, tuple[bytes, WrappingKey]] = {}
 
-    def seal(self, name: str, key: bytes) -> bytes:
+    def encrypt_key(self, name: str, key: bytes) -> bytes:
         """Encrypts the key for storage under this name."""
         return self._ring.seal(key, context=name.encode())
 

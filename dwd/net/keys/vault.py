@@ -255,9 +255,9 @@ class VaultKeys:
         _FETCHES.add(outcome="failed" if cached.failure else "ok")
         if cached.renewal is not None:
             cached.renewal.cancel()
-        cached.renewal = self._loop.call_later(cached.wrapped.cache_seconds / 2, self._renew, cached)
+        cached.renewal = self._loop.call_later(cached.wrapped.cache_seconds / 2, self._refetch_if_wanted, cached)
 
-    def _renew(self, cached: _Cached) -> None:
+    def _refetch_if_wanted(self, cached: _Cached) -> None:
         if self._clock.monotonic() < cached.wanted_until and any(entry is cached for entry in self._cached.values()):
             self._start_fetch(cached)
 

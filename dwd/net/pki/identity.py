@@ -194,7 +194,7 @@ def _inconsistency_error(directory: Path, reason: str) -> Corrupt:
     return Corrupt("identity.damaged", f"the identity in {directory} is inconsistent: {reason}", hint=RESTORE)
 
 
-def certificate_life(identity: Identity) -> Life:
+def get_node_validity_period(identity: Identity) -> Life:
     """Returns the validity period of this node's certificate."""
     return get_validity_period(load_certificate(identity.credential.certificate))
 

@@ -109,7 +109,7 @@ class Channels:
         """Returns the address used to call the node. Raises NotFound."""
         return self._directory.address(node_id)
 
-    def find_address(self, node_id: NodeId) -> str | None:
+    def leads_to(self, node_id: NodeId) -> str | None:
         """Returns the address used to call the node, or None if the node is unknown."""
         try:
             return self._directory.address(node_id)

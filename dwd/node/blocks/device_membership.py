@@ -107,7 +107,7 @@ class DeviceMembership:
         if row is not None and row.state is DeviceState.RETIRED and not self._is_excluded(slot):
             # It may have been retired in its absence, and have the last fragments of some blocks. It is then drained.
             if is_new and not await self._can_rebuild({device.id}):
-                await self._propose_return(slot, device.id, even_retired=True)
+                await self._propose_readmission(slot, device.id, even_retired=True)
                 return
             self._set_excluded(slot, excluded=True)
         if is_new:
@@ -118,7 +118,7 @@ class DeviceMembership:
         elif reason := self._find_rejection(slot, row):
             slot.rejected = f"device {hex_id(device.id)} {reason}"
         else:
-            await self._propose_return(slot, device.id, even_retired=False)
+            await self._propose_readmission(slot, device.id, even_retired=False)
 
     def _is_excluded(self, slot: DeviceDir) -> bool:
         return self._opener.known.entries[slot.path].excluded
@@ -144,7 +144,7 @@ class DeviceMembership:
         failed_ms = self._clock.unix_ms() - stamp_ms(row.state_since) if row.state is DeviceState.FAILED else 0
         return is_copy if self._is_excluded(slot) and failed_ms < COPY_WAITS_MS else ""
 
-    async def _propose_return(self, slot: DeviceDir, device: DeviceId, *, even_retired: bool) -> None:
+    async def _propose_readmission(self, slot: DeviceDir, device: DeviceId, *, even_retired: bool) -> None:
         command = ReturnDevice(device=device, node=self._node, even_retired=even_retired)
         try:
             await self._meta.control(command, deadline=self._clock.monotonic() + CALL_SECONDS)

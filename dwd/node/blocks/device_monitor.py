@@ -80,13 +80,13 @@ class DeviceMonitor:
         running = self._under_way.get(slot)
         if running is None or running.done():
             slot.may_format = may_format
-            running = self._under_way[slot] = self._tasks.spawn(self._check(slot), name=str(slot.path))
+            running = self._under_way[slot] = self._tasks.spawn(self._check_or_open(slot), name=str(slot.path))
         return running
 
-    async def _check(self, slot: DeviceDir) -> DwError | None:
+    async def _check_or_open(self, slot: DeviceDir) -> DwError | None:
         if slot.device is not None:
             try:
-                await self._check_open(slot, slot.device)
+                await self._check_and_recover(slot, slot.device)
             except (DwError, OSError) as error:
                 _log.warning("device is still out of service", path=str(slot.path), error=str(error))
         failure = await self._try_open(slot) if slot.device is None else None
@@ -99,7 +99,7 @@ class DeviceMonitor:
         except (Conflict, VersionRefused) as error:
             return error
 
-    async def _check_open(self, slot: DeviceDir, device: OwnDevice) -> None:
+    async def _check_and_recover(self, slot: DeviceDir, device: OwnDevice) -> None:
         alarm = asyncio.get_running_loop().call_later(HUNG_SECONDS, setattr, slot, "is_hung", True)
         try:
             await device.check()

@@ -281,7 +281,7 @@ class DeviceOpener:
         """Returns why the device may lack fragments that the cluster expects on it, or an empty string."""
         if device.state is DeviceState.READ_ONLY:
             return ""  # its token cannot be renewed; what is missing shows when its data moves away
-        if await self._run_in_pool(slot, partial(self._setup.starts.is_old, slot.path)):
+        if await self._run_in_pool(slot, partial(self._setup.starts.is_outdated_copy, slot.path)):
             return "it came back at another path, or with an older copy of its data"
         return LOST_FRAGMENTS if device.lost_places else ""
 

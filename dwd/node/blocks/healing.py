@@ -63,7 +63,7 @@ async def open_healing(
     profiles = AutoProfiles(
         view=meta.view, topology=topology, store=store, get_version=lambda: meta.version(CONTROL_GROUP)
     )
-    presence = _build_presence(topology, store, router, catalogue, clock)
+    presence = _build_presence_checker(topology, store, router, catalogue, clock)
     walker = _build_walker(node_context, topology, catalogue, queue, presence, profiles)
     converter = Converter(
         profiles=profiles,
@@ -169,7 +169,7 @@ async def _find_nearly_full(fleet: GrpcFleet) -> set[DeviceId]:
     return {device for device, space in spaces.items() if space.free < FREE_SHARE_MIN * (space.free + space.used)}
 
 
-def _build_presence(
+def _build_presence_checker(
     topology: Topology, store: ErasureBlockStore, router: FragmentRouter, catalogue: BlockCatalogue, clock: Clock
 ) -> Presence:
     recount, reader = (

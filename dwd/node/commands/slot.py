@@ -110,7 +110,7 @@ def adopt(
     from dwd.features.upgrade.slots import installer
     from dwd.features.upgrade.slots.release_directory import ReleaseDirectory
 
-    _print_installed(installer.adopt(ReleaseDirectory(slots), environment), as_json=as_json)
+    _print_installed(installer.link_environment(ReleaseDirectory(slots), environment), as_json=as_json)
 
 
 def _print_installed(result: InstallResult, *, as_json: bool) -> None:

@@ -136,7 +136,7 @@ def find_setting_conflicts(settings: Settings) -> Iterator[tuple[Fault, tuple[st
     yield from _check_addresses(settings)
     yield from _check_directories(settings)
     yield from _check_certificates(settings)
-    yield from _check_sizes(settings)
+    yield from _check_numeric_limits(settings)
     yield from _check_advisories(settings.advisories)
     yield from _check_s3(settings)
 
@@ -246,7 +246,7 @@ def _check_certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, 
             yield _build_fault((f"tls.{missing}", f"tls.{present}"), f"is required when {present} is set")
 
 
-def _check_sizes(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+def _check_numeric_limits(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     raft, limits = settings.raft, settings.limits
     if raft.election_ticks < 3 * raft.heartbeat_ticks:
         yield _build_fault(

@@ -39,7 +39,7 @@ class StartTokens:
         self._current = _load(paths.starts)
         self._writing = threading.Lock()  # devices open side by side, each on its own thread
 
-    def is_old(self, directory: Path) -> bool:
+    def is_outdated_copy(self, directory: Path) -> bool:
         """Returns whether the directory is older than the one last used at this path. A new path is trusted.
 
         Call this before using anything in the directory.
@@ -61,7 +61,8 @@ class StartTokens:
     def renew(self, directory: Path) -> None:
         """Writes a new token, which marks the directory as current. Raises StorageFailed.
 
-        After this, `is_old` returns False. So if the directory was old, first make the response to that durable.
+        After this, `is_outdated_copy` returns False. So if the directory was old, first make the response to that
+        durable.
         """
         present, new = self._read_token(directory), self._rng.token_bytes(TOKEN_BYTES).hex()
         self._save(directory, [present, new])

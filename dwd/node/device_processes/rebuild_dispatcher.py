@@ -85,7 +85,7 @@ class RebuildDispatcher:
             seconds=WORK_SHARE * seconds,
             options=self.options,
             credential=self.channels.credential,
-            addresses={node: address for node in nodes if (address := self.channels.find_address(node))},
+            addresses={node: address for node in nodes if (address := self.channels.leads_to(node))},
             devices=devices,
         )
         try:

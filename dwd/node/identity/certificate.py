@@ -74,7 +74,7 @@ class NodeCertificate:
 
     def get_status(self) -> CertificateStatus:
         return CertificateStatus(
-            life=identities.certificate_life(self.identity),
+            life=identities.get_node_validity_period(self.identity),
             issuer=identities.issuer_name(self.identity),
             authorities=identities.get_ca_validity_periods(self.identity),
             failing=self.failing,
@@ -82,7 +82,7 @@ class NodeCertificate:
 
     def check(self) -> str:
         """Returns an error for the health probe if the certificate has expired, or else an empty string."""
-        life = identities.certificate_life(self.identity)
+        life = identities.get_node_validity_period(self.identity)
         if get_expiry_alarm(life, self._clock.unix_ms()) is Alarm.EXPIRED:
             return f"this node's certificate has expired: {self.failing or 'it is being renewed'}"
         return ""
@@ -93,14 +93,14 @@ class NodeCertificate:
         self.identity = await asyncio.to_thread(
             identities.renew, self._directory, present, certificate=certificate, key=key, clock=self._clock
         )
-        self._apply_credential(identities.certificate_life(present))
+        self._apply_credential(identities.get_node_validity_period(present))
 
     async def set_trusted_cas(self, authorities: tuple[bytes, ...]) -> None:
         """Saves and applies the list of trusted CAs. Raises Corrupt or StorageFailed."""
         self.identity = await asyncio.to_thread(
             identities.set_trusted_authorities, self._directory, self.identity, authorities
         )
-        self._apply_credential(identities.certificate_life(self.identity))
+        self._apply_credential(identities.get_node_validity_period(self.identity))
 
     def _apply_credential(self, before: Life) -> None:
         left = before.seconds_left(self._clock.unix_ms()) - LEAVE_EARLY_SECONDS
@@ -111,7 +111,7 @@ class NodeCertificate:
         )
 
     def _read_seconds_left(self) -> float:
-        return identities.certificate_life(self.identity).seconds_left(self._clock.unix_ms())
+        return identities.get_node_validity_period(self.identity).seconds_left(self._clock.unix_ms())
 
     def _read_ca_seconds_left(self) -> list[tuple[float, dict[str, str | int]]]:
         now = self._clock.unix_ms()

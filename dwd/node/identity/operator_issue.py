@@ -69,7 +69,7 @@ async def issue_operator_certificate(
     write_private(key_file, key)
     write_private(out / "authority.pem", admitted.authority)
     write_private(out / "operator.pem", admitted.certificate)
-    if not _is_context(out / "cluster.json"):
+    if not _is_dwctl_context_file(out / "cluster.json"):
         write_private(out / "cluster.json", json.dumps(document, indent=2).encode() + b"\n")
     return IssuedDirectory(directory=out, admitted=admitted)
 
@@ -80,7 +80,7 @@ def _list_own_addresses(settings: Settings) -> dict[str, str]:
     return {name: str(address) for name, address in addresses.items() if address.port}
 
 
-def _is_context(path: Path) -> bool:
+def _is_dwctl_context_file(path: Path) -> bool:
     """Returns whether the file already holds dwctl's connection settings.
 
     Such a file is kept, since it may have more details than a new one would.

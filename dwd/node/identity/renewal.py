@@ -186,7 +186,7 @@ class CertificateWorker:
         )
         await self._own.install(certificate=certificate, key=csr.key)
         RENEWALS.add(1, outcome="renewed")
-        life = identities.certificate_life(self._own.identity)
+        life = identities.get_node_validity_period(self._own.identity)
         _log.info(
             "this node's certificate was renewed",
             until=datetime.fromtimestamp(life.ends_unix_ms / 1000, UTC).isoformat(),
@@ -203,7 +203,7 @@ class CertificateWorker:
 
     def _log_alarm(self) -> None:
         """Logs an error once for each alarm level that the approaching expiry reaches."""
-        life = identities.certificate_life(self._own.identity)
+        life = identities.get_node_validity_period(self._own.identity)
         now = self._clock.unix_ms()
         alarm = get_expiry_alarm(life, now)
         if alarm > self._logged_alarm:

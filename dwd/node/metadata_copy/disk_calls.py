@@ -31,7 +31,7 @@ class DiskCalls:
         self._calls = [call for call in self._calls if not call.done()]
         if len(self._calls) >= CALLS_MAX:
             raise DeadlineExceeded("metadata_copy.timeout", "the disk does not respond")
-        self._calls.append(call := start_call(work))
+        self._calls.append(call := run_in_new_thread(work))
         try:
             async with asyncio.timeout(CALL_SECONDS):
                 return await asyncio.wrap_future(call)
@@ -39,7 +39,7 @@ class DiskCalls:
             raise DeadlineExceeded("metadata_copy.timeout", "the disk does not respond") from None
 
 
-def start_call(work: Callable[[], T]) -> Future[T]:
+def run_in_new_thread(work: Callable[[], T]) -> Future[T]:
     """Starts `work` on a new thread. Raises Busy if the system has none left."""
     call = Future[T]()
     call.set_running_or_notify_cancel()

@@ -30,12 +30,12 @@ def discard_copies_if_fenced(context: NodeContext) -> None:
         context.epochs.require_unfenced()
     except SafetyRefused:
         devices = (device.path for device in context.settings.devices)
-        _, faults = ask_devices(devices, partial(_supersede, context), CALL_SECONDS)
+        _, faults = ask_devices(devices, partial(_mark_copy_superseded, context), CALL_SECONDS)
         for fault in faults:
             _log.warning("cannot discard the metadata copy", error=fault)
 
 
-def _supersede(context: NodeContext, device: Path) -> None:
+def _mark_copy_superseded(context: NodeContext, device: Path) -> None:
     manifest = read_manifest(context.files, device)
     if manifest is not None and manifest.node == context.identity.node_id and not manifest.superseded:
         write_manifest(context.files, device, replace(manifest, superseded=True, node_files=b"", groups=(), log=()))

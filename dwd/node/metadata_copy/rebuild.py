@@ -67,7 +67,9 @@ class Rebuilder:
 
     def _create_database(self, databases: Databases, copy: GroupCopy) -> None:
         if copy.snapshot is not None:
-            self._unpack(copy.snapshot, Generations(get_group_directory(self._paths.groups, copy.group), self._files))
+            self._restore_snapshot(
+                copy.snapshot, Generations(get_group_directory(self._paths.groups, copy.group), self._files)
+            )
         elif copy.origin is not None:
             self._files.make_directory(self._paths.snapshots)
             parents = {parent: self._paths.snapshots / f"parent-{parent}" for parent in copy.origin.parents}
@@ -75,7 +77,7 @@ class Rebuilder:
                 databases.copy(parent, path)
             databases.make_child(list(parents.values()), from_json(Resharding, copy.origin.resharding), copy.group)
 
-    def _unpack(self, snapshot: Snapshot, generations: Generations) -> None:
+    def _restore_snapshot(self, snapshot: Snapshot, generations: Generations) -> None:
         path, offset = generations.create_next(), 0
         with closing(self._files.open(path, create=True)) as file:
             for _, pages in read_records(self._files, self._device, snapshot.segment, self._key):

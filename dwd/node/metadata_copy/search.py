@@ -15,7 +15,7 @@ from dwd.meta.store.databases import list_stored_groups
 from dwd.net.pki import identity as identities
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
-from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, start_call
+from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, run_in_new_thread
 from dwd.node.metadata_copy.downtimes import is_from_downtime, record_downtime
 from dwd.node.metadata_copy.manifest import DIRECTORY, Manifest, read_manifest, sort_newest_first
 from dwd.raft.ports import RecoveredLog
@@ -36,7 +36,7 @@ def ask_devices(devices: Iterable[Path], read: Callable[[Path], T], seconds: flo
 
     Returns the results by device, and an error message for each device that failed or timed out.
     """
-    calls = {device: start_call(partial(read, device)) for device in devices}
+    calls = {device: run_in_new_thread(partial(read, device)) for device in devices}
     wait(calls.values(), timeout=seconds)
     results, faults = {}, []
     for device, call in calls.items():

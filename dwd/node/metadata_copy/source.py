@@ -122,7 +122,7 @@ class CopySource:
         async with self._pinning:
             connection, pinned = await self.host.examine(group, partial(self._begin_read, group))
             try:
-                await asyncio.to_thread(self._check, connection, group)
+                await asyncio.to_thread(self._check_integrity, connection, group)
                 yield pinned
             finally:
                 with suppress(apsw.Error):
@@ -165,7 +165,7 @@ class CopySource:
             position, size = database.read_position(connection), database.size(connection)
         return connection, PinnedDatabase(file=self._descriptors[path], size=size, position=position)
 
-    def _check(self, connection: apsw.Connection, group: GroupId) -> None:
+    def _check_integrity(self, connection: apsw.Connection, group: GroupId) -> None:
         """Checks the database, so that a file corrupted by a failing disk does not replace a good snapshot."""
         with database.translate_db_errors("checking the database"):
             database.validate_database(connection, cluster=self._cluster, group=group, versions=KNOWN)

@@ -102,7 +102,7 @@ class MetadataCopy:
 
     async def work(self) -> Progress:
         """Starts the writes that bring the metadata copies up to date."""
-        self._advance()
+        self._run_copy_step()
         return Progress.IDLE
 
     async def flush(self, seconds: float = LOSS_SECONDS_MAX) -> None:
@@ -136,7 +136,7 @@ class MetadataCopy:
         reached = asyncio.Event()
         self._waiters[reached], self._wanted_at = condition, max(self._wanted_at, cut_time)
         try:
-            self._advance()
+            self._run_copy_step()
             with suppress(TimeoutError):
                 await asyncio.wait_for(reached.wait(), seconds)
         finally:
@@ -149,11 +149,11 @@ class MetadataCopy:
         target = self._known[key]
         if target.wants_cut or (self._waiters and target.logged_at < self._wanted_at):
             target.wants_cut = False
-            self._advance()
+            self._run_copy_step()
         else:
             self._publish_status()
 
-    def _advance(self) -> None:
+    def _run_copy_step(self) -> None:
         if self._is_closed:
             return
         self._update_targets()
@@ -268,7 +268,7 @@ class MetadataCopy:
         with suppress(DwError):  # what was read last stays in the copy
             self._node_files = await run(partial(read_node_files, self._context.files, self._context.paths))
         if self._node_files != before:
-            self._advance()
+            self._run_copy_step()
         if self._files_read_at - self._sizes_read_at >= SIZES_SECONDS:
             self._sizes_read_at, self._sizes = self._files_read_at, {}
             with suppress(DwError):

@@ -45,7 +45,7 @@ class TokenAdmission:
 
     def keep_rate(self, peer: Peer) -> None:
         """Counts one call against the peer's rate limit, and raises an error if the limit is exceeded."""
-        if error := self._rates.take_or_refuse(peer.name, self._clock.monotonic(), "rpc.too_many_calls"):
+        if error := self._rates.take_or_get_error(peer.name, self._clock.monotonic(), "rpc.too_many_calls"):
             raise error
 
     def check(self, peer: Peer, method: str) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
-from dwd.api.admin.users import check_given_key
+from dwd.api.admin.users import check_imported_key
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.user_files import read_secret
@@ -39,7 +39,7 @@ def _read_key(environment: Mapping[str, str]) -> AccessKey | None:
         raise _variable_error(f"{KEY_SECRET if key_id else KEY_ID} is empty or not set", hint)
     key = AccessKey(id=key_id, secret=secret)
     try:
-        check_given_key(key)
+        check_imported_key(key)
     except InvalidArgument as error:
         if error.code == "key.bad_secret":
             raise _variable_error(f"{KEY_SECRET} is not valid", error.message) from None

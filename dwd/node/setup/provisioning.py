@@ -23,7 +23,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
 from dwd.node.setup.initialise import FIRST_USER
-from dwd.node.setup.quickstart import read_given_key_id, record_given_key_id, write_key_files
+from dwd.node.setup.quickstart import read_env_key_id, record_env_key_id, write_key_files
 from dwd.objects.values import Caller
 
 OPERATOR_NAME = "quickstart"
@@ -101,14 +101,14 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
         is_current = await users.matches_key_secret(context, key.id, key.secret)
         if key.id not in own_ids:
             raise Conflict("quickstart.key_taken", f"the key in {KEY_ID} is another user's", hint="choose another ID")
-    stale_ids = {await asyncio.to_thread(read_given_key_id, folder)} - {key.id}
+    stale_ids = {await asyncio.to_thread(read_env_key_id, folder)} - {key.id}
     if not is_current:  # nothing is deleted unless the new key can be created
         iam.require_iam_support(context)
         await users.require_unused_key_id(context, key.id)
         stale_ids.add(key.id)
     for stale_id in stale_ids & own_ids:
         await users.delete_access_key(context, stale_id)
-    await asyncio.to_thread(record_given_key_id, folder, key.id)
+    await asyncio.to_thread(record_env_key_id, folder, key.id)
     if not is_current:
         await users.create_access_key(context, FIRST_USER, given=key)
 

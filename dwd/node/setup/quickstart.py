@@ -74,7 +74,7 @@ def prepare_store(
             raise Conflict("quickstart.moved", f"the identity of the store in {folder} is missing", hint=hint)
         if minio_compatible:
             write_private(folder / MINIO_MARK, b"")
-        record_given_key_id(folder, first_key.id if first_key else "")
+        record_env_key_id(folder, first_key.id if first_key else "")
         initialise(
             settings,
             cluster_name="quickstart",
@@ -91,13 +91,13 @@ def prepare_store(
     return settings
 
 
-def read_given_key_id(folder: Path) -> str:
+def read_env_key_id(folder: Path) -> str:
     """Returns the ID of the key that the environment last specified, or an empty string."""
     return (folder / GIVEN_KEY_ID).read_text() if portable.exists(folder / GIVEN_KEY_ID) else ""
 
 
-def record_given_key_id(folder: Path, key_id: str) -> None:
-    if read_given_key_id(folder) != key_id:
+def record_env_key_id(folder: Path, key_id: str) -> None:
+    if read_env_key_id(folder) != key_id:
         write_private(folder / GIVEN_KEY_ID, key_id.encode())
 
 

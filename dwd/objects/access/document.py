@@ -21,7 +21,7 @@ from dwd.base.work import Work, run_to_completion
 from dwd.objects.access.actions import Action, is_other_service_action, match_actions
 from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
-from dwd.objects.access.error_lines import locate_error
+from dwd.objects.access.error_lines import add_error_location
 from dwd.objects.access.keys import applies_to_actions
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
@@ -108,7 +108,7 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
             statements.append(_read_statement(entry, number, bucket, variables=version == "2012-10-17"))
         except InvalidArgument as error:
             error.fields.setdefault("statement", str(entry.get("Sid") or number)[:128])
-            raise locate_error(error, data.decode(), number) from None
+            raise add_error_location(error, data.decode(), number) from None
     return Policy(tuple(statements))
 
 

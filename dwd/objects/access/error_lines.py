@@ -12,7 +12,7 @@ _VALUE_FIELDS = ("action", "resource", "key", "value", "variable", "principal")
 _STATEMENT_DEPTH = 2
 
 
-def locate_error(error: InvalidArgument, document: str, number: int) -> InvalidArgument:
+def add_error_location(error: InvalidArgument, document: str, number: int) -> InvalidArgument:
     """Returns a copy of the error that includes the invalid value and its line number.
 
     If the value is not found, the line is where statement `number` begins. `document` must be valid JSON.

@@ -64,7 +64,7 @@ class Policy:
         return frozenset(key for statement in self.statements for key in statement.keys)
 
     @property
-    def is_extended(self) -> bool:
+    def has_extended_syntax(self) -> bool:
         return any(statement.is_extended for statement in self.statements)
 
     def find_deny(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:

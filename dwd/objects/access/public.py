@@ -74,11 +74,11 @@ def _identifies_caller(condition: Condition) -> bool:
     if condition.negated or condition.if_exists or condition.values is Values.ALL:
         return False
     if condition.operator == "IpAddress" and condition.key == "aws:sourceip":
-        return all(_is_narrow(text) for text in condition.given)
+        return all(_is_narrow_cidr(text) for text in condition.given)
     fixed = condition.operator in _MATCH_OPERATORS and condition.key in _IDENTIFYING_KEYS
     return fixed and not any("*" in text or "?" in text or "${" in text for text in condition.given)
 
 
-def _is_narrow(text: str) -> bool:
+def _is_narrow_cidr(text: str) -> bool:
     network = read_network(text)
     return network is not None and network[2].bit_count() >= _PREFIX_BITS_MIN[network[0]]

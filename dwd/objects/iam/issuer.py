@@ -120,7 +120,7 @@ class SessionIssuer:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
             parsed = await run_in_steps(read_policy(policy.encode(), None))
-            if parsed.is_extended and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
+            if parsed.has_extended_syntax and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
                 raise version_needed_error("this session policy", EXTENDED_VERSION)
         return Session(
             secret=secrets.token_hex(20),

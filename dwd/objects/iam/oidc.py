@@ -98,11 +98,11 @@ class TokenVerifier:
             raise _build_token_error(f"it must be signed with one of {', '.join(ALGORITHMS)}")
         for key in await self._get_signing_keys(provider, header.get("kid")):
             if key.get("alg", algorithm) == algorithm and (claims := _decode_claims(provider, token, key, algorithm)):
-                self._require_current(claims)
+                self._check_validity_period(claims)
                 return claims
         raise _build_token_error("it is not signed with a current key of the provider")
 
-    def _require_current(self, claims: Claims) -> None:
+    def _check_validity_period(self, claims: Claims) -> None:
         expires, starts, now = claims["exp"], claims.get("nbf", 0), self._clock.unix_ms() / 1_000
         if not all(type(timestamp) in {int, float} and abs(timestamp) < math.inf for timestamp in (expires, starts)):
             raise _build_token_error("exp and nbf must be numbers")

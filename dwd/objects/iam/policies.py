@@ -54,7 +54,7 @@ class PolicyReader:
 
         `key` and `session` are the policy documents that limit the access key and the session.
         """
-        attached, limits = self._list_user_policies(own), _list_limits(key, session)
+        attached, limits = self._list_user_policies(own), _list_limiting_policies(key, session)
         if not (attached or limits or NO_NEW_BUCKETS in own):
             return None
         return await self._build_rights(attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
@@ -65,7 +65,7 @@ class PolicyReader:
         """Returns the role's rights. The Deny statements of the user who assumed the role still apply."""
         attached = self._list_attached(self._view.iam_attributes(Entity.ROLE, role))
         user_policies = self._list_user_policies(user or {})
-        rights = await self._build_rights(attached, _list_limits(key, session), creates_buckets=False)
+        rights = await self._build_rights(attached, _list_limiting_policies(key, session), creates_buckets=False)
         denials = [
             statement
             for policy in user_policies
@@ -117,7 +117,7 @@ class PolicyReader:
         return labeled
 
 
-def _list_limits(key: str, session: str) -> list[Labelled]:
+def _list_limiting_policies(key: str, session: str) -> list[Labelled]:
     return [policy for policy in (("the key's policy", key), ("the session policy", session)) if policy[1]]
 
 

@@ -86,7 +86,7 @@ class ActionExecutor:
                     for action in batch
                 ),
             )
-            receipt = await self._send(command)
+            receipt = await self._propose_if_rules_unchanged(command)
             _ACTIONS.add(receipt.count, action="expired")
 
     async def _transition_versions(self, due: Sequence[DueVersion], storage_class: str) -> None:
@@ -97,17 +97,17 @@ class ActionExecutor:
                 storage_class=storage_class,
                 versions=tuple(batch),
             )
-            receipt = await self._send(command)
+            receipt = await self._propose_if_rules_unchanged(command)
             _ACTIONS.add(receipt.count, action="moved")
 
     async def _abort_uploads(self, due: Sequence[DueUpload]) -> None:
         for action in due:
             command = AbortUpload(bucket=action.upload.bucket, key=action.upload.key, upload=action.upload.upload)
             with suppress(NotFound):
-                await self._send(command)
+                await self._propose_if_rules_unchanged(command)
                 _ACTIONS.add(1, action="aborted")
 
-    async def _send(self, command: ExpireVersions | MoveVersions | AbortUpload) -> Receipt:
+    async def _propose_if_rules_unchanged(self, command: ExpireVersions | MoveVersions | AbortUpload) -> Receipt:
         """Proposes the command if the rules are unchanged.
 
         The rules are checked each time, because a page takes many commands and each may be slow.

@@ -129,8 +129,16 @@ class FeedSender:
         has_sent, more = False, False
         if cursor.settled != position:
             page = await self._read_changes(group, cursor)
-            changes = [change for change in page.changes if _is_due(change, cursor.stamp, recorded.get(change.bucket))]
-            events = [event for change in changes if (event := self._match_event(change, rules.get(change.bucket, ())))]
+            changes = [
+                change
+                for change in page.changes
+                if _must_send_from_feed(change, cursor.stamp, recorded.get(change.bucket))
+            ]
+            events = [
+                event
+                for change in changes
+                if (event := self._build_matching_event(change, rules.get(change.bucket, ())))
+            ]
             if events:
                 await self._poster.post(webhook, encode_event_message(events, self._region))
                 TOLD.add(len(events))
@@ -144,7 +152,7 @@ class FeedSender:
             cursor.kept, cursor.kept_at = cursor.index, self._clock.monotonic()
         return more
 
-    def _match_event(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
+    def _build_matching_event(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
         event = _classify_change(change)
         if not (rule_ids := [rule.rule_id for rule in rules if rule.matches(event, change.key)]):
             return None
@@ -198,7 +206,7 @@ def _decode_cursor(value: bytes) -> tuple[LogIndex, Stamp]:
     return cursor
 
 
-def _is_due(change: Change, delivered: Stamp, recorded: Subscription | None) -> bool:
+def _must_send_from_feed(change: Change, delivered: Stamp, recorded: Subscription | None) -> bool:
     """Returns whether the change must be sent from the feed.
 
     A change that the outbox has recorded is skipped. So is a write whose timestamp is at most `delivered`: it was

@@ -274,7 +274,7 @@ class HttpBucket:
             return False
         return await run_in_steps(answers.read_object_lock(answer.document))
 
-    async def set_retention(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
+    async def retain(self, key: str, until_unix_ms: int, *, version: str = "") -> None:
         """Locks `version`, or the current version, in compliance mode.
 
         An existing longer retention is kept, and a time in the past does nothing.

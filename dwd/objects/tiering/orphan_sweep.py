@@ -82,10 +82,10 @@ class TierSweep:
 
     async def _sweep_tier(self, scheme: str) -> bool:
         name = f"tier-{hashlib.sha256(scheme.encode()).hexdigest()[:16]}"
-        if due := await self._passes.read_due_note(name, _Suspects, ORPHAN_GRACE_SECONDS):
+        if due := await self._passes.read_due_finding(name, _Suspects, ORPHAN_GRACE_SECONDS):
             note_id, suspects = due
             await self._delete_confirmed_orphans(scheme, suspects)
-            await self._passes.remove_note(name, note_id)
+            await self._passes.remove_finding(name, note_id)
         elif current := await self._passes.resume(name, per_day=BLOCKS_PER_DAY):
             await self._sweep_page(scheme, name, current.cursor.decode())
         else:
@@ -103,18 +103,20 @@ class TierSweep:
             if unowned := await self._find_unowned(
                 list(filter(_NAME.fullmatch, names[start : start + QUERY_PAGE_MAX]))
             ):
-                await self._passes.add_note(pass_name, _Suspects(names=unowned, shard_ms=max(await self._read_times())))
+                await self._passes.add_finding(
+                    pass_name, _Suspects(names=unowned, shard_ms=max(await self._read_shard_times()))
+                )
         await self._passes.advance(pass_name, names[-1].encode(), len(names))
 
     async def _delete_confirmed_orphans(self, scheme: str, suspects: _Suspects) -> None:
-        if min(await self._read_times()) - suspects.shard_ms < ORPHAN_GRACE_SECONDS * 1000 * PROVEN_SHARE:
+        if min(await self._read_shard_times()) - suspects.shard_ms < ORPHAN_GRACE_SECONDS * 1000 * PROVEN_SHARE:
             return
         if orphans := await self._find_unowned(suspects.names):
             undeleted = await self._tiers.remove(scheme, orphans)
             _REMOVED.add(len(orphans) - len(undeleted))
             _log.info("orphaned blocks found in a remote tier", depot=scheme, count=len(orphans) - len(undeleted))
 
-    async def _read_times(self) -> list[int]:
+    async def _read_shard_times(self) -> list[int]:
         return await read_shard_times(self._meta, self._meta.shards(), deadline=self._clock.monotonic() + CALL_SECONDS)
 
     async def _find_unowned(self, names: Sequence[str]) -> tuple[str, ...]:

@@ -146,7 +146,7 @@ class Sweep:
             raise DwError("transfer.too_many_troubles", message)
 
     async def _sync_page(self, page: Sequence[RemoteObject]) -> None:
-        due, skipped = await self._compare(page)
+        due, skipped = await self._plan_copies(page)
         self._page_bytes = sum(entry.size for entry in page)
         self._passed = self._page_bytes - sum(entry.wanted.size for entry in due)
         sent: set[str] = set()
@@ -161,7 +161,7 @@ class Sweep:
                 (sent if outcome else absent).add(item.wanted.key)
 
         await self._window.run(due, copy_object)
-        lost = await self._find_unstored([entry for entry in page if entry.key in sent])
+        lost = await self._find_bad_copies([entry for entry in page if entry.key in sent])
         listed = await self._find_still_listed(absent)
         failures += [FailedObject(key=key, why="the target accepted it but did not store it") for key in sorted(lost)]
         failures += [
@@ -182,7 +182,7 @@ class Sweep:
         )
         await self._job.report(done=self.tally.bytes, cursor=self._cursor(self.tally))
 
-    async def _find_unstored(self, sent: Sequence[RemoteObject]) -> set[str]:
+    async def _find_bad_copies(self, sent: Sequence[RemoteObject]) -> set[str]:
         """Returns the keys of the copies that are missing from the target or have the wrong size."""
         listed = (
             await find_counterparts(self._target, sent, prefix=self._prefix, after=self.tally.after) if sent else {}
@@ -211,7 +211,7 @@ class Sweep:
         await self._window.run(keys - listed, check_listed)
         return listed
 
-    async def _compare(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
+    async def _plan_copies(self, page: Sequence[RemoteObject]) -> tuple[list[Due], list[RemoteObject]]:
         """Returns the pending copies, and the objects skipped because the target is newer."""
         listed = await find_counterparts(self._target, page, prefix=self._prefix, after=self.tally.after)
         due: list[Due] = []

@@ -192,7 +192,7 @@ class SharedLogins:
         except DwError as error:
             if isinstance(error, Conflict) and error.code == "meta.record_changed":
                 return False
-            if state.claimed_unix_ms and not _is_full(error):
+            if state.claimed_unix_ms and not _is_out_of_capacity(error):
                 failure = f"logins to Vault wait for the control group: {error.message}"
                 role.state = replace(role.state, failed_unix_ms=self._clock.unix_ms(), failure=failure)
                 raise Unavailable(vault.KMS_UNAVAILABLE, failure) from error
@@ -208,7 +208,7 @@ class SharedLogins:
             try:
                 role.revision = await self._records.put(name, state, expected=role.revision, secret=token)
             except Busy as error:
-                if _is_full(error):
+                if _is_out_of_capacity(error):
                     raise
                 await asyncio.sleep(POLL_SECONDS)
             else:
@@ -222,7 +222,7 @@ class SharedLogins:
         return abs(self._clock.unix_ms() - unix_ms) < seconds * 1_000
 
 
-def _is_full(error: DwError) -> bool:
+def _is_out_of_capacity(error: DwError) -> bool:
     """Returns whether the error means that the control group is out of disk space or has reached its record limit."""
     return isinstance(error, NoSpace) or error.code == "meta.records"
 

@@ -117,7 +117,7 @@ def send_heartbeats(state: State) -> None:
 def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: bool = False) -> None:
     """Sends a heartbeat to each of `peers`, with the commit index capped at the peer's match index."""
     lease.record_round_sent(state)
-    held = _get_held_index(state)
+    held = _get_discardable_index(state)
     fan_out = 0 if state.tree is None else state.tree.fan_out
     for replica in peers:
         progress = state.progress[replica]
@@ -136,7 +136,7 @@ def send_heartbeats_to(state: State, peers: Iterable[ReplicaId], *, roll_call: b
         )
 
 
-def _get_held_index(state: State) -> LogIndex:
+def _get_discardable_index(state: State) -> LogIndex:
     """Returns the index up to which witnesses (voters without a state machine) may compact their logs."""
     return (
         compute_discardable_index(state) if state.configurations.witnesses and state.role is Role.LEADER else ZERO_INDEX

@@ -40,7 +40,7 @@ def tick(state: State, *, hindered: bool, missed: int) -> None:
         _tick_leader(state, hindered=hindered)
     else:
         _tick_relay(state)
-        _tick_peer(state, hindered=hindered)
+        _tick_non_leader(state, hindered=hindered)
 
 
 def _tick_leader(state: State, *, hindered: bool) -> None:
@@ -114,7 +114,7 @@ def _has_quorum(state: State) -> bool:
     )
 
 
-def _tick_peer(state: State, *, hindered: bool) -> None:
+def _tick_non_leader(state: State, *, hindered: bool) -> None:
     timers = state.timers
     timers.election += 1
     timers.hurry = max(0, timers.hurry - 1)

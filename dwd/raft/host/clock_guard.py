@@ -96,11 +96,11 @@ class ClockGuard:
         for unwatch in self._unwatch:
             unwatch()
 
-    def on_clock_jump(self, callback: Callable[[], None]) -> None:
+    def set_jump_callback(self, callback: Callable[[], None]) -> None:
         """Registers a callback for when the clock jumps and the peers should be polled immediately."""
         self._on_jump = callback
 
-    on_doubt = on_clock_jump  # its name in 1.1
+    on_doubt = set_jump_callback  # its name in 1.1
 
     def forbids_leading(self, now: float, *, leads: bool) -> bool:
         """Returns whether skew forbids campaigning or leading. A current leader gets time to transfer."""

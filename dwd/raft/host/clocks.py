@@ -63,7 +63,7 @@ class ClockProbe:
 
     async def run(self) -> None:
         """Polls until canceled."""
-        self._guard.on_clock_jump(self._on_clock_jump)
+        self._guard.set_jump_callback(self._on_clock_jump)
         while True:
             self._poll_now.clear()
             nodes = self._list_peers()

@@ -111,7 +111,7 @@ class Engine:
             return
         self._inbox_size += len(parcels)
         self._inbox.append((node, group, parcels))
-        if group == NODES and any(self._is_pulse(node, parcel) for parcel in parcels):
+        if group == NODES and any(self._is_idle_heartbeat(node, parcel) for parcel in parcels):
             self.pulse.fire()  # before the loop runs, so the woken tasks' messages share a frame with the reply
         self._wake.set()
 
@@ -227,7 +227,7 @@ class Engine:
         self.pulse.fire()
         self._wake.set()
 
-    def _is_pulse(self, node: NodeId, parcel: Parcel) -> bool:
+    def _is_idle_heartbeat(self, node: NodeId, parcel: Parcel) -> bool:
         control = self.replicas.get(CONTROL_GROUP)
         is_quiet = isinstance(parcel, Beat) and parcel.activity is Activity.QUIET
         return is_quiet and control is not None and control.leadership.node == node
@@ -275,7 +275,7 @@ class Engine:
 
     def _advance_time(self) -> None:
         if self.pulse.is_quiet:
-            self._pulse_if_due()
+            self._run_idle_work_if_due()
         elif self._tick_due:
             self._tick()
 
@@ -291,7 +291,7 @@ class Engine:
             self._stirred.add(replica.group)
         self._on_tick(now)
 
-    def _pulse_if_due(self) -> None:
+    def _run_idle_work_if_due(self) -> None:
         """Does the periodic work of an idle cluster, if it is due.
 
         An idle cluster replaces ticks with a less frequent heartbeat exchange, called a pulse. A pulse advances leaders

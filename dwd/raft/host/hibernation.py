@@ -193,7 +193,7 @@ class Hibernation:
             return
         request.waiting.discard(reply.source)
         if not request.waiting:
-            self._finish_request(replica, request)
+            self._hibernate_leader(replica, request)
 
     def wake(self, replica: Replica, *, silent_ticks: int = 0) -> None:
         """Wakes a replica and notifies its remote leader. It does nothing if the replica is already awake."""
@@ -274,9 +274,9 @@ class Hibernation:
             nap = Nap(source=replica.id, target=target, term=term, index=index)
             self._transport.send(node, replica.group, [nap])
         if not present:
-            self._finish_request(replica, request)
+            self._hibernate_leader(replica, request)
 
-    def _finish_request(self, replica: Replica, request: _HibernationRequest) -> None:
+    def _hibernate_leader(self, replica: Replica, request: _HibernationRequest) -> None:
         """Hibernates the leader after all members agreed. As a precaution, it checks again for pending work."""
         del self._requests[replica.group]
         if replica.has_pending_work() or not replica.core.may_quiesce(request.away):

@@ -110,7 +110,7 @@ class Lifecycle:
                 hard_state = HardState(term=first.term, vote=NO_REPLICA, commit=first.index)
                 write = LogWrite(group=group, replica=replica, hard_state=hard_state, reset=first)
                 await self._context.log.write([write])
-                self._unopened[group] = _describe_reset_log(write)
+                self._unopened[group] = _build_log_after_reset(write)
             await self._open_replica(self._unopened[group])
             del self._unopened[group]
             self._engine.replicas[group].core.campaign_early()
@@ -171,7 +171,7 @@ class Lifecycle:
             finally:
                 lane.close(machine.close)
                 await lane.closed()
-            await self._open_replica(_describe_reset_log(write))
+            await self._open_replica(_build_log_after_reset(write))
 
     reseat = force_sole_voter  # its name in 1.1
 
@@ -334,7 +334,7 @@ class Lifecycle:
         return self._locks.setdefault(group, asyncio.Lock())
 
 
-def _describe_reset_log(write: LogWrite) -> RecoveredLog:
+def _build_log_after_reset(write: LogWrite) -> RecoveredLog:
     """Returns the log's contents right after the reset in `write`."""
     return RecoveredLog(
         group=write.group,

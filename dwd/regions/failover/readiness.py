@@ -231,12 +231,14 @@ class ReadinessMonitor:
             problem = f"it is unknown which changes of {direction.source.name} have reached {direction.target.name}"
             yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
         backlog = backlog or Arrears()
-        yield from obstacles.check_replication(direction, backlog)
-        yield from obstacles.check_auto_failover(direction, matrix.federation.charter, target, self._clock.unix_ms())
+        yield from obstacles.find_replication_obstacles(direction, backlog)
+        yield from obstacles.find_auto_failover_issues(
+            direction, matrix.federation.charter, target, self._clock.unix_ms()
+        )
         if target and direction.target not in silent:
             if target.is_unavailable:
                 yield direction.report("state", f"{direction.target.name} cannot serve all data", "dwctl why cluster")
-            yield from obstacles.check_capacity(direction, source, target, backlog)
+            yield from obstacles.find_capacity_obstacles(direction, source, target, backlog)
         if source and target:
             is_shared = partial(self._is_shared, direction)
             yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))

@@ -201,7 +201,7 @@ class Comparison:
             if slots := tuple(diff.newer.slot for diff in missing if diff.lacked_here == lacked_here):
                 request = SendAgain(bucket=self.found.bucket, identity=self.identity, slots=slots)
                 await (
-                    self._send_request(request) if lacked_here else self.trees.send_again(self.found.region, request)
+                    self._send_request(request) if lacked_here else self.trees.queue_resend(self.found.region, request)
                 )
                 _RESENT_VERSIONS.add(len(slots), region=self.found.region.name)
 

@@ -120,14 +120,14 @@ class CopyCheck:
         await self._require_full_copy(asker, ask.bucket, ask.identity)
         view, states = self._meta.view, dict[Slot, Held]()
         if ask.leaving:
-            await self._require_feeds_ended(asker, ask.bucket)
+            await self._require_sending_stopped(asker, ask.bucket)
         by_group: defaultdict[GroupId, list[Slot]] = defaultdict(list)
         for slot in ask.slots:
             by_group[view.group_of(ask.bucket, slot.key)].append(slot)
         for group, slots in by_group.items():
             query = FindEntries(bucket=ask.bucket, slots=tuple(slots))
             answer = await self._meta.read_group(group, query, deadline=self._new_deadline())
-            horizon = max(answer.horizon, view.bucket_undeleted_at(ask.bucket, ask.identity))
+            horizon = max(answer.horizon, view.find_undelete_write_id(ask.bucket, ask.identity))
             states |= dict.fromkeys(slots, Held(horizon=horizon))
             for entry in answer.entries:
                 register = entry.register
@@ -151,7 +151,7 @@ class CopyCheck:
         delivery = await self._meta.read_key(bucket, tombstone.slot.key, query, deadline=self._new_deadline())
         return len(delivery.reached) < len(delivery.filters)
 
-    async def _require_feeds_ended(self, asker: Region, bucket: str) -> None:
+    async def _require_sending_stopped(self, asker: Region, bucket: str) -> None:
         """Raises Unavailable until every shard has stopped replicating the bucket to the calling region.
 
         Once stopped, a shard no longer tracks what that region has received. It therefore resends everything if

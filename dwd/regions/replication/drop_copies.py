@@ -94,7 +94,7 @@ class DropCopiesKind:
             after = Slot(key=key, name=name)
         first = (await self._find_full_replicas(bucket))[0]
         async for page in self._trees.iter_entry_pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
-            if losers := await self._compare_with_replicas(bucket, page, first, forced=job.plan.details == FORCED):
+            if losers := await self._verify_and_find_losers(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
                 raise _make_copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
@@ -137,7 +137,7 @@ class DropCopiesKind:
             raise _make_copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
-    async def _compare_with_replicas(
+    async def _verify_and_find_losers(
         self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool
     ) -> list[Copy]:
         """Returns the local versions that lost a conflict with a concurrent write in one of the bucket's regions.

@@ -93,7 +93,7 @@ class Receiver:
         row = self._find_bucket(sender, offer.bucket, offer.identity)
         deadline = self._context.clock.monotonic() + SERVE_SECONDS
         if row is None:
-            await self._require_absent(offer, deadline)
+            await self._require_bucket_gone(offer, deadline)
             return _answer_without_bucket(offer)
         local = await find_entries(self._meta, row.name, (item.slot for item in offer.versions), deadline=deadline)
         rejections = await self._horizon_check.find_rejections(
@@ -170,7 +170,7 @@ class Receiver:
                 if error.code != "geo.piece_misplaced":
                     raise
 
-    async def _require_absent(self, offer: Offer, deadline: float) -> None:
+    async def _require_bucket_gone(self, offer: Offer, deadline: float) -> None:
         """Raises Unavailable unless the bucket was deleted in this region, or another bucket has its name.
 
         Offered tombstones for such a bucket are acknowledged but not stored. That would be unsafe if this node merely

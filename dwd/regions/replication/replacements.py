@@ -50,7 +50,7 @@ async def must_await_replacement(
     winner = Slot(key=one.slot.key + replacement.suffix, name=NULL_VERSION)
     delivery = await meta.read_key(bucket, winner.key, GetDelivery(bucket=bucket, slot=winner), deadline=deadline)
     if sender in delivery.refused:
-        raise _make_missing_error(Conflict)
+        raise _make_no_replacement_error(Conflict)
     return True
 
 
@@ -79,13 +79,13 @@ async def prepare_tombstone(
         one = replace(one, replacement_overwritten=is_overwrite)
         if is_delivered and not settings.is_stored_in(federation.own):
             return one, TAKEN  # no winner comes to a former holder, so the record stays open there
-        return one, error_to_ack(_make_missing_error(Conflict if region in delivery.refused else Unavailable))
+        return one, error_to_ack(_make_no_replacement_error(Conflict if region in delivery.refused else Unavailable))
     if entries or knows_all:
         return replace(one, without_replacement=True), WANTED
     # A partial region cannot tell a replacement that is gone from one that it never got, so it leaves the tombstone to
     # the decider. If that is lost the two regions go on differing, and a dead letter tells the operator.
     is_lost = all(peer.state is RegionState.FENCED for peer in federation.peers() if peer.number == decider)
-    return one, error_to_ack(_make_missing_error(Conflict)) if is_lost and settings.is_stored_in(
+    return one, error_to_ack(_make_no_replacement_error(Conflict)) if is_lost and settings.is_stored_in(
         federation.own
     ) and not forced else TAKEN
 
@@ -133,5 +133,5 @@ def _is_or_supersedes(register: Register, dot: Stamp) -> bool:
     )
 
 
-def _make_missing_error(kind: type[DwError]) -> DwError:
+def _make_no_replacement_error(kind: type[DwError]) -> DwError:
     return kind("geo.replacement_missing", "the region keeps the conflict record until its replacement has arrived")

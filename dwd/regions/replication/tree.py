@@ -96,7 +96,7 @@ class Trees:
         links.serve(CompareRoot, self._report_root)
         links.serve(TellLeaves, self._report_leaves)
         links.serve(TellSightings, self.list_entries)
-        links.serve(SendAgain, self.send_again)
+        links.serve(SendAgain, self.queue_resend)
 
     async def nodes(self, bucket: str, identity: int, branches: tuple[int, ...] = ()) -> tuple[TreeNode, ...]:
         """Reads nodes of the bucket's Merkle tree, summed over its shards.
@@ -133,7 +133,7 @@ class Trees:
             yield page.sightings
             ask, more = replace(ask, after=page.sightings[-1].slot), page.more
 
-    async def send_again(self, other: Region, ask: SendAgain) -> Acknowledgement:
+    async def queue_resend(self, other: Region, ask: SendAgain) -> Acknowledgement:
         """Queues the requested object versions to be sent to `other` again.
 
         They are queued without the `forced` flag, so the receiver can still reject versions that it deleted long ago.
@@ -141,7 +141,7 @@ class Trees:
         self._validate_request(ask.bucket, ask.identity, fits=len(ask.slots) <= STEP_ROWS)
         require_holders(self._meta.view, ask.bucket, other)
         entries = await find_entries(self._meta, ask.bucket, ask.slots, deadline=self._new_deadline())
-        now, revived = self._clock.unix_ms(), self._meta.view.bucket_undeleted_at(ask.bucket, ask.identity)
+        now, revived = self._clock.unix_ms(), self._meta.view.find_undelete_write_id(ask.bucket, ask.identity)
         retries = []
         for slot, entry in entries.items():
             reason = OUTLIVED_BUCKET.reason if entry.changed < revived and not entry.register.deleted else ""

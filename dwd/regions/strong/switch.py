@@ -155,7 +155,7 @@ class Switch:
         The region may serve the bucket again once its objects match those of the other regions.
         """
         if not await self._quorums.has_initial_data(pact):
-            await self._check_replicated(self._quorums.federation(), pact, deadline)
+            await self._find_replication_blocker(self._quorums.federation(), pact, deadline)
 
     async def sync_strong_configs(self, peer: Region) -> None:
         """Learns the peer's configs of strong buckets, and applies them to every local shard.
@@ -200,14 +200,14 @@ class Switch:
             await self._memory.recover_votes(pact)  # there are no votes yet, but only the others can say so
         if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
             return PactReadiness(obstacle="")
-        check = self._check_replicated if pact.state is PactState.OPENING else self._check_applied
+        check = self._find_replication_blocker if pact.state is PactState.OPENING else self._catch_up_or_explain
         obstacle = await check(federation, pact, self._quorums.new_deadline())
         if pact.state is PactState.OPENING and not obstacle:
             for holder in self._quorums.other_holders(pact):
                 await self._watermarks.send_next(holder)
         return PactReadiness(obstacle=obstacle)
 
-    async def _check_replicated(self, federation: Federation, pact: Pact, deadline: float) -> str:
+    async def _find_replication_blocker(self, federation: Federation, pact: Pact, deadline: float) -> str:
         view, row = self._meta.view, self._meta.view.bucket(pact.bucket)
         if row is None or view.shared_bucket_id(pact.bucket) != pact.identity:
             return "it does not have the bucket yet" if federation.own.number in pact.holders else ""
@@ -224,9 +224,9 @@ class Switch:
         unsent = sum(lag.operations for lag in lags if lag.region in pact.holders)
         if unsent:
             return f"it has {counted(unsent, 'change')} to replicate; run `dwctl geo lag` there"
-        return await self._check_trees_equal(pact) if federation.own.number in pact.holders else ""
+        return await self._sync_trees_or_explain(pact) if federation.own.number in pact.holders else ""
 
-    async def _check_trees_equal(self, pact: Pact) -> str:
+    async def _sync_trees_or_explain(self, pact: Pact) -> str:
         """Compares the bucket's Merkle tree with those of its other regions, and queues missing versions for resending.
 
         Returns a description if the trees differ, or an empty string. An empty replication backlog is not enough,
@@ -244,7 +244,7 @@ class Switch:
         await self._quorums.set_marker(pact, PactMark.FOUNDED)
         return ""
 
-    async def _check_applied(self, federation: Federation, pact: Pact, deadline: float) -> str:
+    async def _catch_up_or_explain(self, federation: Federation, pact: Pact, deadline: float) -> str:
         for voter in bucket_config.voters(federation.charter, pact):
             _, clear = await self._reading.catch_up(pact, voter, "", deadline=deadline)
             if not clear:

@@ -102,7 +102,7 @@ class Appender:
         if self._file is None or is_sealed or self._offset + size > self.policy.segment_bytes:
             self._begin_segment()
         if self._opening_due:
-            self._write_opening()
+            self._write_initial_frames()
         positions = self._write_batch(frames)
         self.policy.committed(notes)
         return positions
@@ -113,7 +113,7 @@ class Appender:
             raise self.failed
         self._begin_segment()
         if self._opening_due:
-            self._write_opening()
+            self._write_initial_frames()
 
     def seal(self, segment: int) -> None:
         """Makes the next append start a new segment, if `segment` is still the newest. Safe from any thread."""
@@ -255,7 +255,7 @@ class Appender:
                 self._file.truncate(align_up(self._offset, self._sector_bytes))
                 self._allocated = self._offset
 
-    def _write_opening(self) -> None:
+    def _write_initial_frames(self) -> None:
         frames = self.policy.opening(self._segment)
         if frames:
             self._write_batch(frames)

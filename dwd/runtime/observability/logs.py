@@ -283,12 +283,12 @@ def _build_node_processor(node: str) -> Processor:
 
 def _build_json_renderer() -> list[Processor]:
     exceptions = structlog.processors.ExceptionRenderer(ExceptionDictTransformer(show_locals=False))
-    return [exceptions, structlog.processors.JSONRenderer(serializer=_dumps), _mask_json]
+    return [exceptions, structlog.processors.JSONRenderer(serializer=_dumps), _mask_cards_in_json]
 
 
 def _build_console_renderer(*, colors: bool) -> list[Processor]:
     renderer = structlog.dev.ConsoleRenderer(colors=colors, exception_formatter=structlog.dev.plain_traceback)
-    return [structlog.processors.format_exc_info, _escape, renderer, _mask_line]
+    return [structlog.processors.format_exc_info, _escape, renderer, _mask_cards_in_line]
 
 
 def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
@@ -308,19 +308,19 @@ def _escape(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict
     return event
 
 
-def _mask_line(_logger: WrappedLogger, _method: str, line: Any) -> str:
+def _mask_cards_in_line(_logger: WrappedLogger, _method: str, line: Any) -> str:
     return mask_card_numbers(line)
 
 
-def _mask_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
+def _mask_cards_in_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
     """Masks payment card numbers in a JSON line, but only inside strings. Masking a JSON number would make the line
     invalid.
     """
     masked = mask_card_numbers(line)
-    return masked if masked == line else _STRING.sub(_mask_string, line)
+    return masked if masked == line else _STRING.sub(_mask_cards_in_string, line)
 
 
-def _mask_string(match: re.Match[str]) -> str:
+def _mask_cards_in_string(match: re.Match[str]) -> str:
     return json.dumps(mask_card_numbers(json.loads(match[0])))
 
 

@@ -101,7 +101,7 @@ class ShardNode(SimNode):
         return await self._world.network.call(
             self.endpoint,
             node,
-            lambda _: other.gauges.build_reports(groups, keys=keys),
+            lambda _: other.gauges.tell(groups, keys=keys),
             seconds=ASK_SECONDS,
             mutation=False,
         )

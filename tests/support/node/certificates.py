@@ -69,7 +69,7 @@ class World:
         )
 
     def days_left(self) -> float:
-        return identities.certificate_life(self.own.identity).seconds_left(self.clock.unix_ms()) / DAY
+        return identities.get_node_validity_period(self.own.identity).seconds_left(self.clock.unix_ms()) / DAY
 
     def names_authorities(self, signing: Authority, *others: Authority) -> None:
         """Control names these from now on."""

@@ -37,7 +37,7 @@ def test_isal_is_chosen_only_when_it_is_right_and_faster(monkeypatch, case):
     routine, installed = {"wrong": lambda *_: 0, "missing": None}.get(case, isal_library.load_crc32c()), []
     monkeypatch.setattr(checksum, "install", installed.append)
     monkeypatch.setattr(isal_library, "load_crc32c", lambda: routine)
-    monkeypatch.setattr(isal_library, "_measure", lambda timed, *_: (timed is routine) == (case == "slower"))
+    monkeypatch.setattr(isal_library, "_time_routine", lambda timed, *_: (timed is routine) == (case == "slower"))
     isal_library.install_fastest_crc32c()
     assert installed == ([routine] if case == "faster" else [])
 

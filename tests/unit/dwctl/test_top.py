@@ -8,7 +8,7 @@ import pytest
 from rich.cells import cell_len
 
 from dwctl.top import cells
-from dwctl.top.live import build_picture
+from dwctl.top.live import update_rates_and_panels
 from dwctl.top.page import Picture, render_screen
 from dwctl.top.rates import Flow, Rates
 from dwctl.top.screen import decode_keys
@@ -48,7 +48,7 @@ def overview(seconds: int, *, nodes: int = 12) -> pb.Overview:
 def picture() -> Picture:
     rates = Rates()
     rates.update(overview(100))
-    return build_picture(overview(102), rates)
+    return update_rates_and_panels(overview(102), rates)
 
 
 def seen(*keys: str, width: int = 80, height: int = 24) -> list[str]:

@@ -57,7 +57,7 @@ class Auditor:
         await self._all[node].audit.quarantine(group, replica, reason)
 
     async def suspect(self, node: NodeId, group: GroupId, replica: ReplicaId, reason: str, *, seconds: float) -> None:
-        self._all[node].audit.record_suspicion(group, replica, reason)
+        self._all[node].audit.suspect(group, replica, reason)
 
     def _rescan(self) -> None:
         self.rescans += 1
@@ -133,7 +133,7 @@ async def settle(auditors: dict[NodeId, Auditor]) -> None:
 async def test_all_record_the_same_when_nothing_is_wrong(tmp_path: Path) -> None:
     async with audited(tmp_path, 3) as auditors:
         leader = leader_of(auditors)
-        leader.audit.record_suspicion(SHARD, ReplicaId(1), "for the sake of it")
+        leader.audit.suspect(SHARD, ReplicaId(1), "for the sake of it")
         await leader.checkpoint.work()
         await level(auditors)
         recorded = {a.node.host.status(SHARD).state_hash for a in auditors.values()}
@@ -189,12 +189,12 @@ async def test_minority_is_found_at_the_checkpoint_when_its_rows_went_astray(tmp
         await rot(wrong)
         await put(wrong.node.client, "k3")  # the sum loses a row that never was in it
         await level(auditors)
-        leader_of(auditors).audit.record_suspicion(SHARD, ReplicaId(1), "an operator's feeling")
+        leader_of(auditors).audit.suspect(SHARD, ReplicaId(1), "an operator's feeling")
         await settle(auditors)
         live = wrong.node.databases.readers(SHARD)._live()
         assert live.path.parent.name == "gen-00000002", "it was given another state"
         leader = leader_of(auditors)
-        leader.audit.record_suspicion(SHARD, ReplicaId(1), "again")
+        leader.audit.suspect(SHARD, ReplicaId(1), "again")
         await leader.checkpoint.work()
         await level(auditors)
         assert len({a.node.host.status(SHARD).state_hash for a in auditors.values()}) == 1
@@ -231,7 +231,7 @@ async def test_alarm_moves_with_the_leadership(tmp_path: Path) -> None:
         old, new = leader_of(auditors), follower_of(auditors)
         await rot(new)
         await put(new.node.client, "k3")
-        old.audit.record_suspicion(SHARD, ReplicaId(1), "an operator's feeling")
+        old.audit.suspect(SHARD, ReplicaId(1), "an operator's feeling")
         await settle(auditors)
         assert old.node.host.status(SHARD).alarm is not None
         await old.node.host.transfer(SHARD, new.node.id, deadline=soon())
@@ -243,7 +243,7 @@ async def test_alarm_moves_with_the_leadership(tmp_path: Path) -> None:
 async def test_suspicion_is_kept_when_its_checkpoint_fails(tmp_path: Path) -> None:
     async with audited(tmp_path, 3) as auditors:
         leader = leader_of(auditors)
-        leader.audit.record_suspicion(SHARD, ReplicaId(1), "an operator's feeling")
+        leader.audit.suspect(SHARD, ReplicaId(1), "an operator's feeling")
         failing = AsyncMock(side_effect=Unavailable("test.busy", "busy"))
         with patch.object(leader.node.client, "checkpoint", failing), pytest.raises(Unavailable):
             await leader.checkpoint.work()

@@ -121,7 +121,7 @@ def prepare(cluster: JobCluster) -> None:
         ),
         CreateNamedKey(name="payroll", sealed_key=new_named_key(ring, "payroll")),
         *(
-            CreateBucket(name=f"b{n}", owner="u", profile="", sealed_key=buckets.seal(f"b{n}", bytes([n]) * 32))
+            CreateBucket(name=f"b{n}", owner="u", profile="", sealed_key=buckets.encrypt_key(f"b{n}", bytes([n]) * 32))
             for n in range(BUCKETS)
         ),
     ):

@@ -129,7 +129,7 @@ def test_a_certificate_for_a_day_is_made_and_recorded_when_it_had_run_out(machin
     before, after = (load_certificate(i.credential.certificate) for i in (machine.identity, loaded))
     assert after.public_key() != before.public_key()
     assert after.not_valid_before_utc == before.not_valid_before_utc
-    life = identities.certificate_life(loaded)
+    life = identities.get_node_validity_period(loaded)
     assert life.seconds_left(machine.clock.unix_ms()) == pytest.approx(DAY, abs=1)
     (told,) = read_recoveries(FILES, machine.paths)
     assert told == done.recovery

@@ -165,7 +165,7 @@ async def test_after_a_recovery_the_cluster_is_met_first_and_the_certificate_beg
     world.fresh = True
     assert await worker.work() is Progress.IDLE
     assert world.days_left() == pytest.approx(90, abs=0.1)
-    assert identities.certificate_life(world.own.identity).begins_unix_ms == int(began.timestamp() * 1000)
+    assert identities.get_node_validity_period(world.own.identity).begins_unix_ms == int(began.timestamp() * 1000)
 
 
 async def test_a_recovered_certificate_is_renewed_alone_before_it_ends(world: World) -> None:

@@ -26,7 +26,7 @@ def paths(tmp_path: Path) -> Paths:
 def start(paths: Paths) -> bool:
     """One start of a node: whether it took its data for old."""
     starts = StartTokens(paths, OsFiles(), SystemRng())
-    old = starts.is_old(paths.data)
+    old = starts.is_outdated_copy(paths.data)
     starts.renew(paths.data)
     return old
 
@@ -41,7 +41,7 @@ def test_directory_is_old_when_a_copy_from_before_the_last_start_was_put_back(pa
     start(paths)
     shutil.rmtree(paths.data)
     shutil.copytree(tmp_path / "copy", paths.data)
-    assert StartTokens(paths, OsFiles(), SystemRng()).is_old(paths.data)
+    assert StartTokens(paths, OsFiles(), SystemRng()).is_outdated_copy(paths.data)
     assert start(paths)
     assert not start(paths)
 
@@ -57,7 +57,7 @@ def test_directory_is_believed_when_what_was_there_is_given_up(paths: Paths) -> 
     (paths.data / MARK).unlink()
     starts = StartTokens(paths, OsFiles(), SystemRng())
     starts.drop_tokens(paths.data)
-    assert not starts.is_old(paths.data)
+    assert not starts.is_outdated_copy(paths.data)
 
 
 class FailingFiles(OsFiles):

@@ -138,7 +138,7 @@ async def alerts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 @proves("VaultUnavailable", "VaultTokenExpiring")
 async def test_idle_token_is_renewed_and_trouble_raises_alerts(alerts: Bench, site: Site) -> None:
     key = await vault.wrap(replace(site.transit, role_id="", secret="given"), new_key(), cache_seconds=300)
-    box = OpenedKeys(site.ring, purpose=NAMED_PURPOSE).seal("pay", to_json(key))
+    box = OpenedKeys(site.ring, purpose=NAMED_PURPOSE).encrypt_key("pay", to_json(key))
     await site.meta.control(CreateNamedKey(name="pay", sealed_key=box), deadline=soon())
     worker = VaultWorker(site.meta, site.ring, site.clock)
     await worker.work()

@@ -72,15 +72,15 @@ async def test_pass_runs_when_its_saved_state_is_useless(accident: str) -> None:
 async def test_notes_survive_restarts_and_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.runtime.passes.NOTES_MAX", 1)
     node = Node()
-    await node.restart().add_note("scan", NOTE)
+    await node.restart().add_finding("scan", NOTE)
     passes = node.restart()
-    assert (await passes.read_due_note("scan", Owner, 60), await passes.resume("scan")) == (None, None)
+    assert (await passes.read_due_finding("scan", Owner, 60), await passes.resume("scan")) == (None, None)
     node.clock.advance(60)
-    note_id, note = await passes.read_due_note("scan", Owner, 60)
+    note_id, note = await passes.read_due_finding("scan", Owner, 60)
     assert note == NOTE
-    await passes.remove_note("scan", note_id)
+    await passes.remove_finding("scan", note_id)
     assert await node.restart().resume("scan")
-    await passes.add_note("scan", NOTE)
+    await passes.add_finding("scan", NOTE)
     node.clock.advance(KEPT_MS / 1000 + 1)
     await node.restart().read("another")
     assert node.files.list(PATH) == []

@@ -67,7 +67,7 @@ def export(
             for piece in pieces:
                 records, size = records + piece.records, size + stream.write(piece.data)
     fields = {"file": file, "format": form.value, "records": records, "size": size}
-    _print_summary(sink, fields, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
+    _finish_export(sink, fields, f"{counted(records, 'record')}, {format_bytes(size)}", with_verifier=with_verifier)
 
 
 def prove(
@@ -87,7 +87,7 @@ def prove(
     with convert_file_errors(file):
         write_atomically(file, reply.proof, mode=0o600)
     fields = {"file": str(file), "record": record}
-    _print_summary(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
+    _finish_export(sink, fields, f"the proof of record {record}", with_verifier=with_verifier)
 
 
 def stream_audit_export(
@@ -107,7 +107,7 @@ def stream_audit_export(
         print_stderr(f"{STALE}\n")
 
 
-def _print_summary(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
+def _finish_export(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:
     file, summary = Path(fields["file"]), f"wrote {fields['file']}: {what}"
     verifier = file.with_name(VERIFIER)
     if with_verifier:

@@ -70,7 +70,7 @@ def _print_history(sink: Output, context: str | None, view: View, since: str) ->
 
 def _print_once(sink: Output, context: str | None, view: View, interval: float) -> None:
     from dwctl.top.head import format_plain_header
-    from dwctl.top.live import build_picture
+    from dwctl.top.live import update_rates_and_panels
     from dwctl.top.page import render_snapshot
     from dwctl.top.panels import as_table
     from dwctl.top.rates import Rates
@@ -80,7 +80,7 @@ def _print_once(sink: Output, context: str | None, view: View, interval: float) 
     with admin(context) as client:
         rates.update(_fetch_overview(client))
         time.sleep(interval)
-        picture = build_picture(_fetch_overview(client), rates)
+        picture = update_rates_and_panels(_fetch_overview(client), rates)
     if sink.on_terminal:
         sink.lines(render_snapshot(picture, view, terminal_width(sys.stdout)))
         return

@@ -100,7 +100,7 @@ def build_cluster_target(inventory: pb.Inventory, cluster: ClusterContext | None
 
 def scan(target: Target, source: Offline | Online, ordered: ScanOptions) -> Scan:
     """Scans the target, writes the reports, and saves the result for the next comparison. Raises InvalidArgument."""
-    now, saved_path = now_unix_ms(), _locate_last_scan(target)
+    now, saved_path = now_unix_ms(), _get_last_scan_path(target)
     before = ordered.against
     with suppress(InvalidArgument):
         before = before or _load_report(saved_path)
@@ -185,5 +185,5 @@ def _load_report(path: Path) -> Scan:
         raise InvalidArgument("advisories.file", f"{path} is not a valid scan report", hint=hint) from None
 
 
-def _locate_last_scan(target: Target) -> Path:
+def _get_last_scan_path(target: Target) -> Path:
     return state_home() / "scans" / f"{hashlib.sha256(repr(sorted(target.names)).encode()).hexdigest()[:32]}.json"

@@ -141,7 +141,7 @@ class Handler(ABC, Generic[E]):
         """Returns the other entries, such as policies or users, that must exist for this entry to be valid."""
         return ()
 
-    def refer_to_bucket(self, field_name: str, bucket: str) -> Reference:
+    def build_bucket_reference(self, field_name: str, bucket: str) -> Reference:
         """Returns a reference to a bucket, which may be a system bucket such as the audit archive."""
         exists = bucket in self.planned_system_buckets or self.view.bucket(bucket) is not None
         return Reference(field_name, "buckets", bucket, exists=exists)

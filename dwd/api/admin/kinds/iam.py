@@ -68,7 +68,7 @@ class EntityHandler(Handler[E]):
     async def plan_removal(self, name: str, _current: E) -> list[Call]:
         return [Call(self.removal_method, {"name": name})]
 
-    def check_name(self, name: str) -> None:
+    def check_and_reserve_name(self, name: str) -> None:
         iam.require_iam_support(self.context)
         _ = iam.build_create_edit(self.context, self.entity, name, {})
         reserve_name(self._names, name, ENTITIES_MAX, f"entries of the kind {self.entity.label}")
@@ -83,7 +83,7 @@ class PolicyHandler(EntityHandler[PolicyEntry]):
 
     async def plan_put(self, name: str, wanted: PolicyEntry, _current: PolicyEntry | None) -> list[Call]:
         """Validates the policy, and returns the call that stores it. Built-in policies cannot be replaced."""
-        self.check_name(name)
+        self.check_and_reserve_name(name)
         if name in entities.BUILT_IN_POLICIES:
             raise InvalidArgument("iam.built_in", f"policy {name} is built in", hint="choose another name")
         with attribute_errors_to("document"):
@@ -99,11 +99,11 @@ class GroupHandler(EntityHandler[GroupEntry]):
         return GroupEntry(policies=tuple(Entity.POLICY.list_referenced(attributes)))
 
     def list_references(self, _name: str, entry: GroupEntry) -> Iterable[Reference]:
-        return refer_to_policies(entry.policies)
+        return build_policy_references(entry.policies)
 
     async def plan_put(self, name: str, wanted: GroupEntry, current: GroupEntry | None) -> list[Call]:
         """Returns the calls that create the group, or attach and detach its policies."""
-        self.check_name(name)
+        self.check_and_reserve_name(name)
         links = plan_links(Entity.GROUP, name, Entity.POLICY, wanted.policies, current.policies if current else ())
         return links if current else [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies})]
 
@@ -128,13 +128,13 @@ class RoleHandler(EntityHandler[RoleEntry]):
         return wanted.model_copy(update={"seconds_max": wanted.seconds_max or SECONDS_DEFAULT})
 
     def list_references(self, _name: str, entry: RoleEntry) -> Iterable[Reference]:
-        yield from refer_to_policies(entry.policies)
+        yield from build_policy_references(entry.policies)
         if entry.provider:
             yield Reference("provider", "providers", entry.provider)
 
     async def plan_put(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> list[Call]:
         """Returns the calls that create or update the role. Its provider cannot change."""
-        self.check_name(name)
+        self.check_and_reserve_name(name)
         if bool(wanted.provider) != bool(wanted.claims):
             message = "a provider and conditions on its claims are required together"
             raise InvalidField("claims", message, hint="to accept all tokens, use the condition sub=*")
@@ -152,7 +152,7 @@ class RoleHandler(EntityHandler[RoleEntry]):
         return calls + (update + links if current.enabled else links + update)
 
 
-def refer_to_policies(names: Names) -> list[Reference]:
+def build_policy_references(names: Names) -> list[Reference]:
     return [Reference("policies", "policies", name) for name in names if name not in entities.BUILT_IN_POLICIES]
 
 

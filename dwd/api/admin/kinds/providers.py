@@ -44,7 +44,7 @@ class ProviderHandler(EntityHandler[ProviderEntry]):
 
     async def plan_put(self, name: str, wanted: ProviderEntry, current: ProviderEntry | None) -> list[Call]:
         """Returns the call that stores the provider. Refuses a change that would end single sign-on through it."""
-        self.check_name(name)
+        self.check_and_reserve_name(name)
         ends_sign_on = current and (wanted.issuer != current.issuer or wanted.key_set)
         if ends_sign_on and name in SingleSignOn(self.context).providers():
             message = f"this change would end single sign-on through {name}"

@@ -26,7 +26,7 @@ async def _list_iam_entities(state: StoredState) -> list[str]:
 
 async def _list_extended_policies(state: StoredState) -> list[str]:
     stored = read_stored_policies(state.meta.view)
-    return [f"{kind} {name}" async for kind, name, policy in stored if policy.is_extended]
+    return [f"{kind} {name}" async for kind, name, policy in stored if policy.has_extended_syntax]
 
 
 async def _list_keys_in_vault(state: StoredState) -> list[str]:

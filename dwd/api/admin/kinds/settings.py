@@ -80,7 +80,7 @@ class SettingHandler(Handler[str]):
     def list_references(self, name: str, entry: str) -> Iterable[Reference]:
         """Yields the bucket in the setting's scope and the remote in its value, if any."""
         if bucket := name.partition("@bucket/")[2]:
-            yield self.refer_to_bucket("", bucket)
+            yield self.build_bucket_reference("", bucket)
         if tier := _find_remote_tier(name, entry):
             yield Reference("", "remotes", parse_remote_tier(tier).remote)
 

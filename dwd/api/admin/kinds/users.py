@@ -31,7 +31,7 @@ from dwd.api.admin.kinds.handler import (
     require_unchanged,
     reveal_secret,
 )
-from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, plan_links, refer_to_policies
+from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, build_policy_references, plan_links
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.base.work import collect
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
@@ -107,7 +107,7 @@ class UserHandler(Handler[UserEntry]):
         return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
     def list_references(self, _name: str, entry: UserEntry) -> Iterable[Reference]:
-        yield from refer_to_policies(entry.policies)
+        yield from build_policy_references(entry.policies)
         yield from (Reference("groups", "groups", group) for group in entry.groups)
         yield from (Reference("roles", "roles", role) for role in entry.roles)
 
@@ -210,7 +210,7 @@ class KeyHandler(Handler[KeyEntry]):
             raise InvalidField(
                 "secret", "a new access key requires a secret", hint="add `secret` with a file or a variable"
             )
-        users.check_given_key(AccessKey(id=name, secret=reveal_secret(wanted.secret)))
+        users.check_imported_key(AccessKey(id=name, secret=reveal_secret(wanted.secret)))
         if self.view.federation():
             await users.require_unused_key_id(self.context, name)
         fields: dict[str, object] = {"id": name, "user": wanted.user, "secret": reveal_secret(wanted.secret)}

@@ -44,7 +44,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
 
     async def SetBucketRegions(self, request: pb.SetBucketRegionsRequest, context: Context) -> pb.BucketRegionsInfo:
         federation, settings = await self._read_replication(request.bucket)
-        await self._relearn_votes(request)
+        await self._allow_vote_recovery(request)
         if request.regions and request.everywhere:
             raise InvalidArgument("geo.invalid_region", "specify either a list of regions or all regions, not both")
         if request.regions or request.everywhere:
@@ -95,7 +95,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
             await asyncio.sleep(FRESHNESS_SECONDS)  # until then a node may not know it, and read at the earlier level
         return waits_for
 
-    async def _relearn_votes(self, request: pb.SetBucketRegionsRequest) -> None:
+    async def _allow_vote_recovery(self, request: pb.SetBucketRegionsRequest) -> None:
         if not request.relearn_without:
             return
         regions = self._context.regions

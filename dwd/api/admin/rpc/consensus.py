@@ -92,12 +92,14 @@ async def transfer_leadership(
         context,
         GroupId(request.group),
         forwarded=forwarded,
-        here=lambda: _transfer(context, request),
+        here=lambda: _transfer_on_leader(context, request),
         there=lambda stub, seconds: call(stub.TransferLeadership, request, seconds=seconds, mutation=True),
     )
 
 
-async def _transfer(context: AdminContext, request: pb.TransferLeadershipRequest) -> pb.TransferLeadershipReply:
+async def _transfer_on_leader(
+    context: AdminContext, request: pb.TransferLeadershipRequest
+) -> pb.TransferLeadershipReply:
     group = GroupId(request.group)
     to = resolve_node(context.meta.view.topology(), request.node).node if request.node else None
     began = context.clock.monotonic()

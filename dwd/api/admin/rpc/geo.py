@@ -307,13 +307,13 @@ async def _classify_reachable_link(
     if any(backlog.parked for backlog in backlogs):
         return LinkState.REFUSED, "see `dwctl geo dead-letters list`"
     oldest = min(backlogs, key=lambda backlog: backlog.oldest)
-    if why := await _find_blocker(context, oldest):
+    if why := await _explain_stuck_backlog(context, oldest):
         return LinkState.WAITING, f"{oldest.bucket}: {why}"
     limit = context.regions.throttle.limit(region.number)
     return (LinkState.THROTTLED, f"limited to {format_bytes(limit)}/s") if limit else (LinkState.SENDING, "")
 
 
-async def _find_blocker(context: AdminContext, backlog: Backlog) -> str:
+async def _explain_stuck_backlog(context: AdminContext, backlog: Backlog) -> str:
     """Returns why a replication backlog is stuck, or "" if no reason is known.
 
     It checks two sources. This node's replication sender knows which batches have failed. The metadata shards store the

@@ -64,10 +64,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return await self._delete(Entity.POLICY, request.name)
 
     async def AttachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
-        return await self._set_attachment(request, present=True)
+        return await self._attach_or_detach_policy(request, present=True)
 
     async def DetachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
-        return await self._set_attachment(request, present=False)
+        return await self._attach_or_detach_policy(request, present=False)
 
     async def CreateIamGroup(self, request: pb.IamGroup, context: Context) -> pb.IamGroup:
         group = iam.build_create_edit(
@@ -186,7 +186,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             matches=await users.matches_key_secret(self._context, request.id, request.secret)
         )
 
-    async def _set_attachment(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
+    async def _attach_or_detach_policy(self, request: pb.IamAttachment, *, present: bool) -> pb.IamPolicy:
         named = {Entity.USER: request.users, Entity.GROUP: request.groups, Entity.ROLE: request.roles}
         reference, edits = Entity.POLICY.reference(request.name), []
         for kind, names in named.items():

@@ -37,7 +37,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         )
 
     async def CreateNamedKey(self, request: pb.CreateNamedKeyRequest, context: Context) -> pb.NamedKey:
-        return await self._replicate(await keys.create_named_key(self._context, request.name))
+        return await self._replicate_and_describe(await keys.create_named_key(self._context, request.name))
 
     async def PutVaultKey(self, request: pb.PutVaultKeyRequest, context: Context) -> pb.NamedKey:
         mount, _, key = request.key.rpartition("/")
@@ -52,13 +52,13 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
             auth_mount=request.auth_mount.strip("/").removeprefix("auth/") or vault.AUTH_MOUNT,
         )
         await put_vault_key(self._context, request.name, transit, request.cache_seconds)
-        reply = await self._replicate(await keys.find_named_key(self._context, request.name))
+        reply = await self._replicate_and_describe(await keys.find_named_key(self._context, request.name))
         if warning := await describe_expiry(transit):
             reply.token_warning = warning
         return reply
 
     async def SetNamedKey(self, request: pb.SetNamedKeyRequest, context: Context) -> pb.NamedKey:
-        reply = await self._replicate(
+        reply = await self._replicate_and_describe(
             await keys.set_named_key_enabled(self._context, request.name, enabled=request.enabled)
         )
         if not request.enabled:
@@ -92,7 +92,7 @@ class KeysServicer(Servicer, keys_pb2_grpc.KeysServicer):
         await keys.set_defaults(self._context, compression=compression, encryption=encryption, by=by)
         return _describe_defaults(self._context)
 
-    async def _replicate(self, row: NamedKeyRow) -> pb.NamedKey:
+    async def _replicate_and_describe(self, row: NamedKeyRow) -> pb.NamedKey:
         reply = _describe_named_key(self._context, row)
         if warning := await keys.replicate_named_key(self._context, row.name):
             reply.region_warning = warning

@@ -94,7 +94,7 @@ def add_stats(
             reply.redundancy.blocks_degraded = sum(answer.redundancy.blocks_degraded for answer in answers)
             reply.redundancy.blocks_at_risk = sum(answer.redundancy.blocks_at_risk for answer in answers)
     else:
-        _add_last_known(reply, shards, reported)
+        _add_last_known_totals(reply, shards, reported)
 
 
 def _extract_shard_stats(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:
@@ -122,13 +122,13 @@ def _is_led_by(group: pb.GroupInfo, node: str) -> bool:
     return any(member.node == node and member.state == "leader" for member in group.members)
 
 
-def _add_last_known(
+def _add_last_known_totals(
     reply: pb.ClusterStatusReply, shards: Sequence[GroupId], reported: Iterable[pb.ShardFigures]
 ) -> None:
     best: dict[int, pb.ShardFigures] = {}
     for figures in reported:
         known = best.get(figures.group)
-        if known is None or _rank_by_reliability(figures) < _rank_by_reliability(known):
+        if known is None or _get_reliability_key(figures) < _get_reliability_key(known):
             best[figures.group] = figures
     if not shards or any(group not in best for group in shards):
         return
@@ -140,7 +140,7 @@ def _add_last_known(
         last.age_seconds = max((figures.age_seconds for figures in old), default=0.0)
 
 
-def _rank_by_reliability(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
+def _get_reliability_key(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
     """Returns a sort key that puts the most reliable report first."""
     return not figures.leads, not figures.HasField("age_seconds"), figures.age_seconds
 

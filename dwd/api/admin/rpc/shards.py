@@ -89,7 +89,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
         return pb.ForecastShardsReply(
             shards=[
                 _describe_forecast(group, watch.forecaster, rules, checks=bool(request.shard))
-                for group, watch in admin.shards.balancer.watches.items()
+                for group, watch in admin.shards.balancer.load_histories.items()
                 if request.shard in {0, group}
             ],
             mode=rules.mode,
@@ -125,7 +125,7 @@ class ShardsServicer(Servicer, shards_pb2_grpc.ShardsServicer):
 
     async def TellShards(self, request: pb.TellShardsRequest, context: Context) -> pb.TellShardsReply:
         """Returns this node's reports on its shard replicas. Nodes call it on each other."""
-        reports = await self._context.shards.gauges.build_reports(set(map(GroupId, request.groups)), keys=request.keys)
+        reports = await self._context.shards.gauges.tell(set(map(GroupId, request.groups)), keys=request.keys)
         return pb.TellShardsReply(reports=map(encode_report, reports))
 
     def _read_rules(self) -> Rules:

@@ -52,7 +52,7 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     """
     snapshot = await look()
     if wanted == "cluster":
-        whole = await _add_shards_and_goals(
+        whole = await _add_shard_and_goal_reasons(
             context, _explain_cluster(snapshot), context.meta.shards(), context.meta.view.buckets()
         )
         feature_reasons = [
@@ -99,7 +99,7 @@ async def _read_latest_events(
     return page.events
 
 
-async def _add_shards_and_goals(
+async def _add_shard_and_goal_reasons(
     context: AdminContext, explanation: Explanation, shards: Collection[int], buckets: Sequence[BucketRow]
 ) -> Explanation:
     of_shards, of_goals = await asyncio.gather(
@@ -108,7 +108,7 @@ async def _add_shards_and_goals(
     return replace(explanation, reasons=(*explanation.reasons, *of_shards, *of_goals))
 
 
-async def _find_job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_job(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     try:
         row = await context.jobs.get(parse_job_name(name), deadline=context.deadline(JOB_SECONDS))
     except (InvalidArgument, NotFound):
@@ -116,7 +116,7 @@ async def _find_job(context: AdminContext, snapshot: ClusterSnapshot, name: str)
     return job.explain(context, snapshot, name, row)
 
 
-async def _find_node(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_node(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     matched = next((entry for entry in snapshot.nodes if name in {entry.name, entry.id}), None)
     return (
         None
@@ -125,7 +125,7 @@ async def _find_node(context: AdminContext, snapshot: ClusterSnapshot, name: str
     )
 
 
-async def _find_group(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_group(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     is_control = name == CONTROL and context.meta.view.bucket(name) is None
     matched = (
         snapshot.group(CONTROL_GROUP) if is_control else snapshot.group(int(name)) if _NUMBER.fullmatch(name) else None
@@ -138,7 +138,7 @@ async def _find_group(context: AdminContext, snapshot: ClusterSnapshot, name: st
     return group.explain(snapshot, matched, job.list_affecting_jobs(context, names, arguments={"group"}))
 
 
-async def _find_device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_device(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     matches = [entry for entry in snapshot.devices if entry.id.startswith(name)] if len(name) >= SHORT_CHARS_MIN else []
     if len(matches) > 1:
         listed = ", ".join(entry.id for entry in matches)
@@ -149,7 +149,7 @@ async def _find_device(context: AdminContext, snapshot: ClusterSnapshot, name: s
     return device.explain(snapshot, matches[0], job.list_affecting_jobs(context, prefixes, arguments={"device"}))
 
 
-async def _find_bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_bucket(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     row = context.meta.view.bucket(name)
     if row is None:
         return None
@@ -157,14 +157,14 @@ async def _find_bucket(context: AdminContext, snapshot: ClusterSnapshot, name: s
     explanation = _explain_bucket(
         snapshot, name, shards, deleting=deleting, jobs=job.list_affecting_jobs(context, {name})
     )
-    return await _add_shards_and_goals(context, explanation, shards, (row,))
+    return await _add_shard_and_goal_reasons(context, explanation, shards, (row,))
 
 
-async def _find_block(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_block(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     return await lookup.explain_block(context, snapshot, name) if _BLOCK.fullmatch(name) else None
 
 
-async def _find_object(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
+async def _try_explain_object(context: AdminContext, snapshot: ClusterSnapshot, name: str) -> Explanation | None:
     bucket, _, key = name.removeprefix("s3://").partition("/")
     if not key or context.meta.view.bucket(bucket) is None:
         return None
@@ -173,14 +173,14 @@ async def _find_object(context: AdminContext, snapshot: ClusterSnapshot, name: s
 
 
 _FINDERS: Mapping[str, Finder] = {
-    "job": _find_job,
-    "node": _find_node,
-    "shard": _find_group,
-    "group": _find_group,
-    "device": _find_device,
-    "bucket": _find_bucket,
-    "block": _find_block,
-    "object": _find_object,
+    "job": _try_explain_job,
+    "node": _try_explain_node,
+    "shard": _try_explain_group,
+    "group": _try_explain_group,
+    "device": _try_explain_device,
+    "bucket": _try_explain_bucket,
+    "block": _try_explain_block,
+    "object": _try_explain_object,
 }
 """The lookup function for each kind of resource, which operators write as KIND/NAME.
 

@@ -22,7 +22,7 @@ _KEPT = {
 }
 
 
-async def _load_inbox(view: View) -> Values:
+async def _load_open_conflicts(view: View) -> Values:
     counts = await ignore_not_found(view.read("Conflicts/CountConflicts"))
     fullest = sorted(counts.buckets if counts else (), key=lambda count: (-count.open, count.bucket))
     values = {"federated": counts is not None, "buckets": fullest[:ROWS], "page": None, "decisions": (), "later": ""}
@@ -69,7 +69,7 @@ async def _resolve(view: View, form: Arguments) -> Done:
     return Done(message=message, go_to=url("conflicts", bucket=view.arguments["bucket"]))
 
 
-async def _download_side(transfer: Transfer) -> Reply:
+async def _download_version(transfer: Transfer) -> Reply:
     view = transfer.view
     replies = view.stream(
         "Conflicts/GetConflictSide", **_get_conflict_fields(view), current=view.arguments["side"] == "current"
@@ -84,7 +84,7 @@ PAGES = (
         template="conflicts.html",
         section=Section.DATA,
         query=("bucket", "after"),
-        parts=(Part(name="inbox", load=_load_inbox, seconds=None, personal=True),),
+        parts=(Part(name="inbox", load=_load_open_conflicts, seconds=None, personal=True),),
         files=("pages.css",),
     ),
     Page(
@@ -96,7 +96,7 @@ PAGES = (
         actions={"resolve": _resolve},
         transfers=(
             TransferRoute(
-                method="GET", path="/ui/conflicts/{bucket}/side", query=("key", "id", "side"), handle=_download_side
+                method="GET", path="/ui/conflicts/{bucket}/side", query=("key", "id", "side"), handle=_download_version
             ),
         ),
         files=("pages.css",),

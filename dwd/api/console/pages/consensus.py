@@ -13,7 +13,7 @@ from dwd.base.units import natural_sort_key
 AWAY = frozenset({"missing", "failed", "quarantined", "unreachable"})
 
 
-def _is_troubled(group: Any) -> bool:
+def _is_unhealthy(group: Any) -> bool:
     return not group.leader or any(member.state in AWAY or member.own.alarm for member in group.members)
 
 
@@ -23,7 +23,7 @@ def _map_node_names(raft: Any) -> dict[str, str]:
 
 async def _load_groups(view: View) -> Values:
     raft = await view.read("Consensus/RaftStatus")
-    troubled = {group.group for group in raft.groups if _is_troubled(group)}
+    troubled = {group.group for group in raft.groups if _is_unhealthy(group)}
     ordered = sorted(raft.groups, key=lambda group: (bool(group.leader), group.group not in troubled, group.group))
     nodes = sorted(
         raft.nodes,

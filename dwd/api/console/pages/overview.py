@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from dwd.api.console.graph import Graph, Line
-from dwd.api.console.history import SPANS, chosen_span, query_history
+from dwd.api.console.history import SPANS, parse_time_range, query_history
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
 from dwd.base.errors import DwError
@@ -35,7 +35,7 @@ _AVAILABLE = {"metric": "dwd.devices.available", "read": "mean", "by": ["node"]}
 
 
 async def _load_page(view: View) -> Values:
-    return {"span": chosen_span(view), "spans": SPANS}
+    return {"span": parse_time_range(view), "spans": SPANS}
 
 
 async def _load_problems(view: View) -> Values:
@@ -64,7 +64,7 @@ async def _try_read(view: View, method: str, **fields: object) -> Any:
         return None
 
 
-async def _load_figures(view: View) -> Values:
+async def _load_headline_metrics(view: View) -> Values:
     status, now = await asyncio.gather(
         view.read("Admin/ClusterStatus"), query_history(view, (_REQUESTS, _FAILED, _P99), 0)
     )
@@ -80,7 +80,7 @@ async def _load_figures(view: View) -> Values:
 
 async def _load_traffic(view: View) -> Values:
     queries = _REQUESTS, _REFUSED, _FAILED, _P50, _P99, _RECEIVED, _SENT
-    past = await query_history(view, queries, SPANS[chosen_span(view)])
+    past = await query_history(view, queries, SPANS[parse_time_range(view)])
     totals, refused, failed, p50, p99, received, sent = map(past.values, range(len(queries)))
     requests = (
         Line(label="all", values=totals),
@@ -158,7 +158,7 @@ PAGES = (
         load=_load_page,
         parts=(
             Part(name="attention", load=_load_problems),
-            Part(name="figures", load=_load_figures, seconds=10),
+            Part(name="figures", load=_load_headline_metrics, seconds=10),
             Part(name="traffic", load=_load_traffic, seconds=30),
             Part(name="capacity", load=_load_capacity, seconds=60),
             Part(name="exposure", load=_load_heal_status, seconds=10),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.api.console.graph import Graph, Line, Unit
-from dwd.api.console.history import SPANS, chosen_span, query_history
+from dwd.api.console.history import SPANS, parse_time_range, query_history
 from dwd.api.console.page import Part, Values, View
 
 LINES_MAX = 6
@@ -16,7 +16,7 @@ def build_trend_part(metric: str, *, by: str, combine: str, unit: Unit) -> Part:
     """
 
     async def load(view: View) -> Values:
-        span = chosen_span(view)
+        span = parse_time_range(view)
         past = await query_history(
             view, [{"metric": metric, "read": "max", "by": [by], "combine": combine}], SPANS[span]
         )

@@ -45,7 +45,7 @@ async def _create_user(view: View, form: Arguments) -> Done:
     return Done(message=f"Created user {user.name}.", go_to=url("users", user.name))
 
 
-async def _set_user(view: View, form: Arguments) -> Done:
+async def _set_user_enabled(view: View, form: Arguments) -> Done:
     user = await view.call("Admin/SetUser", name=view.arguments["user"], enabled=form["enabled"] == "yes")
     return Done(message=f"User {user.name} is {'enabled' if user.enabled else 'disabled'}.")
 
@@ -63,7 +63,7 @@ async def _create_key(view: View, form: Arguments) -> Done:
     return Done(message=f"Created access key {key.id}.", secret=secret)
 
 
-async def _set_key(view: View, form: Arguments) -> Done:
+async def _set_key_enabled(view: View, form: Arguments) -> Done:
     key = await view.call("Admin/SetAccessKey", id=form["id"], enabled=form["enabled"] == "yes")
     return Done(message=f"Key {key.id} is {'enabled' if key.enabled else 'disabled'}.")
 
@@ -93,7 +93,7 @@ async def _delete_group(view: View, form: Arguments) -> Done:
     return Done(message=f"Deleted group {form['name']}.")
 
 
-_KEY_ACTIONS = {"set-key": _set_key, "delete-key": _delete_key}
+_KEY_ACTIONS = {"set-key": _set_key_enabled, "delete-key": _delete_key}
 _MEMBER_ACTIONS = {"join": _add_to_group, "leave": _remove_from_group, **ATTACHING}
 PAGES = (
     Page(
@@ -113,7 +113,7 @@ PAGES = (
         load=_load_user,
         parts=(Part(name="details", load=_load_user, seconds=None),),
         actions={
-            "set": _set_user,
+            "set": _set_user_enabled,
             "delete": _delete_user,
             "create-key": _create_key,
             **_KEY_ACTIONS,

@@ -14,7 +14,7 @@ from typing import Any
 
 from dwd.base import errors
 from dwd.base.errors import DwError
-from dwd.base.fixed_limits import is_fixed_limit
+from dwd.base.fixed_limits import is_fixed_limit_error
 from dwd.base.frozen import frozen
 
 MEDIA_TYPE = "application/problem+json"
@@ -162,7 +162,7 @@ def build_problem_document(
     as retryable.
     """
     code, message = error.code, error.message
-    if is_fixed_limit(error):
+    if is_fixed_limit_error(error):
         hint = error.hint or "this limit is fixed; remove one first"
         error = errors.Conflict(code, message, hint=hint, **error.fields)
     if code in _SHARED:

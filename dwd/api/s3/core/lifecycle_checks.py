@@ -70,10 +70,10 @@ def check_rules(rules: Sequence[Rule]) -> Work[None]:
             "Base level prefix cannot be used in Lifecycle V2, prefixes are only supported in the Filter."
         )
     for action, prefixes in (
-        ("Expiration", _sort_prefixes(rule for rule in old if rule.expires or rule.sweeps_markers)),
-        ("Transition", _sort_prefixes(rule for rule in old if rule.moves)),
-        ("NoncurrentVersionExpiration", _sort_prefixes(rule for rule in old if rule.noncurrent_days)),
-        ("AbortIncompleteMultipartUpload", _sort_prefixes(rule for rule in old if rule.abort_days)),
+        ("Expiration", _list_sorted_prefixes(rule for rule in old if rule.expires or rule.sweeps_markers)),
+        ("Transition", _list_sorted_prefixes(rule for rule in old if rule.moves)),
+        ("NoncurrentVersionExpiration", _list_sorted_prefixes(rule for rule in old if rule.noncurrent_days)),
+        ("AbortIncompleteMultipartUpload", _list_sorted_prefixes(rule for rule in old if rule.abort_days)),
     ):
         yield
         for shorter, longer in pairwise(prefixes):
@@ -83,7 +83,7 @@ def check_rules(rules: Sequence[Rule]) -> Work[None]:
                 )
 
 
-def _sort_prefixes(rules: Iterable[Rule]) -> list[str]:
+def _list_sorted_prefixes(rules: Iterable[Rule]) -> list[str]:
     """Returns the rules' prefixes sorted, so that overlapping ones are adjacent."""
     return sorted(rule.filter.prefix or "" for rule in rules)
 

@@ -1,7 +1,7 @@
 """Verifies AWS Signature Version 4, in the Authorization header or in the query of a presigned URL.
 
-Verification has three steps, so that this module needs no I/O. `read_claim` parses the credentials, the caller finds
-the secret of `claim.access_key`, and `verify` checks the signature.
+Verification has three steps, so that this module needs no I/O. `parse_credentials` parses the credentials, the caller
+finds the secret of `claim.access_key`, and `verify` checks the signature.
 
 Invariants: the signature covers Host and every x-amz-* header. Each must be a signed header, repeat a query parameter,
 or be the payload hash. Signatures are compared in constant time. No error holds a secret, a signing key or an expected
@@ -64,7 +64,7 @@ def is_signed(head: RequestHead) -> bool:
     return "authorization" in head.headers or _is_presigned(head)
 
 
-def read_claim(head: RequestHead, *, now_seconds: int, region: str | None, sts_payload: str = "") -> Claim:
+def parse_credentials(head: RequestHead, *, now_seconds: int, region: str | None, sts_payload: str = "") -> Claim:
     """Parses a signed request's credentials and checks their format and times. `region=None` accepts any region.
 
     A request to STS does not state the hash of its body, so the caller passes the hash as `sts_payload`.

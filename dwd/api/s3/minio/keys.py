@@ -19,7 +19,7 @@ from dwd.objects.values import CopySource
 _SLASHES = re.compile("/+")
 
 
-def resolve_key(objects: Objects, bucket: str, key: str) -> str:
+def normalize_key(objects: Objects, bucket: str, key: str) -> str:
     """Drops a leading slash and collapses repeated ones, if the bucket is MinIO-compatible.
 
     Only keys that start with a slash change. A key of only slashes stays, because "" would address the bucket.
@@ -29,17 +29,17 @@ def resolve_key(objects: Objects, bucket: str, key: str) -> str:
     return _SLASHES.sub("/", key)[1:] or key
 
 
-def resolve_target(objects: Objects, target: RequestHead) -> RequestHead:
-    """Returns the request with its key normalized by `resolve_key`."""
+def normalize_head(objects: Objects, target: RequestHead) -> RequestHead:
+    """Returns the request with its key normalized by `normalize_key`."""
     if not target.key.startswith("/"):
         return target
-    key = resolve_key(objects, target.bucket, target.key)
+    key = normalize_key(objects, target.bucket, target.key)
     return target if key == target.key else replace(target, key=key, sent_key=target.key)
 
 
-async def resolve_source(exchange: Exchange, source: CopySource) -> CopySource:
-    """Returns the copy source with its key normalized by `resolve_key`. Raises as `require_unambiguous` does."""
-    if (key := resolve_key(exchange.objects, source.bucket, source.key)) == source.key:
+async def normalize_copy_source(exchange: Exchange, source: CopySource) -> CopySource:
+    """Returns the copy source with its key normalized by `normalize_key`. Raises as `require_unambiguous` does."""
+    if (key := normalize_key(exchange.objects, source.bucket, source.key)) == source.key:
         return source
     await require_unambiguous(exchange, source.bucket, source.key, source.version)
     return replace(source, key=key)

@@ -40,7 +40,7 @@ async def read_metadata(
             info = await exchange.objects.head(caller, bucket, key, version=version, deadline=deadline)
             if info.etag != entry.etag:
                 return
-            async with exchange.guard_object(Effect.READ, bucket, key, version):
+            async with exchange.authorize_extra_object(Effect.READ, bucket, key, version):
                 metadata = _render_metadata(info.headers)
             elements[key, entry.version] = metadata
             if info.headers.tags:

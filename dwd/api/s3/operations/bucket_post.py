@@ -22,7 +22,7 @@ from dwd.api.s3.core.post_policy import SizeRange, check_policy
 from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
+from dwd.api.s3.minio.keys import normalize_key, require_unambiguous
 from dwd.api.s3.minio.options import check_fields
 from dwd.api.s3.operations.write_headers import parse_upload_headers
 from dwd.base.errors import InvalidArgument
@@ -113,7 +113,7 @@ async def handle(exchange: Exchange) -> Reply:
     if not form.key:
         raise InvalidArgument("s3.invalid_argument", "Bucket POST must contain a field named 'key'.")
     KEY.check(form.key)
-    request, key = exchange.request, resolve_key(exchange.objects, head.bucket, form.key)
+    request, key = exchange.request, normalize_key(exchange.objects, head.bucket, form.key)
     request.key, request.headers = key, {**head.headers, **form.fields}
     caller = await exchange.authenticator.authenticate_form(form.fields, exchange.caller, request)
     if "policy" in form.fields:

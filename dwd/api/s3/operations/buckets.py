@@ -76,7 +76,7 @@ async def handle_put(exchange: Exchange) -> Reply:
             raise AlreadyExists("objects.bucket_owned_by_you", "The bucket already exists.", bucket=bucket) from None
         if error.code != "objects.bucket_owned_by_you" or exchange.options.region != FIRST_REGION:
             raise
-        await _require_same_access(exchange, acl)
+        await _require_same_acl(exchange, acl)
         if tags and await exchange.read_document(TAGGING) not in {b"", tags}:
             raise
         if ownership is not None:
@@ -96,7 +96,7 @@ async def _enable_locks(exchange: Exchange) -> None:
         await exchange.store_document(OBJECT_LOCK, encode_rule(LockRule()))
 
 
-async def _require_same_access(exchange: Exchange, requested: AclSpec | None) -> None:
+async def _require_same_acl(exchange: Exchange, requested: AclSpec | None) -> None:
     """Raises AlreadyExists unless the existing bucket has the requested ACL."""
     existing = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     spec = requested or AclSpec(canned=Canned.PRIVATE)

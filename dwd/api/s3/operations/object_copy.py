@@ -15,7 +15,7 @@ from dwd.api.s3.core.payload import PUT_BYTES_MAX
 from dwd.api.s3.core.storage_classes import HEADER
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import resolve_source
+from dwd.api.s3.minio.keys import normalize_copy_source
 from dwd.api.s3.operations.write_headers import make_header_copier, read_requested_encryption
 from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
@@ -23,7 +23,7 @@ from dwd.net.middleware.request import Effect
 
 async def handle(exchange: Exchange) -> Reply:
     head = exchange.head
-    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
+    source = await normalize_copy_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
     encryption = await read_requested_encryption(exchange)
     replace = replaces_metadata(head.headers)
     if REDIRECT in head.headers and not replace:
@@ -37,7 +37,7 @@ async def handle(exchange: Exchange) -> Reply:
             "This copy request is illegal because it is trying to copy an object to itself without changing the "
             "object's metadata, storage class, website redirect location or encryption attributes.",
         )
-    async with exchange.guard_object(Effect.READ, source.bucket, source.key, source.version):
+    async with exchange.authorize_extra_object(Effect.READ, source.bucket, source.key, source.version):
         info = await exchange.objects.copy(
             exchange.caller,
             source,

@@ -16,7 +16,7 @@ from dwd.api.s3.core.conditions import parse_delete_condition, parse_write_condi
 from dwd.api.s3.core.versions import bypasses_governance, deletion_headers
 from dwd.api.s3.errors import s3_error
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import require_unambiguous, resolve_key
+from dwd.api.s3.minio.keys import normalize_key, require_unambiguous
 from dwd.api.s3.redirects import find_region_redirect
 from dwd.base.errors import DwError
 from dwd.net.middleware.request import Effect
@@ -74,7 +74,7 @@ async def handle_batch(exchange: Exchange) -> Reply:
     outcomes: list[Outcome | None] = [None] * len(batch.items)
 
     async def delete(index: int) -> None:
-        outcomes[index] = await _delete_one(exchange, batch.items[index])
+        outcomes[index] = await _delete_batch_item(exchange, batch.items[index])
 
     await for_each_concurrent(range(len(outcomes)), delete, at_once=min(AT_ONCE, len(outcomes)))
     results, bucket = [result for result in outcomes if result is not None], exchange.head.bucket
@@ -87,11 +87,11 @@ async def handle_batch(exchange: Exchange) -> Reply:
     return xml_reply(await run_in_steps(render_delete_result(results, quiet=batch.quiet)), touched=touched)
 
 
-async def _delete_one(exchange: Exchange, item: DeleteItem) -> Outcome:
+async def _delete_batch_item(exchange: Exchange, item: DeleteItem) -> Outcome:
     try:
         KEY.check(item.key)
-        key = resolve_key(exchange.objects, exchange.head.bucket, item.key)
-        async with exchange.guard_object(Effect.DELETE, exchange.head.bucket, key, item.version):
+        key = normalize_key(exchange.objects, exchange.head.bucket, item.key)
+        async with exchange.authorize_extra_object(Effect.DELETE, exchange.head.bucket, key, item.version):
             if key != item.key:
                 await require_unambiguous(exchange, exchange.head.bucket, item.key, item.version)
             deletion = await _delete(exchange, item if key == item.key else replace(item, key=key))

@@ -23,7 +23,7 @@ from dwd.api.s3.core.uploads import (
 )
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
-from dwd.api.s3.minio.keys import resolve_source
+from dwd.api.s3.minio.keys import normalize_copy_source
 from dwd.api.s3.operations.write_headers import parse_upload_headers, read_requested_encryption
 from dwd.base.errors import InvalidArgument
 from dwd.net.middleware.request import Effect
@@ -81,8 +81,8 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
     head = exchange.head
     reject_sse_headers(head.headers)
     number = parse_part_number(head.query.get("partNumber", ""))
-    source = await resolve_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
-    async with exchange.guard_object(Effect.READ, source.bucket, source.key, source.version):
+    source = await normalize_copy_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
+    async with exchange.authorize_extra_object(Effect.READ, source.bucket, source.key, source.version):
         part = await exchange.objects.copy_part(
             exchange.caller,
             source,

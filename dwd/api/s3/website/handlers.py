@@ -125,7 +125,7 @@ async def _try_read_page(exchange: Exchange, key: str, method: str) -> Reply | N
 
 async def _read_page(exchange: Exchange, key: str, headers: Mapping[str, str], method: str) -> Reply:
     inner = replace(exchange, head=replace(exchange.head, key=key, headers=headers))
-    async with exchange.guard_object(Effect.READ, inner.head.bucket, key, ""):
+    async with exchange.authorize_extra_object(Effect.READ, inner.head.bucket, key, ""):
         return await (object_head.handle if method == "HEAD" else object_get.handle)(inner)
 
 

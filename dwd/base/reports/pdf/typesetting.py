@@ -54,7 +54,7 @@ def typeset_lines(text: str, standard: str, fonts: SystemFonts, width: float) ->
 
 
 def _shape_pieces(text: str, standard: str, fonts: SystemFonts) -> Iterator[Piece]:
-    if _is_western(text):
+    if _fits_standard_font(text):
         yield from (_make_standard_piece(word, standard) for word in re.findall("[^ ]+| ", text))
         return
     runs = list(_split_by_font(text, standard, fonts))
@@ -81,7 +81,7 @@ def _split_by_font(text: str, standard: str, fonts: SystemFonts) -> Iterator[tup
     """Yields the parts of the text with their fonts. A word is split only if no font has all its characters."""
 
     def find_font(part: str) -> Path | str | None:
-        return standard if _is_western(part) else fonts.find_font(part) if MODIFIERS.sub("", part) else None
+        return standard if _fits_standard_font(part) else fonts.find_font(part) if MODIFIERS.sub("", part) else None
 
     for is_visible, positions in groupby(range(len(text)), lambda position: is_visible_at(text, position)):
         part = "".join(text[position] for position in positions)
@@ -106,7 +106,7 @@ def _split_by_script(text: str) -> Iterator[str]:
     yield text[start:]
 
 
-def _is_western(text: str) -> bool:
+def _fits_standard_font(text: str) -> bool:
     return text.isprintable() and len(text.encode(STANDARD_ENCODING, "ignore")) == len(text)
 
 

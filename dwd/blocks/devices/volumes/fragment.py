@@ -25,7 +25,7 @@ from sys import byteorder
 from typing import NamedTuple
 
 from dwd.base.blocks import Owner
-from dwd.base.checksum import checksum_pages, combine_pages, crc32c
+from dwd.base.checksum import checksum_pages, combine_page_checksums, crc32c
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, LayoutEpoch
@@ -93,7 +93,7 @@ def checksum_block(block: Buffer, fragment_bytes: int, pages: Sequence[Sequence[
     for index, start in enumerate(range(0, len(view), fragment_bytes)):
         unpadded = view[start : start + fragment_bytes]
         whole = len(unpadded) // PAGE_BYTES
-        crc = crc32c(unpadded[whole * PAGE_BYTES :], combine_pages(pages[index][:whole], PAGE_BYTES, crc))
+        crc = crc32c(unpadded[whole * PAGE_BYTES :], combine_page_checksums(pages[index][:whole], PAGE_BYTES, crc))
     return crc
 
 

@@ -224,10 +224,10 @@ class FragmentIndex:
             truncated.extend(entry for entry in page if entry[1].end > beyond)
             offset = page[-1][1].offset + 1
         self.flush([(key, None) for key, _ in truncated], None)
-        self.set_end(segment, beyond)
+        self.set_volume_length(segment, beyond)
         return len(truncated)
 
-    def set_end(self, segment: int, end: int) -> None:
+    def set_volume_length(self, segment: int, end: int) -> None:
         """Records the written length of a volume, if it has live fragments."""
         with self._lock_database():
             uses = self._load_usage()

@@ -94,14 +94,14 @@ class VolumeSearch:
             if isinstance(batch, Gap):
                 self._found = not (last and batch.offset >= self._end.offset)  # that batch is being written
                 return True
-            self._found = any(map(self._is_match, batch.head.frames, batch.payloads))
+            self._found = any(map(self._is_purgeable_fragment, batch.head.frames, batch.payloads))
             if self._found or (last and batch.head.end >= self._end.offset):
                 return True
             if (size := size + sum(map(len, batch.payloads))) >= SEARCH_BYTES:
                 return False
         return True
 
-    def _is_match(self, frame: FrameHeader, payload: memoryview) -> bool:
+    def _is_purgeable_fragment(self, frame: FrameHeader, payload: memoryview) -> bool:
         try:
             if frame.kind != FRAME_FRAGMENT or decode_head(payload).owner.bucket not in self._buckets:
                 return False

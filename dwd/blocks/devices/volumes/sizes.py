@@ -79,7 +79,7 @@ def compute_device_sizes(total: int, *, volume_bytes: int, allocate_bytes: int, 
     return Sizes(volume_bytes=volume, allocate_bytes=step, clients=clients, repair=compaction_reserve)
 
 
-def live_share_min(available: int, reserve: int) -> float:
+def get_compaction_threshold(available: int, reserve: int) -> float:
     """Returns the live share below which a volume is compacted.
 
     It rises from LIVE_SHARE to LIVE_SHARE_SHORT as free space falls from twice the reserve to the reserve.

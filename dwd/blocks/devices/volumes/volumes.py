@@ -310,7 +310,7 @@ class Volumes:
             def store() -> None:
                 self.index.flush(changes, checkpoint if tail.offset else None)
                 for segment, end in ends.items():
-                    self.index.set_end(segment, end)
+                    self.index.set_volume_length(segment, end)
 
             await self.run(store)
             self._ends = {segment: end for segment, end in self._ends.items() if ends.get(segment) != end}

@@ -51,7 +51,7 @@ class Domains:
         self._build(table)
         for domain in self.all:
             capacities = [self.all[c].capacity for c in domain.children] or [1]
-            domain.levels = [_compute_level(capacities, n) for n in range(min(width, domain.capacity) + 2)]
+            domain.levels = [_compute_max_per_child(capacities, n) for n in range(min(width, domain.capacity) + 2)]
 
     def compute_targets(self, partitions: int, width: int, held_for: Iterable[int]) -> list[list[float]]:
         """Returns how many slots each device should hold, as `targets[rank][device]`.
@@ -130,7 +130,7 @@ class Domains:
             self.node_of.append(node)
 
 
-def _compute_level(capacities: Sequence[int], slots: int) -> int:
+def _compute_max_per_child(capacities: Sequence[int], slots: int) -> int:
     """Spreads `slots` as evenly as the children's capacities allow, and returns how many the fullest child gets."""
     level, wanted = 0, min(slots, sum(capacities))
     while sum(min(level, c) for c in capacities) < wanted:

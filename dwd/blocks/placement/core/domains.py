@@ -112,9 +112,9 @@ def compute_spread(domains: Domains, fragments: int) -> Spread:
         on_node[z][n] += 1
     held = [(devices, on_node[z][n]) for z, zone in enumerate(domains.zones) for n, devices in enumerate(zone)]
     return Spread(
-        zones=_sort_descending(in_zone),
-        nodes=_sort_descending(fragments for _, fragments in held),
-        devices=_sort_descending(
+        zones=_sort_nonzero_descending(in_zone),
+        nodes=_sort_nonzero_descending(fragments for _, fragments in held),
+        devices=_sort_nonzero_descending(
             count // devices + (d < count % devices) for devices, count in held for d in range(devices)
         ),
     )
@@ -149,5 +149,5 @@ def _count_tolerated(held: tuple[int, ...], parity: int) -> int:
     return len(held)
 
 
-def _sort_descending(counts: Iterable[int]) -> tuple[int, ...]:
+def _sort_nonzero_descending(counts: Iterable[int]) -> tuple[int, ...]:
     return tuple(sorted((count for count in counts if count), reverse=True))

@@ -17,12 +17,12 @@ _HARD = frozenset({"nodes", "devices"})
 
 def list_refusal_reasons(movement: Movement) -> tuple[str, ...]:
     """Returns the reasons why the change requires force."""
-    return tuple(text for survival in movement.survivals for text in _describe_drops(survival, hard=True))
+    return tuple(text for survival in movement.survivals for text in _describe_tolerance_drops(survival, hard=True))
 
 
 def list_layout_warnings(movement: Movement) -> tuple[str, ...]:
     """Returns warnings about lower zone or rack tolerance, and about lower tolerance if the move stalls."""
-    messages = [text for survival in movement.survivals for text in _describe_drops(survival, hard=False)]
+    messages = [text for survival in movement.survivals for text in _describe_tolerance_drops(survival, hard=False)]
     for survival in movement.survivals:
         if survival.during is not None and survival.at_worst is not None:
             messages += describe_stall_risks(survival.profile.name, survival.during, survival.at_worst)
@@ -34,11 +34,11 @@ def list_layout_warnings(movement: Movement) -> tuple[str, ...]:
     return tuple(messages)
 
 
-def _describe_drops(survival: Survival, *, hard: bool) -> Iterator[str]:
+def _describe_tolerance_drops(survival: Survival, *, hard: bool) -> Iterator[str]:
     if survival.before is None:
         return
     promise = survival.profile.parity
-    for level, before, after in _pair_levels(survival.before, survival.after):
+    for level, before, after in _zip_tolerances(survival.before, survival.after):
         if (level in _HARD) is hard and after < min(before, promise):
             name = survival.profile.name
             yield f"{name}: tolerated losses of {level} drop from {before} to {after} (promised: {promise})"
@@ -47,7 +47,7 @@ def _describe_drops(survival: Survival, *, hard: bool) -> Iterator[str]:
 def describe_stall_risks(name: str, during: Losses, at_worst: Losses) -> Iterator[str]:
     """Yields warnings about the tolerance lost if devices stop accepting data during the move."""
     levels_by_drop: dict[tuple[int, int], list[str]] = {}
-    for level, normal, worst in _pair_levels(during, at_worst):
+    for level, normal, worst in _zip_tolerances(during, at_worst):
         if worst < normal and level in _HARD:
             levels_by_drop.setdefault((normal, worst), []).append(level)
     for (normal, worst), levels in levels_by_drop.items():
@@ -57,7 +57,7 @@ def describe_stall_risks(name: str, during: Losses, at_worst: Losses) -> Iterato
         )
 
 
-def _pair_levels(first: Losses, second: Losses) -> Iterator[tuple[str, int, int]]:
+def _zip_tolerances(first: Losses, second: Losses) -> Iterator[tuple[str, int, int]]:
     """Yields each kind of failure domain with its tolerated losses in `first` and in `second`.
 
     Racks are omitted if their numbers equal the numbers for zones.

@@ -81,7 +81,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
         facts = replace(facts, loads=predict_drain_conversions(facts.loads, after))
     movement = Movement(facts.layout, after, facts.loads) if facts.layout is not None and after is not None else None
     survivals = movement.survivals if movement is not None else ()
-    arrivals = _estimate_arrivals(facts, movement, node.node) if movement is not None else ()
+    arrivals = _estimate_incoming_bytes(facts, movement, node.node) if movement is not None else ()
     before = _CurrentTolerance(facts, node.node, dead=dead)
     refusals = [
         *quorum.list_quorum_risks(facts, changes),
@@ -96,7 +96,7 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
         warnings=tuple(_list_warnings(facts, node, before, survivals, dead=dead, successor=successor)),
         refusals=tuple(refusals),
         shortages=tuple(_describe_shortages(facts, arrivals)),
-        blockers=tuple(_list_blockers(facts, node)),
+        blockers=tuple(_list_departure_blockers(facts, node)),
         arrivals=arrivals,
         bytes=facts.held_bytes,
     )
@@ -185,7 +185,7 @@ def _describe_shortages(facts: Facts, arrivals: Iterable[Arrival]) -> Iterator[s
             )
 
 
-def _list_blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
+def _list_departure_blockers(facts: Facts, node: NodeRow) -> Iterator[str]:
     names = quorum.list_pinned_groups(facts, node.node)
     if names:
         yield (
@@ -238,7 +238,7 @@ def _format_domain(row: NodeRow) -> str:
 # -- text of the plan ----------------------------------------------------------------------------------------------
 
 
-def _estimate_arrivals(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, ...]:
+def _estimate_incoming_bytes(facts: Facts, movement: Movement, node: NodeId) -> tuple[Arrival, ...]:
     """Estimates how many bytes each remaining device receives.
 
     The old and new layouts give each device's share, assuming evenly spread blocks. The shares are scaled to the bytes

@@ -26,7 +26,7 @@ class GrpcReporters:
     async def tell(self, node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
         """Fetches a node's reports on these shards, with the load by key if `keys` is set."""
         if node == self._node:
-            return await self._gauges.build_reports(groups, keys=keys)
+            return await self._gauges.tell(groups, keys=keys)
         stub = shards_pb2_grpc.ShardsStub(self._channels.to(node))
         request = pb.TellShardsRequest(groups=groups, keys=keys)
         reply = await call(stub.TellShards, request, seconds=ASK_SECONDS, mutation=False)

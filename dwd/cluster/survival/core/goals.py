@@ -61,7 +61,7 @@ class GoalChecker:
 
     def check_goal(self, aim: BucketGoal) -> GoalStatus:
         kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} can be lost")
-        return self.find_obstacle(aim) or self._check_stored(aim) or self._check_risk(aim) or kept
+        return self.find_obstacle(aim) or self._check_stored_blocks(aim) or self._check_risk(aim) or kept
 
     def find_obstacle(self, aim: BucketGoal) -> GoalStatus | None:
         """Returns a status that explains why this cluster cannot meet the goal for new objects, or None if it can."""
@@ -88,7 +88,7 @@ class GoalChecker:
             more + alternative,
         )
 
-    def _check_stored(self, aim: BucketGoal) -> GoalStatus | None:
+    def _check_stored_blocks(self, aim: BucketGoal) -> GoalStatus | None:
         goal, layouts = aim.policy.goal, (self._snapshot.layout,) if self._snapshot.layout else ()
         for scheme, blocks in aim.stock.blocks.items():
             if (domain := self._mended.find_fatal_domain(goal, scheme, layouts)) is not None:

@@ -82,9 +82,9 @@ class LossAnalysis:
 
     def compute_current_margin(self) -> Cost:
         """Returns the redundancy that is left now, before any further loss."""
-        return self.compute_loss_cost(Goal.ZONE, None)
+        return self.compute_margin_after_loss(Goal.ZONE, None)
 
-    def compute_loss_cost(self, level: Goal, domain: Hashable) -> Cost:
+    def compute_margin_after_loss(self, level: Goal, domain: Hashable) -> Cost:
         """Returns the redundancy left after losing `domain`.
 
         Devices store no metadata, so the loss of a device affects no Raft quorum.
@@ -98,7 +98,7 @@ class LossAnalysis:
                 ]
             )
         }
-        votes = self._get_votes(level)
+        votes = self._get_quorum_margins(level)
         return Cost(
             fragments_spare=min(spares.values(), default=None),
             unreadable=tuple(scheme for scheme, spare in spares.items() if spare < 0),
@@ -120,7 +120,7 @@ class LossAnalysis:
 
         Groups that already have no quorum are omitted.
         """
-        return {group: domain for domain, groups in self._get_votes(level).stopped.items() for group in groups}
+        return {group: domain for domain, groups in self._get_quorum_margins(level).stopped.items() for group in groups}
 
     def format_domain(self, level: Goal, domain: Hashable) -> str:
         """Returns a domain's display name."""
@@ -138,7 +138,7 @@ class LossAnalysis:
             self._losses[key] = fragment_losses(layout, scheme.fragments, domains_by_device(self.devices, level))
         return self._losses[key]
 
-    def _get_votes(self, level: Goal) -> _Votes:
+    def _get_quorum_margins(self, level: Goal) -> _Votes:
         if level not in self._votes:
             self._votes[level] = _Votes() if level is Goal.DEVICE else self._count_votes(level)
         return self._votes[level]

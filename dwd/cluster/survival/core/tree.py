@@ -85,13 +85,16 @@ class _TreeBuilder:
         if any(rack for rack, _ in racks):
             children = [
                 _build_parent(
-                    "rack", rack, self._build_nodes(held), self._analysis.compute_loss_cost(Goal.RACK, (name, rack))
+                    "rack",
+                    rack,
+                    self._build_nodes(held),
+                    self._analysis.compute_margin_after_loss(Goal.RACK, (name, rack)),
                 )
                 for rack, held in racks
             ]
         else:
             children = self._build_nodes(rows)
-        return _build_parent("zone", name, children, self._analysis.compute_loss_cost(Goal.ZONE, name))
+        return _build_parent("zone", name, children, self._analysis.compute_margin_after_loss(Goal.ZONE, name))
 
     def _build_nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
         return [self._build_node(row) for row in sorted(rows, key=lambda row: natural_sort_key(row.name))]
@@ -109,7 +112,7 @@ class _TreeBuilder:
             ),
             used_bytes=sum(device.used_bytes for device in devices),
             total_bytes=sum(device.total_bytes for device in devices),
-            cost=self._analysis.compute_loss_cost(Goal.NODE, row.node),
+            cost=self._analysis.compute_margin_after_loss(Goal.NODE, row.node),
             children=tuple(devices),
         )
 
@@ -125,7 +128,7 @@ class _TreeBuilder:
             notes=notes,
             used_bytes=space.total - space.free if space else 0,
             total_bytes=space.total if space else 0,
-            cost=self._analysis.compute_loss_cost(Goal.DEVICE, row.device),
+            cost=self._analysis.compute_margin_after_loss(Goal.DEVICE, row.device),
         )
 
 

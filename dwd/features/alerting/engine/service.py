@@ -109,7 +109,7 @@ class AlertService:
                     return alert
         raise NotFound("alert.not_found", f"alert {name} not found", hint="see `dwctl alert list`")
 
-    async def queue_report(self, key: str, report: Notification) -> int:
+    async def send(self, key: str, report: Notification) -> int:
         """Queues a report for each channel that accepts reports, and returns the number of those channels.
 
         Repeating a key within 40 days does nothing, and returns 0. Raises InvalidArgument if the report is too large.

@@ -76,7 +76,7 @@ class StateWatch:
             samples[instrument].append((float(value), labels))
         self._seen, self._sampled_at = dict(samples), context.clock.monotonic()
         if topology is not None and context.host.leads(CONTROL_GROUP):  # last, so that no gauge waits for others
-            await self._find_dead_shards(topology, down)
+            await self._update_dead_shards(topology, down)
             with suppress(DwError, TimeoutError):  # the next round tries again
                 async with asyncio.timeout(SAVE_SECONDS):
                     await self._stalls.save(context.clock.unix_ms())
@@ -84,7 +84,7 @@ class StateWatch:
             self._dead_shards, self._asked_about, self._unsure_since = 0, None, None
         return Progress.IDLE
 
-    async def _find_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
+    async def _update_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
         """Counts the shards that have no live replica.
 
         Other nodes are queried again only while a shard is missing, or after a change. A change is a different set of

@@ -20,7 +20,7 @@ from dwd.api.admin.rpc.middleware.calls import populate_request
 from dwd.api.plugins.registry import method_descriptor
 from dwd.base.cluster_file.problems import KeyPath
 from dwd.base.errors import Busy, DwError, InvalidArgument
-from dwd.base.fixed_limits import is_fixed_limit
+from dwd.base.fixed_limits import is_fixed_limit_error
 from dwd.features.apply.buckets.calls import list_job_arguments
 from dwd.features.apply.planner import Plan, iter_yielding
 from dwd.features.context import FeatureContext
@@ -69,7 +69,7 @@ class Executor:
             try:
                 return await self._invoker.unary(self._build_admin_call(call))
             except Busy as error:
-                if is_fixed_limit(error):
+                if is_fixed_limit_error(error):
                     raise
             await asyncio.sleep(RETRY_SECONDS)
         return await self._invoker.unary(self._build_admin_call(call))

@@ -65,7 +65,7 @@ class BucketChange:
             "named_key": wanted.named_key,
         }
         if self.is_new:
-            yield Call(CREATE, at_rest | _pick(wanted, "owner", *PLACEMENT))
+            yield Call(CREATE, at_rest | _pick_fields(wanted, "owner", *PLACEMENT))
         elif self.differs("compression", "encryption", "named_key"):
             yield Call("Keys/SetBucketAtRest", at_rest)
         yield from self._plan_document_calls()
@@ -118,7 +118,7 @@ class BucketChange:
     def _plan_replication_calls(self) -> Iterator[Call]:
         wanted, current = self.wanted.replication, self.current.replication
         keys = ("consistency", "rpo_seconds", "rpo_guard", "read_through", "redirect")
-        fields = {key: value for key, value in _pick(wanted, *keys).items() if value != getattr(current, key)}
+        fields = {key: value for key, value in _pick_fields(wanted, *keys).items() if value != getattr(current, key)}
         if (wanted.regions, wanted.rules) != (current.regions, current.rules):
             if wanted.rules:
                 yield self._make_set_call("replication")
@@ -126,8 +126,8 @@ class BucketChange:
                 fields |= {"regions": wanted.regions, "everywhere": not wanted.regions}
         if fields:
             yield Call("BucketRegions/SetBucketRegions", {"bucket": self.name, **fields})
-        conflicts = _pick(wanted, "strategy", "hook", "conflict_keep_days")
-        if conflicts != _pick(current, *conflicts):
+        conflicts = _pick_fields(wanted, "strategy", "hook", "conflict_keep_days")
+        if conflicts != _pick_fields(current, *conflicts):
             conflicts["keep_days"] = conflicts.pop("conflict_keep_days")
             yield Call("Conflicts/SetConflictStrategy", {"bucket": self.name, **conflicts})
 
@@ -167,5 +167,5 @@ class BucketChange:
         return Call("ClusterFile/SetBucketSetting", {"bucket": self.name, "name": key, "content": format_json(content)})
 
 
-def _pick(entry: object, *keys: str) -> dict[str, Any]:
+def _pick_fields(entry: object, *keys: str) -> dict[str, Any]:
     return {key: getattr(entry, key) for key in keys}

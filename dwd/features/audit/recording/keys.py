@@ -88,14 +88,14 @@ class Keys:
 
     async def fetch_current(self) -> SigningKey:
         """Reads the current key from the control group's quorum."""
-        self._key = self._decrypt_key(await self._find())
+        self._key = self._decrypt_key(await self._require_key_record())
         return self._key
 
     async def rotate(self) -> None:
         """Replaces the key with a new one. Call `record_last_root` next. Raises Conflict or InvalidArgument."""
         if self._meta.version(CONTROL_GROUP) < RENEWAL_VERSION:
             raise version_needed_error("rotating the audit log key", RENEWAL_VERSION)
-        record = await self._find()
+        record = await self._require_key_record()
         old = self._decrypt_key(record)
         if len(old.former) >= FORMER_KEYS_MAX:
             raise InvalidArgument("audit.keys", f"the audit log key can be rotated at most {FORMER_KEYS_MAX} times")
@@ -109,12 +109,12 @@ class Keys:
         `seen` is the current key, and `roots` is the audit log's number of roots. Read the key first, and the number
         afterward.
         """
-        record = await self._find()
+        record = await self._require_key_record()
         former = tuple(replace(key, last_root=roots) if key.last_root is None else key for key in seen.former)
         await self._records.put(NAME, replace(record.value, former=former), expected=seen.revision)
         await self.fetch_current()
 
-    async def _find(self) -> Kept[BootstrapState]:
+    async def _require_key_record(self) -> Kept[BootstrapState]:
         if (record := await self._records.find(NAME)) is None:
             raise unavailable_error(exists=False)
         return record
@@ -164,7 +164,7 @@ class RootSigner:
             return Progress.IDLE
         head = await self._replicas.head()
         due_ms = (stamp_ms(head.stamp) // HOUR_MS + 1) * HOUR_MS if head.last > head.cut else math.inf
-        await (self.sign_through(head) if now_ms >= due_ms else self._sign(head))
+        await (self.sign_through(head) if now_ms >= due_ms else self._sign_pending_roots(head))
         self._seen, self._due_ms = position, due_ms
         return Progress.IDLE
 
@@ -176,7 +176,7 @@ class RootSigner:
         if head.last > head.cut:
             await self._replicas.propose(CutRoot(through=head.last))
             head = await self._replicas.head()
-        await self._sign(head)
+        await self._sign_pending_roots(head)
 
     async def finish_rotation(self) -> None:
         """Finishes a key rotation, even if the node that began it has crashed."""
@@ -184,7 +184,7 @@ class RootSigner:
         if any(former.last_root is None for former in key.former):
             await self._keys.record_last_root(key, (await self._replicas.head(fresh=True)).roots)
 
-    async def _sign(self, head: TrailHead) -> None:
+    async def _sign_pending_roots(self, head: TrailHead) -> None:
         """Signs the unsigned Merkle roots up to `head`.
 
         A second replica must confirm each root first. A root that was forged on one disk is therefore not signed.

@@ -71,7 +71,7 @@ class Quota:
         topology = self._meta.view.topology_or_none()
         if topology is None or not self._meta.has_trail():
             return Progress.IDLE
-        size, (free, total) = self._measure(), await asyncio.to_thread(self._disk)
+        size, (free, total) = self._measure_replica(), await asyncio.to_thread(self._disk)
         usage = Usage(used=size.used, free=free, total=total)
         local_limit, reason = check_usage(usage, QUOTA.effective_value(topology)) if total else (Limit.NONE, "")
         self._limit = max(
@@ -89,7 +89,7 @@ class Quota:
             await self._records.remove(removed)
         return Progress.IDLE
 
-    def _measure(self) -> AuditLogSize:
+    def _measure_replica(self) -> AuditLogSize:
         """Returns the size of the local audit log replica, or zero if there is none.
 
         The size is cached until the replica changes.

@@ -188,7 +188,7 @@ class Archive:
             for entry in (version.object for version in page.versions if not version.marker):
                 if oldest is not None and oldest.key != entry.key:
                     yield oldest
-                oldest = entry if await self._is_own(entry.key) else None
+                oldest = entry if await self._has_valid_tag(entry.key) else None
             if not page.truncated:
                 break
             request = replace(request, after_key=page.next_key, after_version=page.next_version)
@@ -248,7 +248,7 @@ class Archive:
         await objects.set_versioning(TRANSFER, bucket, Versioning.ENABLED, deadline=self._deadline())
         await objects.set_document(TRANSFER, bucket, OBJECT_LOCK, encode_rule(LockRule()), deadline=self._deadline())
 
-    async def _is_own(self, key: str) -> bool:
+    async def _has_valid_tag(self, key: str) -> bool:
         tagged, _, suffix = key.rpartition(".")
         return hmac.compare_digest(
             key.encode(), (await self._make_tagged_key(tagged.rpartition(".")[0], suffix)).encode()

@@ -153,7 +153,7 @@ async def choose_port(sink: Sink, vendor_port: int, old: Sink | None) -> Sink:
     moved = replace(sink, endpoint=f"{sink.endpoint.rpartition(':')[0]}:{vendor_port}")
     if old and old.endpoint in {sink.endpoint, moved.endpoint}:
         return replace(sink, endpoint=old.endpoint)
-    is_open, is_vendor_open = await asyncio.gather(_is_open(sink), _is_open(moved))
+    is_open, is_vendor_open = await asyncio.gather(_is_port_open(sink), _is_port_open(moved))
     return sink if is_open and not is_vendor_open else moved
 
 
@@ -174,7 +174,7 @@ def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_ve
     return replace(sink, message_bytes_max=size)
 
 
-async def _is_open(sink: Sink) -> bool:
+async def _is_port_open(sink: Sink) -> bool:
     url = urlsplit(sink.endpoint)
     try:
         async with asyncio.timeout(PROBE_SECONDS):

@@ -102,7 +102,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             if request.policy and not (manifests or chain.damage):
                 await require_policy(self._dr, request.policy)
             reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
-            await self._add_spans(reply, request, await reader.list_restore_windows(request.policy))
+            await self._add_windows_and_gaps(reply, request, await reader.list_restore_windows(request.policy))
         for manifest in manifests:
             reply.backups.append(
                 _describe_backup(
@@ -141,7 +141,7 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             [row for row in context.meta.view.topology().nodes if row.node != context.node], probe_node, at_once=16
         )
 
-    async def _add_spans(
+    async def _add_windows_and_gaps(
         self, reply: pb.ListBackupsReply, request: pb.ListBackupsRequest, windows: Sequence[Window]
     ) -> None:
         for window in [span for span in windows if span.first < span.last][-LISTED_MAX:]:

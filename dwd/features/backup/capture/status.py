@@ -164,7 +164,7 @@ class BackupWatch:
             scope: await self._compute_digest(scope) for scope in {status.policy.scope for status in compared}
         }
         for status in compared:
-            await self._compare_control(status, self._digests[status.policy.scope][1])
+            await self._record_control_drift(status, self._digests[status.policy.scope][1])
         return Progress.IDLE
 
     async def _compute_digest(self, scope: Scope) -> tuple[ScopeWatcher, bytes]:
@@ -175,7 +175,7 @@ class BackupWatch:
         watcher.forget_deleted()
         return watcher, digest if digest and watcher.control == before else control_digest(to_json(watcher.control))
 
-    async def _compare_control(self, status: Status, digest: bytes) -> None:
+    async def _record_control_drift(self, status: Status, digest: bytes) -> None:
         """Records when the control state was first seen to differ from its backup.
 
         The control state has no changelog from which that time could be read.

@@ -99,7 +99,7 @@ class TreeBuilder:
         if not self._cursor.cut:
             for bucket in () if self._cursor.previous else self._watcher.control.buckets:
                 await self._scan(bucket.name)
-            await self._choose_cut()
+            await self._take_snapshot_point()
         control = await self._writer.repository.load(self._cursor.control)
         buckets = {bucket.name for bucket in from_json(SavedControl, control).buckets}
         for stream in list(self.streams)[self._cursor.shards_done :]:
@@ -132,7 +132,7 @@ class TreeBuilder:
                     await self._draft.add([change.after for change in changes if change.after])
                     await self._advance(replace(self._cursor, scanned=changes[-1].name), len(changes))
 
-    async def _choose_cut(self) -> None:
+    async def _take_snapshot_point(self) -> None:
         await self._watcher.look()
         self._watcher.forget_deleted()
         cut = await self.hold.take_watermark()
@@ -219,7 +219,7 @@ async def repack_tree(writer: Writer, tree: str, spend: Callable[[int], Awaitabl
     blobs.prefer(Tree(pages=old).packs)
     pages = [page if len(page.pack_bytes) == len(page.packs) else await _refresh_packs(writer, page) for page in old]
     sparse = await _find_sparse_packs(writer, pages)
-    blobs.avoid(sparse)
+    blobs.set_excluded_packs(sparse)
     touched = [index for index, page in enumerate(pages) if sparse.intersection(page.packs)]
     window, pacing = RequestWindow(most=REPACKED_AT_ONCE_MAX), asyncio.Lock()
 
@@ -230,7 +230,7 @@ async def repack_tree(writer: Writer, tree: str, spend: Callable[[int], Awaitabl
                     data = await _read_blob(writer, place)
                 except Corrupt:  # it stays in the tree, where a verification of the content finds it
                     sparse.discard(place.pack)
-                    blobs.avoid(sparse)
+                    blobs.set_excluded_packs(sparse)
                 else:
                     await blobs.put(place.blob, data)
                     async with pacing:  # a pause delays all concurrent copies

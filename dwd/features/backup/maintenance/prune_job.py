@@ -100,7 +100,7 @@ class PruneKind:
         await self._wait_for_exclusive_lock(job)
         try:
             pruning = await self._mark_files_to_keep(job, repository, scan)
-            await scan.list_target()
+            await scan.list_and_record_missing()
             await scan.recheck_damaged_files()
             claims = await repo_lock.read_claims(dr, name)
             pending = {segment for segment in claims.pending if scan.would_need_segment(segment.path)}

@@ -100,8 +100,8 @@ class RepoScan:
 
     `findings` maps the path of each missing or damaged file to a message.
 
-    Call `mark` before `list_target`. Writers store a file before they reference it, so the later listing includes every
-    marked file. In the other order, a file that a concurrent backup adds would be reported as missing.
+    Call `mark` before `list_and_record_missing`. Writers store a file before they reference it, so the later listing
+    includes every marked file. In the other order, a file that a concurrent backup adds would be reported as missing.
     """
 
     def __init__(self, repository: Repository, tick: Tick = ignore_tick) -> None:
@@ -119,7 +119,7 @@ class RepoScan:
         """Scans the whole repository in its current state."""
         chain = await self.read_manifests(written)
         await self.mark(chain.manifests, shipped or {})
-        await self.list_target()
+        await self.list_and_record_missing()
         return chain
 
     async def read_manifests(self, written: Mapping[int, str]) -> Chain:
@@ -151,7 +151,7 @@ class RepoScan:
                 folder = archive_folder_path(manifest.policy, end.hold)
                 promised[folder] = max(promised.get(folder, 0), end.stamp)
             await self._mark([manifest], manifest.id)
-            if manifest.number not in ending and not await self._is_ended(manifest):
+            if manifest.number not in ending and not await self._is_archive_pruned(manifest):
                 archives.setdefault(archive_folder_path(manifest.policy, manifest.hold), []).append(manifest)
         self._oldest = [bases[0] for bases in archives.values()]
         for folder, bases in archives.items():
@@ -167,7 +167,7 @@ class RepoScan:
         return entry is not None and any(is_needed_after(entry, base) for base in self._oldest)
 
     async def mark_unfinished(self, files: Iterable[str]) -> None:
-        """Marks the files of unfinished backups and archive uploads as needed. Call it after `list_target`.
+        """Marks the files of unfinished backups and archive uploads as needed. Call it after `list_and_record_missing`.
 
         Damage to these files is ignored, because their writers detect it themselves.
         """
@@ -184,14 +184,14 @@ class RepoScan:
             await self._execute_sql(statement, ((needed, "an unfinished backup") for needed in paths))
 
     async def list_archive(self) -> None:
-        """Lists the `archive/` folder in advance, because it is the slowest part of `list_target`.
+        """Lists the `archive/` folder in advance, because it is the slowest part of `list_and_record_missing`.
 
         Files that are archived after this call never count as unused.
         """
         await self._list_folder("archive/")
         self._archive_listed = True
 
-    async def list_target(self) -> None:
+    async def list_and_record_missing(self) -> None:
         """Lists the target, and records each needed file that is missing."""
         target = self._repository.target
         for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
@@ -243,7 +243,7 @@ class RepoScan:
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
             await self._execute_sql(statement, rows)
 
-    async def _is_ended(self, manifest: Manifest) -> bool:
+    async def _is_archive_pruned(self, manifest: Manifest) -> bool:
         """Returns whether a prune has ended the archive that follows this backup.
 
         The marker file must authenticate, because anyone who can write to the target can create a file of that name.

@@ -58,7 +58,7 @@ class BlobWriter:
         """Prefers these packs from now on when several hold a blob."""
         self._preferred = frozenset(packs)
 
-    def avoid(self, packs: Collection[str]) -> None:
+    def set_excluded_packs(self, packs: Collection[str]) -> None:
         """Counts these packs as absent from now on."""
         self._avoided = frozenset(packs)
 

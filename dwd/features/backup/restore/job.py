@@ -277,7 +277,7 @@ class RestoreKind:
 
     async def _apply_later_key_states(self, source: Source, control: SavedControl, settings: Settings) -> SavedControl:
         """Marks encryption keys as disabled if they were disabled after the recovery point, so they stay disabled."""
-        lacking = {name for name, _ in control.named_keys if settings.is_new(self._dr.meta.view.named_key(name))}
+        lacking = {name for name, _ in control.named_keys if settings.may_configure(self._dr.meta.view.named_key(name))}
         if not lacking:
             return control
         try:
@@ -343,21 +343,21 @@ class RestoreKind:
         """
         dr, settings, name, origin = self._dr, Settings(source), items[0].bucket, items[0].saved.name.bucket
         owner = await source.owner_of(origin)
-        if (row := await self._find(name)) is None and not owner:
+        if (row := await self._find_bucket(name)) is None and not owner:
             settings.notes.append(f"bucket {name} is assigned to {STRAY_OWNER}: its settings were not archived yet")
             stray = SavedBucket(name=origin, owner=STRAY_OWNER, created=source.started, policy=Policy(profile=AUTO))
             await self._execute(job, settings.bucket(stray), settings)
-            row = await self._find(name)
+            row = await self._find_bucket(name)
         if row is None:
             return None
         require_restorable(dr.meta.view, name)
-        settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.is_new(row) else row.owner))
+        settings.require_owner(row, origin, owner or (STRAY_OWNER if settings.may_configure(row) else row.owner))
         if lacking := list(_plan_prerequisites(settings, row, items)):
             await self._execute(job, lacking, settings)
-            row = await self._find(name)
+            row = await self._find_bucket(name)
         return row
 
-    async def _find(self, bucket: str) -> BucketRow | None:
+    async def _find_bucket(self, bucket: str) -> BucketRow | None:
         row = (await self._dr.meta.read(GetBucket(name=bucket), deadline=self._dr.deadline())).bucket
         if row and row.state is BucketState.DELETING:
             raise _make_deleting_error(row)
@@ -392,7 +392,7 @@ def _plan_prerequisites(settings: Settings, row: BucketRow, items: Sequence[Item
         named.add(encryption.named_key)
     for name in sorted(named - {""}):
         yield from settings.named_key(name, Standing.ENABLED)
-    if settings.is_new(row):
+    if settings.may_configure(row):
         locks = not row.object_lock and any(item.content.lock != UNLOCKED for item in items)
         if locks or (row.versioning is Versioning.OFF and any(item.needs_versioning for item in items)):
             yield SetBucketDocument(bucket=row.name, kind=VERSIONING, document=ENABLED, fenced=True)

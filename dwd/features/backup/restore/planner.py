@@ -140,7 +140,7 @@ async def _survey_backup(source: Source) -> _Survey:
         if row := dr.meta.view.bucket(batch[0].bucket):
             if not row.object_lock:
                 survey.unlocked += sum(item.content.lock.forbids_deletion(dr.clock.unix_ms()) for item in items)
-            items = await _compare(
+            items = await _select_items_to_write(
                 source, row, [fit_to_bucket(item, row, source.spec.versions) for item in items], survey
             )
         survey.missing += len(items)
@@ -151,7 +151,7 @@ async def _survey_backup(source: Source) -> _Survey:
     return survey
 
 
-async def _compare(source: Source, row: BucketRow, items: Sequence[Item], survey: _Survey) -> list[Item]:
+async def _select_items_to_write(source: Source, row: BucketRow, items: Sequence[Item], survey: _Survey) -> list[Item]:
     """Returns the items that would be written. Counts in `survey` the keys that have changed since the backup."""
     slots = await source.inspect(row.name, [item.version_lookup for item in items])
     latest = await source.inspect(row.name, [item.latest_lookup for item in items])

@@ -81,7 +81,9 @@ class Settings:
     def plan_commands(self, control: SavedControl) -> Iterator[ControlCommand]:
         for name, status in control.named_keys:
             key = self._view.named_key(name)
-            is_unprotected = self.is_new(key) and not (key and is_in_vault(key.sealed_key)) and not self._spec.drill
+            is_unprotected = (
+                self.may_configure(key) and not (key and is_in_vault(key.sealed_key)) and not self._spec.drill
+            )
             if was_in_vault := name in control.vault_keys and is_unprotected:
                 self.notes.append(
                     f"named key {name} was in Vault and is disabled: see `dwctl keyring vault` and `enable`"
@@ -138,9 +140,9 @@ class Settings:
         """Yields the commands that create a missing named key and give a new key its saved status."""
         row = self._view.named_key(name)
         if row is None:
-            sealed = OpenedKeys(self._dr.ring, purpose=NAMED_PURPOSE).seal(name, new_key())
+            sealed = OpenedKeys(self._dr.ring, purpose=NAMED_PURPOSE).encrypt_key(name, new_key())
             yield CreateNamedKey(name=name, sealed_key=sealed)
-        if self.is_new(row) and status is not Standing.ENABLED:
+        if self.may_configure(row) and status is not Standing.ENABLED:
             yield SetNamedKeyState(name=name, standing=status)
 
     def bucket(self, saved: SavedBucket, *, owner_known: bool = False) -> Iterator[ControlCommand]:
@@ -149,7 +151,7 @@ class Settings:
         row = self._view.bucket(name)
         if row is not None:
             self.require_owner(row, saved.name, saved.owner)
-        if self.is_new(row):
+        if self.may_configure(row):
             policy = replace(saved.policy, profile=self._fit_profile(saved.policy, f"bucket {name}"))
             if self._view.user(saved.owner) is None and not owner_known:
                 self.notes.append(f"user {saved.owner}, the owner of bucket {name}, is created without access keys")
@@ -169,7 +171,9 @@ class Settings:
             yield from self._restore_overrides(name, saved.settings)
         if LIFECYCLE in self._view.documents(name):
             self.notes.append(f"the lifecycle rules of bucket {name} use the original dates of the restored objects")
-        kinds = self._select_kinds(name, dict(saved.documents), new=self.is_new(row), renamed=name != saved.name)
+        kinds = self._select_document_kinds(
+            name, dict(saved.documents), new=self.may_configure(row), renamed=name != saved.name
+        )
         yield from self._restore_documents(name, saved, kinds)
 
     def _restore_documents(self, name: str, saved: SavedBucket, kinds: Iterable[str]) -> Iterator[ControlCommand]:
@@ -187,11 +191,11 @@ class Settings:
 
         An existing bucket that the operator chose as a different destination may have any owner.
         """
-        if row.owner != owner and (row.name == origin or self.is_new(row)):
+        if row.owner != owner and (row.name == origin or self.may_configure(row)):
             message = f"bucket {row.name} now belongs to another user, {row.owner}"
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 
-    def is_new(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
+    def may_configure(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
         """Returns whether the restore may still create or configure this bucket, user or key.
 
         That is true if it is missing (None), or was created during a restore attempt, which may have left it
@@ -199,7 +203,9 @@ class Settings:
         """
         return row is None or self._source.was_running(row.created)
 
-    def _select_kinds(self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool) -> Iterator[str]:
+    def _select_document_kinds(
+        self, name: str, documents: Mapping[str, bytes], *, new: bool, renamed: bool
+    ) -> Iterator[str]:
         if new:
             if self._source.view.manifest.cluster == self._dr.cluster:
                 yield REPLICATION  # first, since it may say that the objects must stay in some regions
@@ -271,7 +277,7 @@ class Settings:
             )
             return
         lacking = self._iam.find_missing_reference(dict(user.iam))
-        if self.is_new(row):
+        if self.may_configure(row):
             yield CreateUser(name=user.name, admin=user.admin)
             if lacking or user.standing is not Standing.ENABLED:
                 yield SetUserState(name=user.name, standing=Standing.DISABLED)
@@ -280,10 +286,10 @@ class Settings:
         if lacking:
             self.notes.append(f"user {user.name} is disabled, without keys or policies: its {lacking} is not restored")
             return
-        if user.iam and self.is_new(row):
+        if user.iam and self.may_configure(row):
             yield ChangeIam(edits=(build_edit(Entity.USER, user.name, dict(user.iam)),))
         for key in user.keys:
-            if self.is_new(self._view.access_key(key.access_key).key):
+            if self.may_configure(self._view.access_key(key.access_key).key):
                 sealed = ring.seal(key.secret, context=access_keys.secret_context(key.access_key))
                 create = CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
                 limits = build_edit(Entity.KEY, key.access_key, dict(key.iam))
@@ -313,7 +319,7 @@ class Settings:
 
     def _has_other_rights(self, user: SavedUser) -> bool:
         row = self._view.user(user.name)
-        if row is None or self.is_new(row):
+        if row is None or self.may_configure(row):
             return False
         own = self._view.iam_attributes(Entity.USER, user.name)
         return (row.admin, row.standing, own) != (user.admin, user.standing, dict(user.iam))

@@ -17,7 +17,7 @@ from dwd.base.settings.proposal import Proposal
 from dwd.base.units import DAY_SECONDS
 from dwd.features.audit.retention.settings import HOT_PERIOD
 from dwd.features.compliance.enforcement.core.catalogue import checks_of
-from dwd.features.compliance.enforcement.core.switches import Switches, is_switch, refusal
+from dwd.features.compliance.enforcement.core.switches import Switches, is_framework_setting, refusal
 from dwd.features.intrusion.core.detectors import Detector
 from dwd.features.intrusion.core.settings import ANSWERS, LIMITS, LOCKOUT_TIME, MONITOR
 from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
@@ -71,7 +71,7 @@ def require_compliant(_context: object, proposal: Proposal) -> None:
 
     Raises InvalidArgument if it enables or disables a framework, and PermissionDenied if it breaks a required bound.
     """
-    if any(map(is_switch, proposal.edits)):
+    if any(map(is_framework_setting, proposal.edits)):
         raise InvalidArgument(
             "settings.switch",
             "compliance frameworks cannot be enabled or disabled through settings",

@@ -87,7 +87,7 @@ class GrantStore:
     async def assign(self, credential: str, person: str, purpose: Purpose | None, *, by: str) -> Holder:
         """Assigns an access key or a token to a person. Raises InvalidArgument, NotFound, Conflict."""
         PERSON.check(person)
-        _require_ordinary(purpose)
+        _reject_emergency_purpose(purpose)
         if not await self._exists(credential):
             hint = "see `dwctl user list` and `dwctl token list`"
             raise NotFound("key.not_found", f"access key or token {credential[:64]!r} not found", hint=hint)
@@ -105,7 +105,7 @@ class GrantStore:
 
         Raises InvalidArgument, NotFound or Busy.
         """
-        _require_ordinary(spec.purpose)
+        _reject_emergency_purpose(spec.purpose)
         grant = await self._build_grant(spec, seconds)
         held = [existing async for _, existing in self.grants.each(f"{grant.bucket}/{grant.person}/")]
         same = (grant.role, grant.purpose, grant.prefix)
@@ -233,7 +233,7 @@ def _end_at(emergency: Grant, now_ms: int) -> Grant:
     return replace(emergency, until_ms=min(emergency.until_ms, now_ms))
 
 
-def _require_ordinary(purpose: Purpose | None) -> None:
+def _reject_emergency_purpose(purpose: Purpose | None) -> None:
     if purpose is Purpose.EMERGENCY:
         hint = "use `dwctl compliance break-glass open`"
         raise InvalidArgument(

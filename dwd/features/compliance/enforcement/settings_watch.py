@@ -26,7 +26,7 @@ from dwd.features.compliance.enforcement.core.baseline import (
     find_changed_keys,
     make_baseline,
 )
-from dwd.features.compliance.enforcement.core.switches import is_switch
+from dwd.features.compliance.enforcement.core.switches import is_framework_setting
 from dwd.features.compliance.enforcement.floors import find_unmet_floors
 from dwd.features.compliance.enforcement.repairs import SettingsRepairs
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
@@ -165,7 +165,7 @@ class SettingsWatch:
         A bucket of the same name that was created after `changed` counts as a different bucket.
         """
         view, (_, scope) = self._meta.view, split_key(key)
-        if scope.bucket and is_switch(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
+        if scope.bucket and is_framework_setting(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:
             return False
         if scope.bucket:
             row = view.bucket(scope.bucket)

@@ -48,7 +48,7 @@ _SOURCES: Mapping[Source, Callable[[FeatureContext], Awaitable[sources.Addition]
     Source.WORKERS: sources.read_worker_facts,
     Source.CONTROL: sources.control,
     Source.GOALS: sources.read_goal_facts,
-    Source.POLICIES: sources.read_policies,
+    Source.POLICIES: sources.read_policy_facts,
 }
 JOBS_MAX = 100
 EVENTS_MAX = 50

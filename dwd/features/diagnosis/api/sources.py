@@ -266,7 +266,7 @@ async def read_goal_facts(context: FeatureContext) -> Addition:
     return lambda facts: replace(facts, missed_goals=tuple(missed))
 
 
-async def read_policies(context: FeatureContext) -> Addition:
+async def read_policy_facts(context: FeatureContext) -> Addition:
     stored = read_stored_policies(context.meta.view)
     absent = {(kind, name): keys async for kind, name, policy in stored if (keys := list_absent_keys(policy.keys))}
     return lambda facts: replace(facts, absent_keys=absent)

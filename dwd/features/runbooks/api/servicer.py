@@ -78,7 +78,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
 
     async def LintRunbook(self, request: pb.RunbookChoice, context: Context) -> pb.RunbookInfo:
         async with self._readers:
-            return await run_in_pool(lint_runbook, self._resolve(request))
+            return await run_in_pool(lint_runbook, self._inline_stored_source(request))
 
     async def RehearseRunbook(self, request: pb.RunbookOrder, context: Context) -> pb.RunbookRun:
         """Simulates the runbook in a dry run, which changes nothing."""
@@ -164,7 +164,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
             await self._record_reply(request, context, replies.SCRIPT, replies.abandon_script), request.job
         )
 
-    def _resolve(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
+    def _inline_stored_source(self, choice: pb.RunbookChoice) -> pb.RunbookChoice:
         """Replaces the name of a stored runbook with its source."""
         source = None if choice.name in shipped() else self._store.read_local_sources().get(choice.name)
         return pb.RunbookChoice(source=source) if source else choice
@@ -176,7 +176,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         return description
 
     async def _prepare_run(self, request: pb.RunbookOrder, actor: Actor) -> tuple[Runbook, Run, dict[str, str]]:
-        source, now = chosen_source(self._resolve(request.runbook)), self._context.clock.unix_ms()
+        source, now = chosen_source(self._inline_stored_source(request.runbook)), self._context.clock.unix_ms()
         runbook = await load(self._runbooks, source)
         require_compatible_syntax(self._runbooks, runbook, {})
         values, secrets = bind_parameters(runbook, dict(request.parameters), dict(request.secrets))
@@ -207,7 +207,7 @@ class RunbooksServicer(runbooks_pb2_grpc.RunbooksServicer):
         text = mask_secrets(word.text, await journal.secrets(job)) if is_script else word.text
         now, starter = runbooks.clock.unix_ms(), record.value.starter
         reply = Reply(by=actor.name, person=actor.person, unix_ms=now, agrees=not word.negative, text=text)
-        entry = await journal.amend(
+        entry = await journal.update_step(
             job,
             word.step or paths[0],
             lambda step: rule(replies.require_attempt(step, word.attempt), starter, actor, reply),

@@ -1,7 +1,7 @@
 """Computes which steps of a runbook run execute next, using only the runbook and the stored record of each step.
 
-There is no program counter. Each call of `Interpreter.next_turn` walks the runbook from the start and skips finished
-steps. Any node that reads the records therefore reaches the same position.
+There is no program counter. Each call of `Interpreter.plan_next_steps` walks the runbook from the start and skips
+finished steps. Any node that reads the records therefore reaches the same position.
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ class Interpreter:
         self._variables = {"params": parameters, "run": {"id": run, "by": by}}
         self._prepared: dict[str, Task] = {}
 
-    def next_turn(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
+    def plan_next_steps(self, entries: Mapping[str, Entry], mode: Mode) -> Turn:
         forward = _Walk(entries, self._prepared, mode)
         failure = forward.visit_sequence(self._runbook.steps, "", {**self._variables, "steps": {}}, self._room) or ""
         if forward.tasks or mode is Mode.REHEARSE or not (failure or mode is Mode.CANCEL):

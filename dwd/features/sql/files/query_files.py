@@ -121,7 +121,7 @@ class QueryFiles:
         logs = self._logs[glob.bucket]
         if any(format_of(info.key) in (Format.PARQUET, None) for info in objects):
             prefixes = logs.take_unsearched_prefixes(glob.prefix)
-            self._count_listed(len(prefixes))
+            self._charge_listed_keys(len(prefixes))
             for key in await self._access.list_first_keys(glob.bucket, prefixes):
                 logs.observe_key(key)
         return tuple(await run_in_steps(self._pin_all(objects, logs)))
@@ -135,7 +135,7 @@ class QueryFiles:
         if offset >= end:
             return b""
         cache_key = pinned.file, pinned.etag, offset, end
-        reader = await self._get_reader(pinned)
+        reader = await self._ensure_reader(pinned)
         cached, pieces = self._recent.get(cache_key), list[Buffer]()
         while offset < end:
             async with self._throttle.take_turn(end - offset, query=self) as allowed:
@@ -152,7 +152,7 @@ class QueryFiles:
                 return [piece async for span in spans for piece in span]
         except (Corrupt, NotFound, Unavailable):  # the object may have been deleted or overwritten
             self._open.pop(pinned, None)
-            await self._get_reader(pinned)
+            await self._ensure_reader(pinned)
             raise
 
     async def _find_one(self, bucket: str, key: str) -> File:
@@ -193,13 +193,13 @@ class QueryFiles:
         matches, logs = _Matches(), self._logs.setdefault(glob.bucket, TableLogs(glob.bucket))
         async with self._access.open_listing(self._requester, glob) as pages, aclosing(pages):
             async for page in pages:
-                self._count_listed(len(page.objects) + len(page.prefixes))
+                self._charge_listed_keys(len(page.objects) + len(page.prefixes))
                 for folder in page.prefixes:
                     logs.observe_folder(folder)
                 await run_in_steps(matches.add_page(glob, page.objects, logs))
         return matches
 
-    def _count_listed(self, keys: int) -> None:
+    def _charge_listed_keys(self, keys: int) -> None:
         self._listed += keys
         if self._listed > LISTED_MAX:
             raise Failure.TOO_MANY_FILES.error(f"the patterns require listing more than {LISTED_MAX:,} keys")
@@ -219,7 +219,7 @@ class QueryFiles:
             raise _too_many_files_error()
         return self._pinned.setdefault(file.path, _Pinned(file=file, etag=info.etag))
 
-    async def _get_reader(self, pinned: _Pinned) -> ObjectReader:
+    async def _ensure_reader(self, pinned: _Pinned) -> ObjectReader:
         async with pinned.judging:
             now = self._clock.monotonic()
             if (cached := self._open.get(pinned)) is not None and now - cached[1] < JUDGED_SECONDS:

@@ -118,7 +118,7 @@ def skeleton_of(text: str, tokens_max: int | None = None) -> Skeleton:
         disguised=versioned > 0 or tight > 1,
         swallows=swallows,
         operands=tuple(islice(_find_operands(text, code), OPERANDS_MAX)),
-        patterns=tuple(islice(_find_patterns(code), OPERANDS_MAX)),
+        patterns=tuple(islice(_find_like_patterns(code), OPERANDS_MAX)),
     )
 
 
@@ -160,7 +160,7 @@ def _find_operands(text: str, code: Sequence[Token]) -> Iterator[str]:
             yield bare[0].rstrip(");")
 
 
-def _find_patterns(code: Sequence[Token]) -> Iterator[str]:
+def _find_like_patterns(code: Sequence[Token]) -> Iterator[str]:
     for before, token in pairwise(code):
         if token.kind is Kind.STRING and before.word in ("like", "ilike"):
             yield _unquote(token).removeprefix("%").removesuffix("%")
@@ -199,7 +199,7 @@ def _fold_comparison(code: Sequence[Token], index: int) -> tuple[str, int] | Non
         return None
     verdict = _classify_comparison(left, sign, right)
     filler = verdict in ("TRUE", "FALSE") and (left.text, right.text) != ("0", "0")
-    return "S = S" if not filler and _is_template(code, index) else verdict, 3
+    return "S = S" if not filler and _is_dashboard_variable(code, index) else verdict, 3
 
 
 def _classify_comparison(left: Token, sign: Token, right: Token) -> str:
@@ -219,7 +219,7 @@ def _classify_comparison(left: Token, sign: Token, right: Token) -> str:
     return "SAME" if holds else "OTHER"
 
 
-def _is_template(code: Sequence[Token], index: int) -> bool:
+def _is_dashboard_variable(code: Sequence[Token], index: int) -> bool:
     """Returns whether a comparison looks like a dashboard's variable substitution.
 
     Examples are (region = '$region' OR '$region' = 'All') and CASE WHEN '$unit' = 'day'.

@@ -154,7 +154,7 @@ class SessionHandler:
             if (left := ends_at - self._context.clock.monotonic()) <= 0:
                 raise Failure.IDLE.error("the session was idle for too long")
             if (frame := self._link.inbox.take_frame(MESSAGE_BYTES_MAX)) is not None:
-                await self._count_steps(1 + len(frame.body) // STEP_BYTES)
+                await self._yield_periodically(1 + len(frame.body) // STEP_BYTES)
                 return frame
             if self._leaving and self._answered and not self._runs and not len(self._link.inbox):
                 raise shutting_down_error()
@@ -168,7 +168,7 @@ class SessionHandler:
             except StopIteration:
                 return
             reply = None
-            await self._count_steps(1)
+            await self._yield_periodically(1)
             if isinstance(step, bytes):
                 await self._require_credential()  # a portal may hold rows of a query that has already ended
                 await self._link.send(step)
@@ -218,7 +218,7 @@ class SessionHandler:
         self._expires_unix_ms = identity.expires_unix_ms
         return identity.requester
 
-    async def _count_steps(self, steps: int) -> None:
+    async def _yield_periodically(self, steps: int) -> None:
         self._steps += steps
         if self._steps >= STEPS_A_TURN:
             self._steps = 0

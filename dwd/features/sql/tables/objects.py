@@ -78,9 +78,9 @@ class ObjectScan:
         for bucket in await self._list_buckets():
             cases = [case for case in self._scan.filter if ranges_contain(case.get("bucket", ALL), bucket)]
             for keys in merge_ranges(key_range for case in cases for key_range in _get_key_ranges(case)):
-                query: ScanObjects | None = await self._admit_range(bucket, keys)
+                query: ScanObjects | None = await self._start_range_scan(bucket, keys)
                 name = (self._scan.table, bucket, keys.prefix, *self._scan.columns)
-                self._access.register_access(name, partial(self._admit_range, bucket, keys))
+                self._access.register_access(name, partial(self._start_range_scan, bucket, keys))
                 while query is not None:
                     page, query = await self._read_page(query, keys.prefix)
                     if page.rows:
@@ -97,7 +97,7 @@ class ObjectScan:
         wanted = self._scan.ranges("bucket")
         return sorted(name for name in names if ranges_contain(wanted, name))
 
-    async def _admit_range(self, bucket: str, keys: Range) -> ScanObjects:
+    async def _start_range_scan(self, bucket: str, keys: Range) -> ScanObjects:
         """Authorizes the scan of a key range, and returns the metadata query for its first page.
 
         It checks permission to list the range's whole prefix, and each further permission that the columns need.

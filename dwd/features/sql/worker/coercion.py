@@ -19,7 +19,7 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.statements import Dialect, Value
 from dwd.features.sql.guard.checked import Checked, Node
-from dwd.features.sql.worker.syntax.expressions import call, digits_of, operands
+from dwd.features.sql.worker.syntax.expressions import call, get_precision_and_scale, operands
 from dwd.features.sql.worker.syntax.inference import INTEGERS, TypedTree
 
 DIGITS_MAX = 38
@@ -72,7 +72,7 @@ def _preserve_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> V
     decimals, exact = _count_decimals(value), value
     for kind, node in uses:
         element = kind.rstrip("[]")
-        width, scale = digits_of(element)
+        width, scale = get_precision_and_scale(element)
         if (width or element in INTEGERS) and decimals > scale:
             is_too_wide = width - scale + decimals > DIGITS_MAX and not _is_comparison(node)
             stays_text = isinstance(value, str) and (not NUMBER.fullmatch(value) or _is_also_text(uses))

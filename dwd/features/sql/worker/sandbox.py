@@ -67,7 +67,7 @@ def isolate_network() -> bool:
     return os.waitpid(child, 0)[1] == 0 and _try_step(_unshare_network_rootless)
 
 
-def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
+def confine_process(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
     """Confines this process to `directory`, which becomes its working directory, and to `descriptors`."""
     template = os.getppid()
     os.setpgid(0, 0)
@@ -80,7 +80,7 @@ def enter(directory: Path, descriptors: Collection[int], *, low_priority: bool) 
         **({Protection.LOW_PRIORITY: _lower_priority} if low_priority else {}),
         Protection.FIRST_TO_KILL: lambda: Path("/proc/self/oom_score_adj").write_bytes(b"1000"),
         Protection.EMPTY_ROOT: lambda: os.chroot("."),
-        Protection.OWN_USER: _become_own_user,
+        Protection.OWN_USER: _switch_to_unique_uid,
         Protection.NO_NEW_PRIVILEGES: _drop_privileges,
         Protection.LANDLOCK: landlock.confine_to_working_directory,
         Protection.NO_FORKS: forbid_forks,
@@ -155,7 +155,7 @@ def _lower_priority() -> None:
     os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
-def _become_own_user() -> None:
+def _switch_to_unique_uid() -> None:
     """Switches to a Unix user ID that is unique to this worker. Requires root.
 
     If a container provides too few user IDs for that, it switches to the user `nobody`.

@@ -79,7 +79,9 @@ class Template:
     def _run_worker(self, number: int, descriptors: list[int]) -> NoReturn:
         try:
             self._control.close()
-            protections = sandbox.enter(self._directory / str(number), descriptors, low_priority=self._low_priority)
+            protections = sandbox.confine_process(
+                self._directory / str(number), descriptors, low_priority=self._low_priority
+            )
             line, *lanes = (socket.socket(fileno=descriptor) for descriptor in descriptors)
             self._state.daemon.attach(line, lanes)
             serve_one_query(self._state, frozenset(protections | self._protections))

@@ -73,7 +73,7 @@ class PodApi:
             raise _make_unreachable_error(describe_http_failure(error, CALL_SECONDS)) from None
         if status >= 300:
             raise _translate_error(status, resource, name, document)
-        if not _is_result(document, method, name):
+        if not _is_success_response(document, method, name):
             raise _make_unreachable_error("its response is invalid")
         return document
 
@@ -103,7 +103,7 @@ async def _read_document(answer: aiohttp.ClientResponse) -> Document:
     return {}
 
 
-def _is_result(document: Document, method: str, name: str) -> bool:
+def _is_success_response(document: Document, method: str, name: str) -> bool:
     """Returns whether the response shows success: the named object or, for a deletion, a Status."""
     match document:
         case {"kind": "Status", "status": "Success"}:

@@ -243,7 +243,7 @@ class WorkingCopy:
         """
         with _translate_errors(f"applying {migration} to {self._store}"):
             origin = f"{migration.checksum} {to_format} {self._checkpoint_and_fingerprint()}"
-            if not self._has_origin(origin):
+            if not self._matches_fingerprint(origin):
                 self._create_copy(origin, way)
             with closing(_connect(self._path, self._vfs)) as copy:
                 while way.batches is not None and _apply_batch(copy, way.batches):
@@ -288,7 +288,7 @@ class WorkingCopy:
         stat = self._store.stat()
         return f"{stat.st_ino} {stat.st_size} {stat.st_mtime_ns}"
 
-    def _has_origin(self, origin: str) -> bool:
+    def _matches_fingerprint(self, origin: str) -> bool:
         with suppress(apsw.Error), closing(_connect(self._path, self._vfs)) as copy:
             return bool(copy.execute("SELECT origin FROM migrating").get == origin)
         return False

@@ -105,7 +105,7 @@ class RegionAgent:
                 f"{unknown[0][:40]!r} cannot be waived", f"checks that can be waived: {', '.join(sorted(WAIVABLE))}"
             )
         release, _ = str(Release.parse(target)), self._get_own_region()
-        return await self._change(
+        return await self._update_consent(
             lambda old: replace(old, target=release, by=by, waivable=tuple(sorted(set(waivable))))
         )
 
@@ -114,7 +114,7 @@ class RegionAgent:
 
         An upgrade that is already running inside this region continues.
         """
-        return await self._change(claims.withdraw_consent)
+        return await self._update_consent(claims.withdraw_consent)
 
     async def check_region_versions(self, versions: PreflightResult, target: Release) -> PreflightResult:
         """Extends the pre-flight result `versions` with a check of the other regions' releases.
@@ -200,7 +200,9 @@ class RegionAgent:
 
     async def _release_claim(self, asker: Region, request: DismissRegion) -> RegionProgress:
         upgraded = _get_phase_for_target(await self._upgrades.newest(), request.warrant.target) in UPGRADED
-        await self._change(lambda old: claims.release_claim(old, request.warrant, asker=asker, upgraded=upgraded))
+        await self._update_consent(
+            lambda old: claims.release_claim(old, request.warrant, asker=asker, upgraded=upgraded)
+        )
         return RegionProgress()
 
     async def _read_claimant(self, _asker: Region, _request: AskClaimant) -> Claimant:
@@ -221,7 +223,7 @@ class RegionAgent:
                 claim=claim if percent is None else claims.with_traffic_weight(claim, percent, self._clock.unix_ms()),
             )
 
-        return cast("Claim", (await self._change(change)).claim)
+        return cast("Claim", (await self._update_consent(change)).claim)
 
     async def _read_progress(self, claim: Claim) -> RegionProgress:
         # Jobs are read first: one that ends between the two reads has left its upgrade behind.
@@ -236,7 +238,7 @@ class RegionAgent:
             rolls=any(row.kind in {ROLL, ROLLBACK, FINALIZE} for row in live.jobs),
         )
 
-    async def _change(self, change: Callable[[Consent], Consent]) -> Consent:
+    async def _update_consent(self, change: Callable[[Consent], Consent]) -> Consent:
         """Updates the consent record. Skips the write if nothing changed, because jobs poll every few seconds."""
 
         async def attempt() -> Consent:

@@ -167,7 +167,7 @@ class _RolloutRun:
                     return f"the clients of {leg.region} are moving to other regions"
                 return await self._save_stage(leg, stage=RegionStage.UPGRADING, percent=0)
             case RegionStage.UPGRADING:
-                return await self._upgrade(leg, progress)
+                return await self._start_or_poll_upgrade(leg, progress)
             case RegionStage.RETURNING:
                 return await self._ramp_up(leg, progress)
             case RegionStage.DONE | RegionStage.FAILED:
@@ -192,14 +192,14 @@ class _RolloutRun:
         )
 
     async def _find_drain_blocker(self, name: str) -> str:
-        region, others = await self._find_alternatives(name)
+        region, others = await self._find_takeover_regions(name)
         if not others:
             return f"no other region can serve the clients of {name}; see `dwctl region health`"
         if all([await self._is_claimed_by_another(other) for other in others]):
             return f"another upgrade has claimed all regions that could serve the clients of {name}"
         return await self._describe_lag(region, others)
 
-    async def _upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
+    async def _start_or_poll_upgrade(self, leg: RegionStep, progress: RegionProgress) -> str:
         if not progress.phase and not progress.rolls:
             await self._send_with_retryable_refusal(
                 leg.region, RollRegion(warrant=self._warrant, arguments=self._spec.roll)
@@ -216,7 +216,7 @@ class _RolloutRun:
         hold_ms, gates = 1000 * self._spec.hold_seconds, self._spec.gates
         lag = ""
         if advance_ramp(leg, progress, hold_ms=hold_ms, gates=gates, in_step=True).percent > leg.percent:
-            region, others = await self._find_alternatives(leg.region)
+            region, others = await self._find_takeover_regions(leg.region)
             for other in others:
                 lag = lag or await self._describe_lag(other, [region])
 
@@ -260,7 +260,7 @@ class _RolloutRun:
             else ""
         )
 
-    async def _find_alternatives(self, name: str) -> tuple[Region, list[Region]]:
+    async def _find_takeover_regions(self, name: str) -> tuple[Region, list[Region]]:
         matrix = await self._failover.read_health_matrix()
         region = matrix.federation.charter.region_by_name(name)
         return region, list_takeover_regions(matrix, region)

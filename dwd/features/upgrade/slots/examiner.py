@@ -76,7 +76,7 @@ class Examiner:
         series = next(known, Series(name=release.series, follows="", version=0))
         try:
             async with asyncio.timeout(self._seconds), self._turn:
-                fitness = await self._run_cached(slot)
+                fitness = await self._run_checks_cached(slot)
             series, faults = fitness.series, list(fitness.faults)
         except _NoAnswer as error:
             faults = [str(error)]
@@ -87,7 +87,7 @@ class Examiner:
         faults = [*map(str, self._own_faults()), *faults]
         return Fitness(series=series, faults=tuple(fault[:FAULT_CHARACTERS_MAX] for fault in faults[:FAULTS_MAX]))
 
-    async def _run_cached(self, slot: Slot) -> Fitness:
+    async def _run_checks_cached(self, slot: Slot) -> Fitness:
         """Checks the release that is installed in `slot`, unless a successful result is cached.
 
         The cache key is computed before the check, so that a change during the check invalidates the result.
@@ -98,13 +98,13 @@ class Examiner:
         if passed is not None and passed.grounds == cache_key and self._clock.monotonic() < passed.until:
             return passed.fitness
         self._passed = None
-        if not (fitness := await self._run(slot)).faults:
+        if not (fitness := await self._run_release_checks(slot)).faults:
             self._passed = _Passed(
                 fitness=fitness, grounds=cache_key, until=self._clock.monotonic() + REMEMBERED_SECONDS
             )
         return fitness
 
-    async def _run(self, slot: Slot) -> Fitness:
+    async def _run_release_checks(self, slot: Slot) -> Fitness:
         if slot.release.series == SERIES[0].name:  # it has no `examine`
             return Fitness(
                 series=SERIES[0], faults=_parse_faults(await _run_command(slot, "check-config", *self._options))

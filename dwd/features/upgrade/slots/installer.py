@@ -76,7 +76,7 @@ def install(
     return InstallResult(slot=slot, changed=True)
 
 
-def adopt(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
+def link_environment(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
     """Installs an existing virtual environment as a slot, by linking to it. No signature is needed, because whoever can
     write the release directory can also add a trusted key.
 

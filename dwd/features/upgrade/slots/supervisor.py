@@ -122,10 +122,10 @@ class Supervisor:
                 watchers.spawn(successor.ended(), name="end").add_done_callback(lambda _: self._news.set())
             return None
         if daemon.exit_code is not None:
-            await self._count_crash(daemon, describe_exit(daemon.exit_code))
+            await self._handle_crash(daemon, describe_exit(daemon.exit_code))
             return None
         if daemon.ready_at is None:
-            return self._check_readiness(daemon)
+            return self._enforce_ready_deadline(daemon)
         return await self._check_health(daemon, daemon.ready_at)
 
     async def _sleep_until(self, until: float) -> None:
@@ -145,7 +145,7 @@ class Supervisor:
             if release != self._active_release:
                 return None
             if failure:
-                self._count_failed_load(failure)
+                self._handle_failed_load(failure)
                 return None
             successor.leave_standby()
             self._daemon = successor
@@ -168,14 +168,14 @@ class Supervisor:
             return str(error)
         return describe_exit(successor.exit_code or 0)
 
-    def _count_failed_load(self, how: str) -> None:
+    def _handle_failed_load(self, how: str) -> None:
         _log.error("daemon failed to load", release=self._activation.release, how=how)
         if self._activation.standing is ActivationStatus.PROBATION:
             self._save_activation(stints.fall_back_to_previous(self._activation, f"failed to load: {how}"))
         else:
             self._schedule_restart(how)
 
-    async def _count_crash(self, daemon: DaemonProcess, how: str) -> None:
+    async def _handle_crash(self, daemon: DaemonProcess, how: str) -> None:
         _log.error("daemon exited unexpectedly", release=self._activation.release, how=how)
         if self._clock.monotonic() - daemon.began_at >= STEADY_SECONDS:
             self._pause_seconds = 0.0
@@ -188,7 +188,7 @@ class Supervisor:
         self._report_status(f"{self._activation.release} ended with {how}; restarting in {self._pause_seconds:g} s")
         self._save_activation(stints.record_crash(self._activation, how))
 
-    def _check_readiness(self, daemon: DaemonProcess) -> float | None:
+    def _enforce_ready_deadline(self, daemon: DaemonProcess) -> float | None:
         """Falls back to the previous release if a new release misses its readiness deadline.
 
         A release that has been ready before has no deadline, and may wait for its cluster forever. Returns the next
@@ -207,7 +207,7 @@ class Supervisor:
         now, timeouts = self._clock.monotonic(), self._patience
         silent_at = daemon.heard_at + timeouts.watchdog_seconds if timeouts.watchdog_seconds else math.inf
         if now >= silent_at:
-            await self._count_crash(daemon, f"no heartbeat for {timeouts.watchdog_seconds:g} s")
+            await self._handle_crash(daemon, f"no heartbeat for {timeouts.watchdog_seconds:g} s")
             return None
         self._report_status(f"{daemon.slot.release}: {daemon.status}")
         self._save_activation(

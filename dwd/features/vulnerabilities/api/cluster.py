@@ -82,7 +82,7 @@ class ClusterScans:
         scans += [NodeScan(node=name, verdict=ScanOutcome.UNKNOWN, doubts=(why,)) for name, why in silent.items()]
         return tuple(sorted(scans, key=lambda scan: natural_sort_key(scan.node)))
 
-    async def collect_evidence(self) -> dict[str, bytes]:
+    async def collect_sbom_and_scans(self) -> dict[str, bytes]:
         """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
         inventory, scans = await asyncio.gather(self.collect_inventory(), self.collect_last_scans())
         sbom, now = await lazy.load("dwd.features.vulnerabilities.core.sbom:sbom"), self._clock.unix_ms()

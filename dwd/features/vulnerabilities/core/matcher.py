@@ -69,7 +69,7 @@ def evaluate_components(
     if doubts:
         present = {(component.subject, component.version): component for component in components}
         for previous in earlier:
-            if not _is_among(previous, matches) and (
+            if not _has_same_vulnerability(previous, matches) and (
                 still := present.get((previous.component.subject, previous.component.version))
             ):
                 matches.append(replace(previous, component=still))
@@ -77,7 +77,7 @@ def evaluate_components(
     findings = [
         replace(
             _apply_policy(finding, fail_on, active_ignores),
-            is_new=before is not None and not _is_among(finding, earlier),
+            is_new=before is not None and not _has_same_vulnerability(finding, earlier),
         )
         for finding in matches
     ]
@@ -89,10 +89,13 @@ def evaluate_components(
         fail_on=fail_on,
         components=tuple(components),
         findings=tuple(findings),
-        gone=() if doubts else tuple(finding for finding in earlier if not _is_among(finding, findings)),
+        gone=() if doubts else tuple(finding for finding in earlier if not _has_same_vulnerability(finding, findings)),
         sources=knowledge.sources,
         doubts=doubts,
-        notes=(*_describe_ignores(ignores, findings, today, is_complete=not doubts), *_describe_unlisted(components)),
+        notes=(
+            *_describe_stale_ignores(ignores, findings, today, is_complete=not doubts),
+            *_describe_unchecked_libs(components),
+        ),
         newest_database_unix_ms=newest,
     )
 
@@ -131,7 +134,7 @@ def _group_by_aliases(advisories: Iterable[Advisory]) -> list[tuple[set[str], li
     return groups
 
 
-def _is_among(finding: Vulnerability, others: Iterable[Vulnerability]) -> bool:
+def _has_same_vulnerability(finding: Vulnerability, others: Iterable[Vulnerability]) -> bool:
     """Returns whether `others` has the same vulnerability in any version of the component.
 
     Versions are ignored so that an update without the fix neither adds nor resolves a finding.
@@ -150,12 +153,12 @@ def _apply_policy(finding: Vulnerability, fail_on: Severity, ignores: Iterable[I
     return replace(finding, ignored=ignored, fails=not ignored and finding.meets_severity(fail_on))
 
 
-def _describe_unlisted(components: Iterable[Component]) -> Iterator[str]:
+def _describe_unchecked_libs(components: Iterable[Component]) -> Iterator[str]:
     if carriers := sorted(_OPAQUE.intersection(component.name for component in components)):
         yield f"the native libraries inside {', '.join(carriers)} were not checked, only the packages themselves"
 
 
-def _describe_ignores(
+def _describe_stale_ignores(
     ignores: Iterable[Ignore], findings: Sequence[Vulnerability], today: date, *, is_complete: bool
 ) -> Iterator[str]:
     for ignore in ignores:

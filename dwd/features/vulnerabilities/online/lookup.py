@@ -37,7 +37,7 @@ class Online:
 async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
     """Fetches the components' advisories from OSV, the package index and NVD."""
     retry_policy = online.patience
-    packages = [component for component in components if not component.cpe and _is_pin(component)]
+    packages = [component for component in components if not component.cpe and _has_valid_name_version(component)]
     products, nvd = {component.cpe for component in components if component.cpe}, Nvd(online.nvd_url, retry_policy)
 
     async def query_osv() -> list[Advisory]:
@@ -58,7 +58,7 @@ async def ask(online: Online, components: Sequence[Component]) -> AdvisorySet:
     return known + await _query_source("NVD", partial(nvd.fetch_product_advisories, products)) if products else known
 
 
-def _is_pin(package: Component) -> bool:
+def _has_valid_name_version(package: Component) -> bool:
     """Returns whether the package's name and version are valid, so that pip cannot mistake them for an option."""
     with suppress(InvalidName):
         return bool(

@@ -53,7 +53,7 @@ def apply(tx: Tx, command: TrailCommand, at: At) -> Receipt:
             existed = not _append(tx, chain, command, at)
         case CutRoot():
             if command.through > chain.row.cut:
-                chain.create_root()
+                chain.create_merkle_root()
         case SignRoot():
             _store_signature(tx, chain, command)
         case TrimTrail():
@@ -79,7 +79,7 @@ class _Chain:
         """Appends one chunk of events, and extends the hash chain."""
         row = self.row
         if self._tree.size + len(acts) > ROOT_RECORDS_MAX or _get_hour_number(stamp) != _get_hour_number(row.stamp):
-            self.create_root()
+            self.create_merkle_root()
         self._tx.run(
             "INSERT INTO chunks VALUES (?, ?, ?, ?, ?)", (row.last + 1, stamp, node, row.hash, join_events(acts))
         )
@@ -100,7 +100,7 @@ class _Chain:
         span.earliest_ms, span.latest_ms = min(span.earliest_ms, *times), max(span.latest_ms, *times)
         span.terms += b"".join([term for term in terms if term not in span.terms])
 
-    def create_root(self) -> None:
+    def create_merkle_root(self) -> None:
         """Creates a Merkle root over the records that no root covers yet. Does nothing if there are no such records."""
         row, number = self.row, count_roots(self._tx) + 1
         if row.last == row.cut:

@@ -123,7 +123,7 @@ def delete_tokens_of(control: Control, user: str) -> None:
         control.touched.add(Part.API_TOKENS)
 
 
-def end_sign_on(control: Control, provider: str) -> None:
+def disable_sso_provider(control: Control, provider: str) -> None:
     """Disables single sign-on through a provider, and revokes all tokens that were issued through it."""
     prefix = f"{SINGLE_SIGN_ON}{provider}/"
     control.tx.run("UPDATE api_tokens SET standing = ? WHERE instr(created_by, ?) = 1", (Standing.DISABLED, prefix))

@@ -159,7 +159,7 @@ def _apply_to_nodes(control: Control, command: _NodeCommand, at: At) -> Receipt:
         case commands.SetDeviceState():
             return nodes.set_device_state(control, command, at)
         case commands.ReturnDevice():
-            return nodes.return_device(control, command, at)
+            return nodes.reactivate_device(control, command, at)
         case commands.SetDeviceDraining():
             return nodes.set_device_draining(control, command, at)
         case _:

@@ -238,7 +238,7 @@ def set_device_draining(control: Control, command: SetDeviceDraining, at: At) ->
     return Receipt(index=at.index, stamp=at.stamp, existed=True)
 
 
-def return_device(control: Control, command: ReturnDevice, at: At) -> Receipt:
+def reactivate_device(control: Control, command: ReturnDevice, at: At) -> Receipt:
     _require_node(control, command.node)
     owner, state = _require_device(control, command.device)
     if owner == command.node and state not in FINAL_STATES:

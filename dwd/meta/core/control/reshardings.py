@@ -73,7 +73,7 @@ def apply(control: Control, command: commands.MapCommand, at: At) -> Receipt:
             case commands.NoteResharding():
                 _store_resharding(control, replace(resharding, born=tuple(sorted({*resharding.born, command.node}))))
             case commands.PublishResharding():
-                _publish(control, resharding)
+                _switch_map_to_children(control, resharding)
             case commands.EndResharding():
                 _delete_resharding(control, resharding)
             case _:
@@ -117,7 +117,7 @@ def _require_idle_shard_range(present: ShardMap, group: GroupId) -> tuple[bytes,
     return span
 
 
-def _publish(control: Control, resharding: Resharding) -> None:
+def _switch_map_to_children(control: Control, resharding: Resharding) -> None:
     """Replaces the parents with the children in the shard map.
 
     The children inherit the membership settings of the first parent.

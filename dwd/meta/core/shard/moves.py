@@ -19,13 +19,13 @@ from dwd.meta.core.tx import At
 
 def apply(shard: Shard, command: ClassCommand, at: At) -> Receipt:
     return (
-        _move_versions(shard, command, at)
+        _transition_versions(shard, command, at)
         if isinstance(command, MoveVersions)
         else _finish_transitions(shard, command, at)
     )
 
 
-def _move_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
+def _transition_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt:
     if len(command.versions) > MOVED_MAX or not command.storage_class:
         raise InvalidArgument("meta.limit", f"at most {MOVED_MAX} versions move to a class at a time")
     classes.check(shard.tx, command.storage_class)

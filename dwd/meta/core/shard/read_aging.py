@@ -129,13 +129,13 @@ def _scan_versions(reader: Reader, query: AgedVersions) -> AgedAnswer:
             size += objects.listing_entry_size(row)
         newer.count_version(row[_STAMP], marker=bool(row[_MARKER]))
         if len(aged) == limit or size > PAGE_BYTES_MAX:
-            return _truncate_page(aged, scanned + 1, newer)
+            return _build_truncated_page(aged, scanned + 1, newer)
     if len(rows) == VERSIONS_SCANNED:
-        return _truncate_page(aged, len(rows), newer)
+        return _build_truncated_page(aged, len(rows), newer)
     return AgedAnswer(versions=tuple(aged), scanned=len(rows), more=False)
 
 
-def _truncate_page(aged: list[AgedVersion], scanned: int, front: _NewerVersions) -> AgedAnswer:
+def _build_truncated_page(aged: list[AgedVersion], scanned: int, front: _NewerVersions) -> AgedAnswer:
     """Builds a truncated page that ends with the last version that `front` counted."""
     return AgedAnswer(
         versions=tuple(aged), scanned=scanned, more=True, next_key=front.key.decode(), next_stamp=front.stamp

@@ -65,7 +65,7 @@ class GrpcGossip:
     @asynccontextmanager
     async def _open_channel(self, node: NodeId | None, address: str) -> AsyncIterator[grpc.aio.Channel]:
         """Yields the cached channel if it leads to `address`, or else a temporary one."""
-        if node is not None and self._channels.find_address(node) == address:
+        if node is not None and self._channels.leads_to(node) == address:
             yield self._channels.to(node)
             return
         async with self._channels.once(address, node) as channel:

@@ -149,7 +149,7 @@ class BulkDialer:
         return _BulkSocket(carrier, GrpcStream(call))
 
     def _resolve_bulk_address(self, node: NodeId, port: int) -> tuple[str, int]:
-        address = self._channels.find_address(node)
+        address = self._channels.leads_to(node)
         if address is None:
             raise Unavailable("bulk.no_address", "the node's address is no longer known")
         return address.rpartition(":")[0].strip("[]"), port

@@ -122,7 +122,7 @@ class OneWaySender(Generic[P, Message]):
                     await self._close_gracefully(carrier, reading)
                     return True
                 else:
-                    await watch.write(carrier, self._pop_bundle())
+                    await watch.write(carrier, self._pop_batch())
                     if seconds := self._pause():
                         await asyncio.sleep(seconds)
             return self._moved()
@@ -156,7 +156,7 @@ class OneWaySender(Generic[P, Message]):
                 await carrier.finish()
                 _ = await asyncio.wait({reading})
 
-    def _pop_bundle(self) -> Message:
+    def _pop_batch(self) -> Message:
         outbox = self._outbox
         self._send_forced = False
         items: list[P] = []

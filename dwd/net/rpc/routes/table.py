@@ -155,7 +155,7 @@ class Routes:
 
     def schedule_probe(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
         """Schedules a test of the route to a node. `suddenly` shortens the backoff since the last test."""
-        if node != self._own and self.channels.find_address(node) is not None:
+        if node != self._own and self.channels.leads_to(node) is not None:
             peer = self._ensure_watched(node)
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
             peer.woken.set()
@@ -183,7 +183,7 @@ class Routes:
         return peer
 
     async def _monitor_peer(self, node: NodeId, peer: _Peer) -> None:
-        while self.channels.find_address(node) is not None:
+        while self.channels.leads_to(node) is not None:
             peer.woken.clear()
             pause = backoff.exponential(peer.failures, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
             left = peer.tested_at + (HEAD_START_SECONDS if peer.is_urgent else pause) - self._clock.monotonic()
@@ -207,7 +207,7 @@ class Routes:
         """Probes the direct route while `tunnel` is in use, switches back once it works, and closes the tunnel."""
         successes = 0
         try:
-            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.find_address(node) is not None:
+            while peer.tunnel is tunnel and successes < RETURN_TESTS and self.channels.leads_to(node) is not None:
                 await asyncio.sleep(RETURN_SECONDS)
                 successes = successes + 1 if await self._probe_route(node, DIRECT) else 0
             if peer.tunnel is tunnel:

@@ -58,7 +58,7 @@ class Child(ChildProcess):
         self._is_woken = True
         return b""
 
-    async def query_pins(self, query: PinQuery) -> PinAnswer:
+    async def ask_pins(self, query: PinQuery) -> PinAnswer:
         """Asks the worker which blocks its downloads still need.
 
         A worker that has not started, or has exited, needs none. Raises DwError if the worker does not respond.
@@ -109,7 +109,7 @@ async def start_child(
             process = spawn(stack, ["dwd.node.gateway_workers"], build, *inherited, config.rounds)
         metrics = IncrementMerger(gateway_worker=config.number)
         stack.callback(metrics.close)
-        _ = tasks.spawn((rounds or RoundServer(handler.read_round, clock, tasks)).serve(reads), name="reads")
+        _ = tasks.spawn((rounds or RoundServer(handler.run_read_index, clock, tasks)).serve(reads), name="reads")
         child = Child(
             process,
             IpcClient(heartbeats, clock, tasks),
@@ -121,6 +121,6 @@ async def start_child(
         )
         handlers = {**handler.handlers(tasks), Verb.WAKE: child.wake}
         _ = tasks.spawn(serve_ipc_calls(calls, handlers, clock, tasks), name="calls")
-        handler.pins.workers.add(child.query_pins)
-        stack.callback(handler.pins.workers.discard, child.query_pins)
+        handler.pins.workers.add(child.ask_pins)
+        stack.callback(handler.pins.workers.discard, child.ask_pins)
         yield child

@@ -45,7 +45,7 @@ class ForwardedRequests:
     def handlers(self) -> Handlers:
         return {
             Verb.KEEP_RATE: self._check_rate,
-            Verb.PASS_ON: self._begin,
+            Verb.PASS_ON: self._start_request,
             Verb.NEXT: self._get_next_step,
             Verb.FEED: self._receive_body_piece,
             Verb.BREAK_BODY: self._receive_body_error,
@@ -55,7 +55,7 @@ class ForwardedRequests:
     async def _check_rate(self, call: IpcCall) -> bytes:
         return await answer_rate_checks(call.payload, self._server.keep_rate)
 
-    async def _begin(self, call: IpcCall) -> bytes:
+    async def _start_request(self, call: IpcCall) -> bytes:
         request, passed = _Request(), Forwarded.decode(call.payload)
         _PASSED.add(1, operation=passed.record.operation)
         task = self._tasks.spawn(request.run(self._server, passed), name="passed on")

@@ -70,7 +70,7 @@ class WorkerPool:
             counters, build = self._open_counters(stack), await asyncio.to_thread(compute_build_id)
             heartbeats = await stack.enter_async_context(Tasks("pulses", log_if_bug))
             tasks = await stack.enter_async_context(Tasks("seats", lambda _name, error: node_context.on_fatal(error)))
-            rounds = RoundServer(handler.read_round, node_context.clock, heartbeats)
+            rounds = RoundServer(handler.run_read_index, node_context.clock, heartbeats)
             for number in range(1, limits.workers + 1):
                 own = sockets[number - 1 :: limits.workers]
                 start = partial(
@@ -101,7 +101,7 @@ class WorkerPool:
                 _ = await asyncio.wait(runs)
 
     def _audit_crash(self, number: int) -> None:
-        self._metadata.audit_log.note(make_worker_crash_event(self._context.clock.unix_ms(), number))
+        self._metadata.trail.note(make_worker_crash_event(self._context.clock.unix_ms(), number))
 
     def _open_counters(self, stack: AsyncExitStack) -> ChangeCounters:
         counters, databases = ChangeCounters(), self._metadata.databases

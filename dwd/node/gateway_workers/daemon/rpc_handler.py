@@ -52,7 +52,7 @@ class WorkerRpcHandler:
     def handlers(self, tasks: Tasks) -> Handlers:
         """Returns the call handlers for one worker. `tasks` must be closed when that worker exits."""
         return {
-            Verb.READ_ROUND: self.read_round,
+            Verb.READ_ROUND: self.run_read_index,
             Verb.PROPOSE: self._propose,
             Verb.ANSWER: self._run_query,
             Verb.CONFIRM: self._confirm_freshness,
@@ -73,7 +73,7 @@ class WorkerRpcHandler:
             addresses={
                 node: route
                 for node in network.membership.get_committed_addresses()
-                if (route := network.channels.find_address(node))
+                if (route := network.channels.leads_to(node))
             },
             groups={group: (databases.generation_number(group), databases.version(group)) for group in sound},
             objectives=self._server.meter.objectives,
@@ -100,7 +100,7 @@ class WorkerRpcHandler:
         for request in decode_finished(found.requests):
             self._middleware.finish(request)
 
-    async def read_round(self, call: IpcCall) -> bytes:
+    async def run_read_index(self, call: IpcCall) -> bytes:
         group = self._require_group(call)
         index = await self._host.read_index(group, deadline=call.deadline)
         return ROUND.pack(index, self._databases.generation_number(group))

@@ -101,7 +101,7 @@ class Gateway:
         self._listener_state = ListenerState(process.identity.node_id, self._meta.view.topology_or_none)
         self._tally = IncrementTracker()
         self._forwarder = Forwarder(line, tasks, self._can_handle_locally)
-        self._middleware = WorkerMiddleware(line, tasks, self._is_checked)
+        self._middleware = WorkerMiddleware(line, tasks, self._needs_daemon_check)
         self._accepting = self._leaving = False
         self._idle_heartbeats = 0
 
@@ -181,7 +181,7 @@ class Gateway:
         knows_suspects = self._counters.suspects_generation == self._news.suspects_generation
         return knows_suspects and self._triage.can_handle_locally(head, operation)
 
-    def _is_checked(self, request: Request) -> bool:
+    def _needs_daemon_check(self, request: Request) -> bool:
         return self._triage.needs_daemon_check(request.bucket, request.effect)
 
     async def _heartbeat(self, call: IpcCall) -> bytes:
@@ -197,7 +197,7 @@ class Gateway:
         traffic = meter.pop_counters(KEY_CHARACTERS_MAX)
         full = meter.has_more() or sum(len(line) for _, line in lines) >= LOG_BYTES_MAX
         silent, self._silent = frozenset(self._silent), set()
-        self._channels.expect_loss(*filter(None, map(self._channels.find_address, silent)))
+        self._channels.expect_loss(*filter(None, map(self._channels.leads_to, silent)))
         self._idle_heartbeats = 0 if self._server.active or self._leaving else self._idle_heartbeats + 1
         return WorkerReport(
             metrics=self._tally.collect_increments(),

@@ -49,7 +49,7 @@ class DaemonPeer:
 
         With batching, the caller must validate each command first (`dwd.meta.admission`).
         """
-        self._batcher = None if tasks is None else ProposalBatcher(self._route, tasks)
+        self._batcher = None if tasks is None else ProposalBatcher(self._propose_via_daemon, tasks)
         self._line, self._counters, self._databases = line, board, databases
 
     def catch_up(self) -> None:
@@ -71,10 +71,10 @@ class DaemonPeer:
         is_accepted = self._databases.version(CONTROL_GROUP) >= proposal_batch.VERSION
         if self._batcher is not None and is_accepted and len(payload) <= BATCH_BYTES:
             return await self._batcher.propose(group, payload, deadline=deadline)
-        outcome, ambiguous = await self._route(group, payload, deadline)
+        outcome, ambiguous = await self._propose_via_daemon(group, payload, deadline)
         return require_conclusive(outcome, ambiguous=ambiguous)
 
-    async def _route(self, group: GroupId, payload: bytes, deadline: float) -> tuple[Outcome, bool]:
+    async def _propose_via_daemon(self, group: GroupId, payload: bytes, deadline: float) -> tuple[Outcome, bool]:
         answer = await self.call(Verb.PROPOSE, group, payload, deadline=deadline)
         return decode_outcome(answer[1:]), bool(answer[0])
 

@@ -53,7 +53,7 @@ def compare(
         elif section == BACKED_UP:
             yield from _compare_backups(direction, wanted, present, is_shared)
         elif section == CHANNELS and wanted and not present:
-            yield report_no_channel(direction)
+            yield build_no_channel_finding(direction)
         else:
             yield from _compare_entries(direction, section, wanted, present)
     unrouted = sorted(set(target.unrouted_rules) - set(source.unrouted_rules))
@@ -62,7 +62,7 @@ def compare(
         yield direction.report(CHANNELS, problem, ADD_CHANNEL)
 
 
-def report_no_channel(direction: Direction) -> Finding:
+def build_no_channel_finding(direction: Direction) -> Finding:
     problem = f"{direction.target.name} has no alert channel, so it pages nobody if {direction.source.name} is lost"
     return direction.report(CHANNELS, problem, ADD_CHANNEL)
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from dwd.base.regions import FederationConfig, RegionState
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.regions.failover.core import transitions
-from dwd.regions.failover.core.differences import report_no_channel
+from dwd.regions.failover.core.differences import build_no_channel_finding
 from dwd.regions.failover.core.health_matrix import LAG_MS_MAX
 from dwd.regions.failover.core.inventory import CHANNELS, Direction, Finding, Inventory
 from dwd.regions.failover.core.reports import Arrears
@@ -24,7 +24,7 @@ _REOPENING_COMMANDS = {
 }
 
 
-def check_replication(direction: Direction, backlog: Arrears) -> Iterator[Finding]:
+def find_replication_obstacles(direction: Direction, backlog: Arrears) -> Iterator[Finding]:
     source, target = direction.source.name, direction.target.name
     if command := _REOPENING_COMMANDS.get(direction.target.state):
         yield direction.report("state", f"{target} is {direction.target.state.name.lower()}", command.format(target))
@@ -39,7 +39,7 @@ def check_replication(direction: Direction, backlog: Arrears) -> Iterator[Findin
         yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=source)
 
 
-def check_capacity(
+def find_capacity_obstacles(
     direction: Direction, source: Inventory | None, target: Inventory, backlog: Arrears
 ) -> Iterator[Finding]:
     """Yields a finding if the target lacks space for the backlog and for further writes."""
@@ -56,14 +56,14 @@ def check_capacity(
         yield direction.report("capacity", problem, command, warn=False)
 
 
-def check_auto_failover(
+def find_auto_failover_issues(
     direction: Direction, config: FederationConfig, target: Inventory | None, now_unix_ms: int
 ) -> Iterator[Finding]:
     """Yields the problems that affect automatic failover, if it is turned on."""
     if not config.auto_failover_seconds:
         return
     if target is not None and target.sections.get(CHANNELS) == {}:
-        yield report_no_channel(direction)
+        yield build_no_channel_finding(direction)
     if len(config.members()) < transitions.AUTOMATIC_MEMBERS_MIN:
         problem = "automatic failover is on, but one of two regions is no majority"
         yield direction.report(AUTOMATIC, problem, "dwctl region invite NAME --witness")

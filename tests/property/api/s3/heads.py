@@ -16,7 +16,7 @@ from dwd.api.s3.core.payload import plan_payload
 from dwd.api.s3.core.ranges import parse_copy_range, parse_range
 from dwd.api.s3.core.routing import route
 from dwd.api.s3.core.sigv2 import is_presigned_v2, read_query_claim, verify_presigned_v2
-from dwd.api.s3.core.sigv4 import read_claim, verify
+from dwd.api.s3.core.sigv4 import parse_credentials, verify
 from dwd.api.s3.core.storage_classes import parse_storage_class
 from dwd.api.s3.core.tagging import parse_tagging_header
 from dwd.api.s3.core.versions import read_versions_query
@@ -110,7 +110,7 @@ def headers_of(garbler: Garbler, most: int) -> dict[str, str]:
 
 
 def _verify_4(head: RequestHead) -> None:
-    verify(head, read_claim(head, now_seconds=NOW_SECONDS, region="us-east-1"), b"key")
+    verify(head, parse_credentials(head, now_seconds=NOW_SECONDS, region="us-east-1"), b"key")
 
 
 def _verify_2(head: RequestHead) -> None:

@@ -18,7 +18,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.api.s3.core.head import RequestHead, parse_head
-from dwd.api.s3.core.sigv4 import build_canonical_tail, is_signed, read_claim, verify
+from dwd.api.s3.core.sigv4 import build_canonical_tail, is_signed, parse_credentials, verify
 from dwd.base.errors import DwError
 from dwd.objects.s3protocol import signing
 from dwd.objects.s3protocol.encoding import encode
@@ -46,7 +46,7 @@ def signed_head(
 
 
 def check(head: RequestHead, *, now: int = NOW_SECONDS, region: str = "us-east-1", secret: str = SECRET) -> None:
-    claim = read_claim(head, now_seconds=now, region=region)
+    claim = parse_credentials(head, now_seconds=now, region=region)
     verify(head, claim, signing_key(secret, claim.date, claim.region))
 
 
@@ -68,7 +68,7 @@ def test_signing_key_is_the_published_one_when_given_the_example() -> None:
         "Signature=f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41",
     }
     head = parse_head("GET", "/test.txt", headers)
-    claim = read_claim(head, now_seconds=NOW_SECONDS, region="us-east-1")
+    claim = parse_credentials(head, now_seconds=NOW_SECONDS, region="us-east-1")
     canonical = f"GET\n/test.txt\n{build_canonical_tail(head, claim)}"
     assert canonical == (
         "GET\n/test.txt\n\nhost:examplebucket.s3.amazonaws.com\nrange:bytes=0-9\n"

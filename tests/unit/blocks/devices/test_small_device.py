@@ -19,7 +19,12 @@ from dwd.blocks.devices.volumes.compaction import choose_sparse_volume, compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
 from dwd.blocks.devices.volumes.index import FragmentIndex
 from dwd.blocks.devices.volumes.recovery import SIZES_CHECKED
-from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_SHORT, compute_device_sizes, live_share_min
+from dwd.blocks.devices.volumes.sizes import (
+    LIVE_SHARE,
+    LIVE_SHARE_SHORT,
+    compute_device_sizes,
+    get_compaction_threshold,
+)
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
@@ -104,10 +109,10 @@ def test_pieces_and_reserves_are_scaled_to_the_device(total: int, volume: int, c
 
 
 def test_volumes_are_compacted_sooner_the_less_is_free() -> None:
-    assert live_share_min(1_000, 100) == live_share_min(200, 100) == LIVE_SHARE
-    assert LIVE_SHARE < live_share_min(150, 100) < LIVE_SHARE_SHORT
-    assert live_share_min(100, 100) == live_share_min(0, 100) == LIVE_SHARE_SHORT
-    assert live_share_min(0, 0) == LIVE_SHARE
+    assert get_compaction_threshold(1_000, 100) == get_compaction_threshold(200, 100) == LIVE_SHARE
+    assert LIVE_SHARE < get_compaction_threshold(150, 100) < LIVE_SHARE_SHORT
+    assert get_compaction_threshold(100, 100) == get_compaction_threshold(0, 100) == LIVE_SHARE_SHORT
+    assert get_compaction_threshold(0, 0) == LIVE_SHARE
 
 
 @pytest.mark.parametrize("deleted_of_ten", [3, 9])

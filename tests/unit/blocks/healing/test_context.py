@@ -92,7 +92,7 @@ async def test_nothing_is_moved_when_a_node_is_away_for_a_short_time(tmp_path: P
         assert heal.catalogue.rows[block.block] == block
         states = await heal.recounting.fetch_block_states([block], verify=False, deadline=cluster.soon)
         assert [s for _, s in states[0].fragments].count(FragmentState.AWAY) == 1
-        assert states[0].losses_left == 1
+        assert states[0].spare_fragments == 1
 
 
 async def test_given_up_blocks_leave_nothing_when_collected(tmp_path: Path) -> None:

@@ -48,7 +48,7 @@ def owned(row: StoredBlock) -> OwnedBlock:
 
 
 async def upgrade(cluster: MemoryCluster, catalogue: MemoryCatalogue, row: StoredBlock) -> ReencodeResult | None:
-    return await Reencoder(store(cluster)).reencode_if_needed(catalogue, GROUP, owned(row), deadline=cluster.soon)
+    return await Reencoder(store(cluster)).upgrade(catalogue, GROUP, owned(row), deadline=cluster.soon)
 
 
 @pytest.mark.parametrize(

@@ -30,4 +30,4 @@ async def test_step_is_tried_again_when_another_layout_was_applied_meanwhile(
     survey: Any = SimpleNamespace(clock=None)
     job: Any = SimpleNamespace(control=control)
     with pytest.raises(raised):
-        await Mover(survey)._apply(job, LAYOUT)
+        await Mover(survey)._apply_layout(job, LAYOUT)

@@ -52,7 +52,7 @@ class Steered:
         self.worker = BalancerWorker(meta=self.meta, survey=self.survey, store=self.store, jobs=jobs, clock=self.clock)
 
     async def tell(self, _node: NodeId, groups: Collection[GroupId], *, keys: bool) -> Sequence[Report]:
-        return await self.gauges.build_reports(groups, keys=keys)
+        return await self.gauges.tell(groups, keys=keys)
 
     async def plan(self, _arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         if self.refusal and not force:
@@ -146,11 +146,11 @@ async def test_next_leader_knows_the_seasons(steered: Steered) -> None:
     await steered.set(mode="manual")
     await steered.windows(1, seconds=900)
     await steered.windows(2, reads=0, seconds=900)
-    learnt = steered.worker.watches[SHARD].forecaster.seasons
+    learnt = steered.worker.load_histories[SHARD].forecaster.seasons
     steered.lead_anew()
     await steered.windows(1, reads=0)
     assert learnt.has_daily_pattern
-    assert steered.worker.watches[SHARD].forecaster.seasons == learnt
+    assert steered.worker.load_histories[SHARD].forecaster.seasons == learnt
 
 
 async def test_idle_cluster_writes_nothing(steered: Steered) -> None:

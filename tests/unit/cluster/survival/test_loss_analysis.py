@@ -49,7 +49,7 @@ async def test_every_cost_is_what_counting_each_partition_by_hand_gives(stored: 
                 gone = [view for view in picture.devices if view.node in off or domain_of(view, level) == domain]
                 worst = max(sum(view.device in stripe for view in gone) for stripe in stripes)
                 votes = len(picture.groups[0].voters - {view.node for view in gone}) - 3
-                cost = outlook.compute_loss_cost(level, domain)
+                cost = outlook.compute_margin_after_loss(level, domain)
                 assert (cost.fragments_spare, bool(cost.unreadable)) == (scheme.parity - worst, worst > scheme.parity)
                 assert (cost.votes_spare, len(cost.stopped)) == (votes, 3 if votes < 0 else 0)
 
@@ -62,8 +62,8 @@ async def test_a_group_stops_with_its_last_copy_although_witnesses_are_a_quorum(
     outlook = LossAnalysis(
         replace(picture, groups=(replace(picture.groups[0], configuration=Configuration(members=members)),))
     )
-    assert outlook.compute_loss_cost(Goal.NODE, first.node).stopped == (CONTROL_GROUP,)
-    assert outlook.compute_loss_cost(Goal.NODE, others[0].node).stopped == ()
+    assert outlook.compute_margin_after_loss(Goal.NODE, first.node).stopped == (CONTROL_GROUP,)
+    assert outlook.compute_margin_after_loss(Goal.NODE, others[0].node).stopped == ()
 
 
 @virtual
@@ -152,5 +152,5 @@ async def test_a_goal_is_checked_when_set(places: tuple[str, ...], goal: Goal, p
 async def test_a_silent_node_counts_as_lost_before_control_has_noted_it() -> None:
     picture = site().picture()
     silent = replace(picture, spaces={device: space for device, space in picture.spaces.items() if device != 106})
-    assert LossAnalysis(silent).compute_loss_cost(Goal.ZONE, "z1").unreadable == ("rs-4-2",)
+    assert LossAnalysis(silent).compute_margin_after_loss(Goal.ZONE, "z1").unreadable == ("rs-4-2",)
     assert [one.name for _, one in build_domain_tree(silent).walk() if one.health == "unreachable"][:1] == ["n6"]

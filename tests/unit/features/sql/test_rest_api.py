@@ -130,13 +130,13 @@ async def test_lines_end_in_a_summary(api: Api) -> None:
 
 
 async def test_large_row_is_written_in_pieces(api: Api, monkeypatch: pytest.MonkeyPatch) -> None:
-    row, sizes, write_span = b'["%s"]\n' % (b"x" * 3 * streams.PIECE_BYTES), [0], reply_writer._write_span
+    row, sizes, write_span = b'["%s"]\n' % (b"x" * 3 * streams.PIECE_BYTES), [0], reply_writer._write_buffers
 
     async def measured(request: Any, answer: Any, span: list[Any], *more: Any) -> None:
         sizes.extend(map(len, span))
         await write_span(request, answer, span, *more)
 
-    monkeypatch.setattr(reply_writer, "_write_span", measured)
+    monkeypatch.setattr(reply_writer, "_write_buffers", measured)
     assert row in (await api.post(api.node.script("large", batches=(row,)), NDJSON)).body
     assert max(sizes) == streams.PIECE_BYTES
 

@@ -22,7 +22,7 @@ async def test_evidence_names_the_nodes_that_did_not_tell() -> None:
 
     channels: Any = SimpleNamespace(to=refuse)
     scans = ClusterScans(LocalScan("n1"), others=lambda: {2: "n2", 3: "n3"}, channels=channels, clock=ManualClock())
-    files = {name: json.loads(content) for name, content in (await scans.collect_evidence()).items()}
+    files = {name: json.loads(content) for name, content in (await scans.collect_sbom_and_scans()).items()}
     assert [one["value"] for one in files["sbom.cdx.json"]["metadata"]["properties"]] == [
         "n2 did not report its components: the node is unreachable",
         "n3 did not report its components: its release does not support this",

@@ -48,7 +48,7 @@ def test_a_sealing_is_refused_when_it_is_cut_or_of_a_later_form(broken: bytes) -
 
 def test_a_buckets_key_opens_for_its_name_alone_and_is_not_shown() -> None:
     opened = OpenedKeys(new_keyring(), purpose=BUCKET_PURPOSE)
-    box = opened.seal("bkt", KEY)
+    box = opened.encrypt_key("bkt", KEY)
     with pytest.raises(Corrupt):
         opened.open("other", box)
     shown = repr(opened.open("bkt", box).__dict__) + repr(KeyEnvelope(scheme=Scheme.BUCKET, box=box))

@@ -142,7 +142,10 @@ def test_new_certificate_is_kept_when_renewed(directory, authority, clock) -> No
     renewed = identity.renew(directory, present, certificate=signed, key=request.key, clock=clock)
     clock.now_ms += 80 * DAY_MS
     assert identity.load(directory, clock=clock) == renewed
-    assert identity.certificate_life(renewed).ends_unix_ms > identity.certificate_life(present).ends_unix_ms
+    assert (
+        identity.get_node_validity_period(renewed).ends_unix_ms
+        > identity.get_node_validity_period(present).ends_unix_ms
+    )
 
 
 def test_old_certificate_stays_when_the_new_one_is_another_nodes(directory, authority, clock) -> None:

@@ -54,7 +54,7 @@ async def site() -> AsyncIterator[Site]:
                 address=f"http://127.0.0.1:{server.port}", mount="transit", key="dwd", secret="s3cr3t"
             )
             wrapped = await vault.wrap(transit, new_key(), cache_seconds=100)
-            made.box, made.calls = OpenedKeys(made.ring, purpose=NAMED_PURPOSE).seal("pay", to_json(wrapped)), 0
+            made.box, made.calls = OpenedKeys(made.ring, purpose=NAMED_PURPOSE).encrypt_key("pay", to_json(wrapped)), 0
             yield made
 
 
@@ -96,7 +96,7 @@ async def test_vault_that_is_slow_or_answers_nonsense_yields_no_key(
 
 async def test_key_that_background_work_missed_is_kept_fresh_for_its_next_try(site: Site) -> None:
     wrapped = replace(vault.open_vault_key(site.ring, "pay", site.box), cache_seconds=1)
-    box = OpenedKeys(site.ring, purpose=NAMED_PURPOSE).seal("pay", to_json(wrapped))
+    box = OpenedKeys(site.ring, purpose=NAMED_PURPOSE).encrypt_key("pay", to_json(wrapped))
     with pytest.raises(Unavailable, match="is being fetched"):
         site.keys.get("pay", box)
     async with asyncio.timeout(30):

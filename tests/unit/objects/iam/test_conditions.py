@@ -12,7 +12,7 @@ from dwd.api.rest.core.problems import build_problem_document
 from dwd.api.s3.errors import s3_error
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.exits import exit_code
-from dwd.features.diagnosis.api.sources import read_policies
+from dwd.features.diagnosis.api.sources import read_policy_facts
 from dwd.features.diagnosis.core.facts import Facts
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import Entity
@@ -91,7 +91,7 @@ async def test_absent_keys_are_named_and_explain_knows_region_and_time(world: Wo
     assert await deny(world, "*", StringNotEquals={"aws:SourceVpc": "x"}, **present) == ["aws:sourcevpc"]
     reply = await world.admin("ExplainAccess", user="owner", action="ListBucket", bucket="one")
     assert (reply.allowed, reply.absent_keys) == (False, ["aws:sourcevpc"])
-    facts = (await read_policies(world.context))(Facts(now_ms=0, asked=""))
+    facts = (await read_policy_facts(world.context))(Facts(now_ms=0, asked=""))
     assert facts.absent_keys == {("policy", "p"): ["aws:sourcevpc"]}
 
 

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from dwd.api.s3.core.head import parse_head
-from dwd.api.s3.core.sigv4 import read_claim, verify
+from dwd.api.s3.core.sigv4 import parse_credentials, verify
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.objects.s3client.bucket import HttpBucket
@@ -81,7 +81,7 @@ def test_gateway_believes_every_signature(key: str, query: list[tuple[str, str]]
     signed = Signer("bkt").sign(request, place, KEYS, unix_seconds=NOW)
     target = "/" + signed.url.split("/", 3)[3]
     head = parse_head("PUT", target, signed.headers, domains=("s3.example.com",))
-    claim = read_claim(head, now_seconds=NOW, region="us-east-1")
+    claim = parse_credentials(head, now_seconds=NOW, region="us-east-1")
     verify(head, claim, signing_key(SECRET_KEY, claim.date, "us-east-1"))
     assert (head.bucket, head.key, sorted(head.pairs)) == ("bkt", key, sorted(query))
 

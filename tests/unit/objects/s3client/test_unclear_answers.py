@@ -36,7 +36,7 @@ CALLS: dict[str, Callable[[HttpBucket], Awaitable[Any]]] = {
     "complete": lambda bucket: bucket.complete_upload("k", "u", PARTS),
     "abort": lambda bucket: bucket.abort_upload("k", "u"),
     "lock": lambda bucket: bucket.has_object_lock(),
-    "retain": lambda bucket: bucket.set_retention("k", 4_000_000_000_000),
+    "retain": lambda bucket: bucket.retain("k", 4_000_000_000_000),
     "hold": lambda bucket: bucket.set_legal_hold("k", held=True),
 }
 

@@ -29,7 +29,7 @@ class Bench:
         self.clock = ManualClock()
         self.guard = ClockGuard(self.clock)
         self.doubts = 0
-        self.guard.on_clock_jump(self._doubt)
+        self.guard.set_jump_callback(self._doubt)
         self._ahead_ms = self.clock.unix_ms() - self.clock.monotonic() * 1000
 
     def _doubt(self) -> None:

@@ -306,7 +306,7 @@ class TestPeerLane:
         encoder = SimpleNamespace(frame=lambda _, parcels: [parcel for _, parcel in parcels])
         made: Any = {"channels": None, "encoder": encoder, "versions": WIRE, "on_broken": failed}
         lane = PeerStream(NodeId(2), "appends", **made)
-        return lane, lambda: list(lane._sender._pop_bundle() or [])  # type: ignore[arg-type]
+        return lane, lambda: list(lane._sender._pop_batch() or [])  # type: ignore[arg-type]
 
     def append(self, previous: int, *entries: Entry, commit: int) -> Append:
         return Append(

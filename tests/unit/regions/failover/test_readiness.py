@@ -86,9 +86,11 @@ def test_both_directions_suggest_the_same_setting() -> None:
 
 
 def test_backlog_and_state_count_against_the_target() -> None:
-    assert not list(obstacles.check_capacity(TO_US, build(), build(), Arrears(bytes=300)))
-    assert next(obstacles.check_capacity(TO_US, build(), build(), Arrears(bytes=450))).is_warning
-    findings = obstacles.check_replication(Direction(EU, replace(US, state=RegionState.PAUSED)), Arrears(parked=1))
+    assert not list(obstacles.find_capacity_obstacles(TO_US, build(), build(), Arrears(bytes=300)))
+    assert next(obstacles.find_capacity_obstacles(TO_US, build(), build(), Arrears(bytes=450))).is_warning
+    findings = obstacles.find_replication_obstacles(
+        Direction(EU, replace(US, state=RegionState.PAUSED)), Arrears(parked=1)
+    )
     assert [(finding.check, finding.run_in) for finding in findings] == [("state", "us"), ("refused_changes", "eu")]
 
 
@@ -99,8 +101,8 @@ def test_the_hourly_limit_is_reported_until_it_ends() -> None:
     config = FederationConfig(
         identity=EU.cluster, revision=1, regions=(EU, US, AP), failovers=(record,), auto_failover_seconds=30
     )
-    assert "one an hour" in next(obstacles.check_auto_failover(TO_US, config, None, 3_599_000)).problem
-    assert not list(obstacles.check_auto_failover(TO_US, config, None, 3_600_000))
+    assert "one an hour" in next(obstacles.find_auto_failover_issues(TO_US, config, None, 3_599_000)).problem
+    assert not list(obstacles.find_auto_failover_issues(TO_US, config, None, 3_600_000))
 
 
 def test_a_section_that_is_too_large_is_compared_as_a_whole() -> None:

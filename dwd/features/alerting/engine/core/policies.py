@@ -75,7 +75,7 @@ def next_step_ms(policy: Policy, waited_ms: int) -> int | None:
 
 def set_policy(draft: Draft, policy: Policy, channels: Iterable[str], *, by: str) -> None:
     """Validates and stores a policy. Raises InvalidArgument, NotFound or Busy."""
-    _check(policy)
+    _validate_policy(policy)
     known = {ALL, *channels}
     for name in (name for step in policy.steps for name in step.channels if name not in known):
         message = f"channel {name[:64]!r} not found"
@@ -95,7 +95,7 @@ def remove_policy(draft: Draft, name: str, *, by: str) -> None:
     events.add_event(draft, "escalation", f"Escalation policy {name} was removed", by=by)
 
 
-def _check(policy: Policy) -> None:
+def _validate_policy(policy: Policy) -> None:
     waits = [step.after_seconds for step in policy.steps]
     demands = {
         "names must have 1 to 64 lowercase letters, digits, - and _": all(

@@ -46,7 +46,7 @@ class RemoteAnchor:
             raise InvalidArgument("audit.anchor_without_lock", f"{self.place} does not support object lock", hint=hint)
         key = f"{folder}{file_stem(root)}.json"
         await bucket.put(key, GivenBody(root_line(root).encode()))
-        await bucket.set_retention(key, self.locked_until())
+        await bucket.retain(key, self.locked_until())
 
     async def held(self) -> AsyncGenerator[tuple[int, bytes], None]:
         """Yields the number and digest of each stored root, parsed from the object keys."""
@@ -71,7 +71,7 @@ class RemoteAnchor:
             until = (
                 item.modified_unix_ms + 1000 * years_to_seconds(years) if item.modified_unix_ms else self.locked_until()
             )
-            await bucket.set_retention(item.key, until, version=item.version)
+            await bucket.retain(item.key, until, version=item.version)
         return position or None
 
     async def _open(self) -> tuple[HttpBucket, str]:

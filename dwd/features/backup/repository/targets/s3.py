@@ -126,7 +126,7 @@ class S3Target:
     async def retain(self, path: str, until_unix_ms: int) -> None:
         """Locks the file against deletion until the given time."""
         async with self._request(path) as key:
-            await self._bucket.set_retention(key, until_unix_ms)
+            await self._bucket.retain(key, until_unix_ms)
 
     async def hold(self, path: str, *, held: bool) -> None:
         """Sets or lifts the legal hold on the file."""

@@ -47,7 +47,7 @@ class CryptoChecks:
         return _WEAK_SIGNATURES if self.signature_v2 else self.elsewhere(CheckId.ALGORITHMS)
 
     async def verify_algorithms(self, _: Scope) -> str:
-        return await asyncio.to_thread(self._try_algorithms)
+        return await asyncio.to_thread(self._test_algorithms)
 
     async def probe_key_age(self, _: Scope) -> CheckFinding | None:
         for age in self.ages.iter_oldest_ages():
@@ -62,7 +62,7 @@ class CryptoChecks:
         unseen = "named keys, the CA and the certificates of HTTP listeners were not checked"
         return f"the authorization check rejected an access key that is too old ({KEY_TOO_OLD}); {unseen}"
 
-    def _try_algorithms(self) -> str:
+    def _test_algorithms(self) -> str:
         if failed := run_known_answer_tests():
             raise NotRefused(
                 "crypto.known_answers", f"{', '.join(failed)} failed", hint="see `dwctl compliance crypto`"

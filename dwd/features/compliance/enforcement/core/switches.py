@@ -45,7 +45,7 @@ class Switches:
         return (scope for scope in self.scopes if check in checks_of(scope.framework))
 
 
-def is_switch(key: str) -> bool:
+def is_framework_setting(key: str) -> bool:
     return parse_framework_key(key) is not None
 
 

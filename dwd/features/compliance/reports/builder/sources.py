@@ -156,7 +156,7 @@ def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *sampl
 
 def _build_scan_member(context: FeatureContext, path: str, *samples: Sample) -> Member:
     async def stream_content() -> AsyncGenerator[bytes, None]:
-        yield (await cluster_scans(context).collect_evidence())[path.rpartition("/")[2]]
+        yield (await cluster_scans(context).collect_sbom_and_scans())[path.rpartition("/")[2]]
 
     return Member(name=path, content=stream_content, samples=samples)
 

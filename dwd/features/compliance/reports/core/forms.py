@@ -61,7 +61,7 @@ def lay_out_report(report: Report, signer: str) -> Sheet:
             *(_render_controls(title, results, form, report) for title, results in _group_controls(report)),
             _render_checks(report),
             _render_evidence(report),
-            _render_blanks(form),
+            _render_manual_fields(form),
         ),
         footer=f"{assessment.framework.label}, {report.period}. Input for an assessor; not an attestation.",
     )
@@ -242,7 +242,7 @@ def _format_sample(sample: Sample) -> str:
     return f"{format_time(sample.unix_ms)} {sample.text}" if sample.unix_ms else f"({sample.text})"
 
 
-def _render_blanks(form: _Form) -> Section:
+def _render_manual_fields(form: _Form) -> Section:
     rows = [(line, "") for line in form.to_complete]
     return Section("To be completed manually", (55, 45), (), rows, note="dwd cannot provide these statements.")
 

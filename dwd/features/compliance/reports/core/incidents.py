@@ -82,7 +82,7 @@ def apply_incident_change(
     incident: Incident, timeline: Timeline, change: Change, *, by: str, now_ms: int
 ) -> tuple[Incident, Timeline]:
     """Returns the updated incident, and its timeline with a note of the change. Raises InvalidArgument, Conflict."""
-    _check(incident, timeline, change)
+    _validate_change(incident, timeline, change)
     fields = {"status": change.status, "severity": change.severity, "owner": change.owner, "cause": change.cause}
     added = [subject for subject in dict.fromkeys(change.about) if subject not in timeline.about]
     descriptions = [f"{name}: {value}" for name, value in fields.items() if value and value != getattr(incident, name)]
@@ -113,7 +113,7 @@ def sanitize_line(text: str, what: str, most: int = TEXT_CHARACTERS_MAX) -> str:
     return sanitize_remark(text, "compliance.text", what, most=most)
 
 
-def _check(incident: Incident, timeline: Timeline, change: Change) -> None:
+def _validate_change(incident: Incident, timeline: Timeline, change: Change) -> None:
     sanitize_line(change.note, "the note")
     sanitize_line(change.cause, "the cause")
     sanitize_line(change.owner, "the owner", TITLE_CHARACTERS_MAX)

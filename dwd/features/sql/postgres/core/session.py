@@ -125,7 +125,7 @@ class Session:
                 break
             self._require_usable(prepared.command)
             if queries:
-                self._require_purpose(prepared, purpose, start + 1)
+                self._require_same_purpose(prepared, purpose, start + 1)
             else:
                 purpose = self._transaction.settings[PURPOSE]
             queries += bool(prepared.text)
@@ -325,7 +325,7 @@ class Session:
         if self._transaction.status is Status.FAILED and not allowed:
             raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")
 
-    def _require_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
+    def _require_same_purpose(self, prepared: Prepared, purpose: str, position: int) -> None:
         """Checks that a statement does not change `dwd.purpose` after a query in the same query string.
 
         That setting declares why the client reads protected data. A statement that changes it after a query may be a

@@ -46,7 +46,9 @@ class Conversion:
             return self.text
         why, hint = self._explain_failure()
         failure = error_expression(self.label if place is None else place, self.text, why, hint)
-        checked = CoalesceOperator(self._build_value(), case_when(self._is_blank(), None, failure)).cast(self.type)
+        checked = CoalesceOperator(self._build_value(), case_when(self._build_blank_test(), None, failure)).cast(
+            self.type
+        )
         if self.lenient:
             checked = case_when(self.build_readable_condition(), checked)
         cast = self.text.try_cast(self.type) if cast is None else cast
@@ -60,7 +62,7 @@ class Conversion:
         """
         if self.type == VARCHAR or (self.notation and self.notation.doubt):
             return expression(value=True)
-        readable = self._build_value().isnotnull() | self._is_blank()
+        readable = self._build_value().isnotnull() | self._build_blank_test()
         wider = DOUBLE if self.type.id in _NUMERIC else self.type
         return readable if self.declared else readable | self.text.try_cast(wider).isnotnull()
 
@@ -74,7 +76,7 @@ class Conversion:
             else None
         )
 
-    def _is_blank(self) -> Expression:
+    def _build_blank_test(self) -> Expression:
         return self.text.isnull() | (call("trim", self.text) == expression(""))
 
     def _build_value(self) -> Expression:

@@ -17,7 +17,7 @@ from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import Failure
 from dwd.features.sql.core.read_options import Options
 from dwd.features.sql.worker.files.csv_lines import Dialect
-from dwd.features.sql.worker.files.notations import MISSING, is_typed
+from dwd.features.sql.worker.files.notations import MISSING, looks_like_non_text
 from dwd.features.sql.worker.files.source import COLUMNS_MAX
 
 HEAD_ROWS = 200
@@ -97,7 +97,11 @@ def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
     width = _count_columns(rows, dialect.rows(text), options, has_header=has_header)
     above = first.end if has_header else int(bool(sep))
     repeatable = has_header and width > 1
-    spaced = stated is None and width > 1 and _is_spaced(b"".join(lines[first.start : rows[-1].end]), dialect)
+    spaced = (
+        stated is None
+        and width > 1
+        and _has_space_after_delimiter(b"".join(lines[first.start : rows[-1].end]), dialect)
+    )
     return Head(
         layout=Layout(
             dialect=dialect, width=width, header=tuple(first.cells[:width]) if has_header else (), spaced=spaced
@@ -111,7 +115,7 @@ def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
     )
 
 
-def _is_spaced(table: bytes, dialect: Dialect) -> bool:
+def _has_space_after_delimiter(table: bytes, dialect: Dialect) -> bool:
     """Tells whether a space follows each delimiter. Below the first line, quoted and empty fields may lack it."""
     mark = dialect.delimiter.encode()
     first, *others = re.sub(rb'"[^"]*"', b'"', table).splitlines()
@@ -148,7 +152,7 @@ def _detect_dialect(text: str, path: str, stated: str | None, options: Options) 
         count = _find_usual_width(rows)[1]
         split = [index for index, row in enumerate(rows) if len(row.cells) > 1]
         if split and (split[0] == 0 or 2 * count > len(rows) or _is_evident_header(rows[split[0] :])):
-            typed = sum(is_typed(cell) for row in rows[-2:] for cell in row.cells[:COMPARED_ROWS])
+            typed = sum(looks_like_non_text(cell) for row in rows[-2:] for cell in row.cells[:COMPARED_ROWS])
             scores[dialect] = (_is_evident_header(rows) and split[0] == 0, count, dialect.delimiter == "\t", typed > 0)
     best = [dialect for dialect, score in scores.items() if score == max(scores.values())]
     if len(best) > 1:
@@ -201,16 +205,16 @@ def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
             if suspect and _is_evident_header(rows[later:]):
                 index, certain = (
                     later,
-                    gap and narrower and not any(is_typed(cell) for row in above for cell in row.cells),
+                    gap and narrower and not any(looks_like_non_text(cell) for row in above for cell in row.cells),
                 )
                 break
     if not index:
         return 0
     apart = rows[index].start > rows[index - 1].end or rows[index - 1].cells[0].startswith("#")
-    names = rows[index].filled_cell_count > 1 and not any(map(is_typed, rows[index].cells))
+    names = rows[index].filled_cell_count > 1 and not any(map(looks_like_non_text, rows[index].cells))
     if all(row.cells[0].startswith("# ") for row in rows[:index]) and names:
         return index
-    titles = certain and not any(is_typed(row.cells[0]) for row in rows[:index])
+    titles = certain and not any(looks_like_non_text(row.cells[0]) for row in rows[:index])
     if titles and (_is_evident_header(rows[index:]) or _has_period_headings(rows[index:]) or (apart and names)):
         return index
     if certain and (options.get("null_padding") or (len(rows[0].cells) == width and not names)):
@@ -230,12 +234,12 @@ def _describe_guess(rows: Sequence[_Row], path: str, options: Options, *, has_he
     if not has_header:
         named = options.keys() & {"columns", "names"}
         return "" if named else f"line {line} of {path} is read as data; set header => true if it is the header"
-    if any(map(is_typed, rows[0].cells)):
+    if any(map(looks_like_non_text, rows[0].cells)):
         return f"line {line} of {path} is read as the header; set header => false if it is data"
     if len(rows) < 3 or rows[1].cells == rows[0].cells or options.keys() & {"all_varchar", "columns", "types"}:
         return ""
     has_nulls = set(rows[1].cells) & set(filter(None, options.get("nullstr", ())))
-    has_words = not any(map(is_typed, rows[1].cells)) and _has_word_above_values(rows[1:])
+    has_words = not any(map(looks_like_non_text, rows[1].cells)) and _has_word_above_values(rows[1:])
     if has_nulls or not (has_words or _has_period_headings(rows[1:])):
         return ""
     above = options.get("skip", 0) + rows[1].start
@@ -264,8 +268,10 @@ def _sample_column(rows: Sequence[_Row], column: int) -> list[str]:
 
 
 def _has_text_above_values(rows: Sequence[_Row]) -> bool:
-    named = (column for column, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not is_typed(cell))
-    return any((values := _sample_column(rows, column)) and all(map(is_typed, values)) for column in named)
+    named = (
+        column for column, cell in enumerate(rows[0].cells) if cell not in _NO_VALUE and not looks_like_non_text(cell)
+    )
+    return any((values := _sample_column(rows, column)) and all(map(looks_like_non_text, values)) for column in named)
 
 
 def _has_word_above_values(rows: Sequence[_Row]) -> bool:
@@ -279,12 +285,12 @@ def _has_period_headings(rows: Sequence[_Row]) -> bool:
 
     Such a row has dates, times or a series of years, while the values below it are of another kind.
     """
-    typed = {column: cell for column, cell in enumerate(rows[0].cells) if is_typed(cell)}
+    typed = {column: cell for column, cell in enumerate(rows[0].cells) if looks_like_non_text(cell)}
     columns = (values for column in typed if (values := _sample_column(rows, column)))
     if all(map(_DATE_OR_TIME.fullmatch, typed.values())):
         below = list(chain.from_iterable(columns))
-        differs = not any(is_typed(value) and _DATE_OR_TIME.fullmatch(value) for value in below)
-        return bool(below) and differs and (len(typed) > 1 or all(map(is_typed, below)))
+        differs = not any(looks_like_non_text(value) and _DATE_OR_TIME.fullmatch(value) for value in below)
+        return bool(below) and differs and (len(typed) > 1 or all(map(looks_like_non_text, below)))
     if len(typed) < 2 or not all(map(_has_four_digits, typed.values())) or not any(map(_YEAR.match, typed.values())):
         return False
     steps = {later - earlier for earlier, later in pairwise(map(int, typed.values()))}
@@ -301,7 +307,7 @@ def _has_four_digits(cell: str) -> bool:
 
 def _is_evident_header(rows: Sequence[_Row]) -> bool:
     """Tells whether the first row is all text, while some column below it is not."""
-    return not any(map(is_typed, rows[0].cells)) and _has_text_above_values(rows)
+    return not any(map(looks_like_non_text, rows[0].cells)) and _has_text_above_values(rows)
 
 
 def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
@@ -310,11 +316,11 @@ def _has_header(rows: Sequence[_Row], path: str, options: Options) -> bool:
         [replace(row, cells=["" if cell in nulls else cell for cell in row.cells]) for row in rows] if nulls else rows
     )
     cells = rows[0].cells
-    typed = {column: cell for column, cell in enumerate(cells) if is_typed(cell)}
+    typed = {column: cell for column, cell in enumerate(cells) if looks_like_non_text(cell)}
     given = {name.lower() for name in options.get("columns") or options.get("names", ())}
     # Where the only numbers are below empty cells, those may be NULLs. pandas leaves the first name empty.
     missing = (column for column, cell in enumerate(cells) if cell in (_NO_VALUE if column else MISSING))
-    unnamed = any(any(map(is_typed, _sample_column(rows, column))) for column in missing)
+    unnamed = any(any(map(looks_like_non_text, _sample_column(rows, column))) for column in missing)
     if not typed and (not (given or unnamed) or given & set(map(str.lower, cells)) or _has_text_above_values(rows)):
         return True
     if typed:

@@ -203,7 +203,7 @@ class _Group:
             return
         delimiter = self._layout.dialect.delimiter
         shown = {mark for item in self.columns.values() if len(item.decimals) == 1 for mark in item.decimals}
-        lists = {key for key, column in self.columns.items() if delimiter == "," and _could_be_lists(column)}
+        lists = {key for key, column in self.columns.items() if delimiter == "," and _may_be_comma_lists(column)}
         has_commas = any(column.decimals == {","} for key, column in self.columns.items() if key not in lists)
         for position, (key, candidates) in enumerate(self.columns.items(), 1):
             best = candidates.choose_notation()
@@ -237,9 +237,9 @@ class _Group:
             self.columns[key].mark_ambiguous(why)
         else:
             self.columns[key].keep_as_text()
-            self._notify(self.names[position - 1], f"is read as text; set the {option} option to convert it")
+            self._add_column_notice(self.names[position - 1], f"is read as text; set the {option} option to convert it")
 
-    def _notify(self, name: str, text: str) -> None:
+    def _add_column_notice(self, name: str, text: str) -> None:
         if self._source.usage.needs(name):
             self._source.query.add_notice(f"column {name!r} of {self.first.path} {text}")
 
@@ -286,7 +286,7 @@ class _Group:
                 text = case_when(text.try_cast(DOUBLE).isnotnull(), failure, text)
         notation = candidates.choose_notation(kind) if declared is None else candidates.choose_declared_notation()
         if notation and notation in SHORT_DATES:
-            self._notify(name, "has two-digit years, which are read as 1969 to 2068")
+            self._add_column_notice(name, "has two-digit years, which are read as 1969 to 2068")
         return Conversion(
             name=name,
             text=text,
@@ -336,7 +336,7 @@ def _rank_notation(notation: Notation) -> tuple[bool, bool]:
     return bool(notation.pattern), bool(notation.formats)
 
 
-def _could_be_lists(column: Candidates) -> bool:
+def _may_be_comma_lists(column: Candidates) -> bool:
     best = column.choose_notation()
     return column.decimals == {","} and best is not None and not best.grouping
 

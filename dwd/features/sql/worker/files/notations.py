@@ -174,7 +174,7 @@ def _compile_for_lines(pattern: str) -> Any:
     return re2.compile(f"(?:(?:{pattern})\n)*".encode())
 
 
-def _make_fractions(decimal: str, grouping: str) -> Iterator[Notation]:
+def _make_decimal_notations(decimal: str, grouping: str) -> Iterator[Notation]:
     point, whole = re.escape(decimal), r"0|[1-9]\d{0,19}"
     if grouping:
         whole += rf"|[1-9]\d{{0,2}}(?:[{grouping}]\d{{3}}){{1,5}}"
@@ -265,16 +265,16 @@ BOOLEANS = (
 PLAIN_NUMBERS = (
     Notation(type="BIGINT", pattern=r"-?(?:0|[1-9]\d{0,18})"),
     Notation(type="HUGEINT", pattern=r"-?(?:0|[1-9]\d{0,37})"),
-    *_make_fractions(".", ""),
+    *_make_decimal_notations(".", ""),
 )
 NUMBERS = (
     *PLAIN_NUMBERS,
-    *_make_fractions(",", ""),
+    *_make_decimal_notations(",", ""),
     _make_grouped_integers("", _SPACES.lstrip(" ")),
     _make_grouped_integers(".", ","),
     _make_grouped_integers(",", "."),
-    *_make_fractions(".", "," + _SPACES),
-    *_make_fractions(",", "." + _SPACES),
+    *_make_decimal_notations(".", "," + _SPACES),
+    *_make_decimal_notations(",", "." + _SPACES),
 )
 SIGNED_FRACTION = Notation(
     type="DOUBLE", pattern=r"[-+]?(?:0|[1-9]\d*)(?:\.\d{1,6})?", evidence=r"\+(?:0\.|\d+\.(?!\d{3}\b))", decimal="."
@@ -329,7 +329,7 @@ def temporal_notations(options: Options, marks: str) -> list[Notation]:
     return [*stated, *_ISO, *regional]
 
 
-def is_typed(value: str) -> bool:
+def looks_like_non_text(value: str) -> bool:
     """Returns whether a value looks like a number, boolean, date or time."""
     return bool(_compile_for_lines(_ANY).fullmatch(value.encode() + b"\n"))
 

@@ -75,7 +75,7 @@ class _Inference:
     def infer_types(self) -> dict[str, PgType]:
         order = sorted(self._tree.scopes.order, key=lambda entry: entry[0].get("class") != "CAST")
         for node, place in order:
-            for use, source, is_array in _find_hints(node):
+            for use, source, is_array in _find_type_hints(node):
                 if self._is_untyped(use) and (kind := self._resolve_type(source)):
                     kind = BY_NAME.get(f"_{kind.name}", TEXT) if is_array else kind
                     if function_name(node) not in _SAME_TYPE or self._binds_with_type(use, kind, node, place.parents):
@@ -120,7 +120,7 @@ class _Inference:
         return self._tree.type_of(map_tree(node, to_typed_constant))
 
 
-def _find_hints(node: Node) -> Iterator[_Hint]:
+def _find_type_hints(node: Node) -> Iterator[_Hint]:
     kind = node.get("type")
     if kind == "OPERATOR_CAST":
         written = [part.get("type_name", "").lower() for part in walk_nodes(node.get("type_expr", {}))]
@@ -137,7 +137,7 @@ def _find_hints(node: Node) -> Iterator[_Hint]:
             if function_name(selected) == "unnest":
                 yield from ((array, node["child"], True) for array in arguments(selected))
     yield from ((condition, BY_NAME["bool"], False) for condition in _find_conditions(node))
-    peers = _find_peers(node)
+    peers = _find_same_type_operands(node)
     are_rows = all(function_name(part) == "row" for part in peers)
     for group in zip(*map(arguments, peers), strict=False) if are_rows else [peers]:
         if peer := next((part for part in group if not _is_parameter(part)), None):
@@ -150,7 +150,7 @@ def _find_conditions(node: Node) -> list[Node]:
     return [node[field] for field in ("where_clause", "having", "when_expr", "condition") if field in node]
 
 
-def _find_peers(node: Node) -> list[Node]:
+def _find_same_type_operands(node: Node) -> list[Node]:
     """Returns the operands of a node that must share one type, such as both sides of a comparison."""
     match node.get("class"):
         case "COMPARISON":

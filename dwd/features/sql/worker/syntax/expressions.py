@@ -78,7 +78,7 @@ def select(*items: Node, **clauses: object) -> Node:
     return {**PLAIN_SELECT, "select_list": list(items), **clauses}
 
 
-def digits_of(kind: str) -> tuple[int, int]:
+def get_precision_and_scale(kind: str) -> tuple[int, int]:
     """Returns the precision and scale of a DECIMAL, and zeros for any other type."""
     match = _DECIMAL.fullmatch(kind)
     return (int(match[1]), int(match[2])) if match else (0, 0)
@@ -199,7 +199,7 @@ def _build_type(kind: str) -> Node:
     if kind.endswith("]"):
         name, parts = "list", [_build_type(kind.rpartition("[")[0])]
     elif kind.startswith("DECIMAL("):
-        name, parts = "DECIMAL", list(map(constant, digits_of(kind)))
+        name, parts = "DECIMAL", list(map(constant, get_precision_and_scale(kind)))
     elif kind.startswith(("STRUCT(", "MAP(", "TUPLE(", "UNION(")):
         name = kind.partition("(")[0]
         fields = DuckDBPyType(kind).children[name == "UNION" :]

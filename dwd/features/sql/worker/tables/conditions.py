@@ -78,9 +78,9 @@ class Conditions:
                 return EVERY_ROW
             parts = [_to_filter(test, negated=negated) for test in tests]
             return union_filters(parts) if negated else intersect_filters(*parts)
-        return _to_filter(self.parse_test(node), negated=negated)
+        return _to_filter(self.parse_predicate(node), negated=negated)
 
-    def parse_test(self, node: Node) -> Test | None:
+    def parse_predicate(self, node: Node) -> Test | None:
         """Parses a comparison of one column with constants. Returns None for any other expression."""
         name, given = function_name(node), arguments(node)
         if node.get("class") == "COMPARISON" and (how := node["type"]) in _MIRRORED:

@@ -77,7 +77,7 @@ class Constants:
 
     def _evaluate(self, node: Node) -> duckdb.DuckDBPyRelation | None:
         new = id(node) not in self._known and len(self._known) < self._evaluations_max
-        if new and all(map(self._is_fixed, walk_nodes(node))):
+        if new and all(map(self._is_constant, walk_nodes(node))):
             if not self._known:
                 self._connection.begin()  # the query runs in it too, and so has the same now()
             names = (child["identifier"] for child in walk_nodes(node) if "identifier" in child)
@@ -87,7 +87,7 @@ class Constants:
             self._known[id(node)] = self._connection.sql(part, params=values)
         return self._known.get(id(node))
 
-    def _is_fixed(self, node: Node) -> bool:
+    def _is_constant(self, node: Node) -> bool:
         if node.get("class") == "COLUMN_REF":
             return ".".join(node["column_names"]).lower() in self._clock_words
         return "class" not in node or node["class"] in _CLASSES or function_name(node) in _FUNCTIONS

@@ -160,7 +160,7 @@ def _find_named_buckets(tree: Node, constants: Constants) -> tuple[str, ...]:
     conditions = Conditions(
         constants, lambda node: _BUCKET if node.get("column_names", ("",))[-1].lower() == _BUCKET.name else None
     )
-    tests = filter(None, map(conditions.parse_test, walk_nodes(tree)))
+    tests = filter(None, map(conditions.parse_predicate, walk_nodes(tree)))
     values = {span.first.decode(errors="replace") for _, ranges, _ in tests for span in ranges if span.is_point}
     names = sorted(filter(may_be_bucket, values))
     if len(names) > NAMED_MAX:

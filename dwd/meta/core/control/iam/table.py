@@ -11,7 +11,7 @@ from __future__ import annotations
 from dwd.base.errors import AlreadyExists, Busy, Conflict, NotFound
 from dwd.base.migrations import Scope
 from dwd.base.units import join_first_few
-from dwd.meta.core.control.api_tokens import end_sign_on
+from dwd.meta.core.control.api_tokens import disable_sso_provider
 from dwd.meta.core.control.iam.entities import (
     BUILT_IN_POLICIES,
     CREATED,
@@ -90,7 +90,7 @@ def write(control: Control, kind: Entity, name: str, wanted: Attributes) -> None
     if is_supported(control.tx):
         old = read_attributes(control.tx, kind, name) if kind is Entity.PROVIDER else {}
         if old and (any(wanted.get(key) != old.get(key) for key in (CREATED, ISSUER)) or wanted.get(KEYS)):
-            end_sign_on(control, name)
+            disable_sso_provider(control, name)
         control.tx.run("DELETE FROM iam WHERE kind = ? AND name = ?", (kind, name))
         control.tx.run_many("INSERT INTO iam VALUES (?, ?, ?, ?)", [(kind, name, *item) for item in wanted.items()])
         control.touched.add(Part.USERS)

@@ -119,7 +119,7 @@ def add_slo_counts(tx: Tx, command: AddTallies, at: At) -> Receipt:
     now = stamp_ms(at.stamp) // 1000 // MINUTE * MINUTE
     for cell in command.cells:
         # Counts from a fast clock would otherwise be missing from every window until their start time.
-        _add_cell(tx, cell if cell.start <= now + MINUTE else replace(cell, start=now))
+        _add_minute_counts(tx, cell if cell.start <= now + MINUTE else replace(cell, start=now))
     return Receipt(index=at.index, stamp=at.stamp)
 
 
@@ -135,7 +135,7 @@ def _check(command: AddTallies) -> None:
         raise InvalidArgument("meta.tallies", "a batch of tallies holds counts that cannot be")
 
 
-def _add_cell(tx: Tx, cell: TallyCell) -> None:
+def _add_minute_counts(tx: Tx, cell: TallyCell) -> None:
     if tx.row("SELECT 1 FROM tallies WHERE series = ?", (cell.series,)) is None:
         _evict_idle_series(tx)
     _ = _merge_into_row(tx, cell, MINUTE)

@@ -29,7 +29,7 @@ def check_bundled_put(shard: Shard, command: PutObject, member: BundleMember, at
     if len(command.blocks) != 1 or command.staged or command.storage_class or command.inline is not None:
         raise InvalidArgument("meta.two_sources", "a member lies in one block of the standard class")
     (stored,) = command.blocks
-    _check_inside(member, stored)
+    _check_member_bounds(member, stored)
     if member.plain_length != command.size:
         raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {command.size}")
     if not shard.keeps_bundles():
@@ -89,7 +89,7 @@ def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[me
     if not remaining:
         raise NotFound("meta.no_such_block", "none of the members is there any more")
     for row, moved in remaining:
-        _check_inside(moved, command.stored)
+        _check_member_bounds(moved, command.stored)
         if row.bucket != command.bucket or replace(row.member, start=moved.start) != moved:
             raise InvalidArgument("meta.block_identity", "a member keeps its bytes and its bucket when it moves")
     return remaining
@@ -117,7 +117,7 @@ def _check_new(shard: Shard, stored: StoredBlock, at: At) -> None:
     blocks.check_new(shard, (stored,), at)
 
 
-def _check_inside(member: BundleMember, stored: StoredBlock) -> None:
+def _check_member_bounds(member: BundleMember, stored: StoredBlock) -> None:
     if stored.packing or not 0 <= member.start < member.start + member.length <= stored.length:
         raise InvalidArgument("meta.block_malformed", "a member lies inside a block that is not packed as a whole")
     if member.length == stored.length and member.crc32c != stored.crc32c:

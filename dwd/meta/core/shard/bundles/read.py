@@ -43,12 +43,12 @@ def answer(reader: Reader, query: FindBundle | NextDueBundle) -> BundleAnswer:
     if bounds.read_trim_bounds(reader) is not None:  # it is not known yet which members other shards use
         return BundleAnswer(bundle=None)
     if query.thorough:
-        return _search_page(reader, query.after)
+        return _find_sparse_bundle(reader, query.after)
     due = [row[0] for sql in _DUE if (row := reader.row(f"{sql} AND bundle > ? ORDER BY 1 LIMIT 1", (query.after,)))]
     return BundleAnswer(bundle=_read_bundle(reader, min(due)) if due else None)
 
 
-def _search_page(reader: Reader, after: BlockId) -> BundleAnswer:
+def _find_sparse_bundle(reader: Reader, after: BlockId) -> BundleAnswer:
     statement = "SELECT bundle, 8 * live <= 7 * length FROM bundles WHERE bundle > ? ORDER BY 1 LIMIT ?"
     page = list(reader.rows(statement, (after, QUERY_PAGE_MAX)))
     for name, is_due in page:

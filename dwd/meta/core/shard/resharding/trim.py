@@ -194,7 +194,7 @@ def _trim_temporary_list(shard: Shard, row: Row, _at: At) -> int:
     return 0
 
 
-def _trim_claim(shard: Shard, row: Row, at: At) -> int:
+def _trim_held_reference(shard: Shard, row: Row, at: At) -> int:
     """Releases a reference held for other shards since an earlier split, if the sibling now owns the block."""
     references.convert_to_foreign(shard, row[0])
     return 0 if references.is_own(shard, row[0]) else references.release_for_other_shards(shard, row[0], at)
@@ -228,7 +228,7 @@ STAGES = (
     _Ends("uploads", "bucket, key, upload", remove=_trim_upload),
     _Walk("lists", "list", remove=_trim_temporary_list, stays=f"held OR ({_OWN})", deletes=False),
     _Claims(),
-    _Walk("claims", "name", remove=_trim_claim, stays="FALSE", deletes=False),
+    _Walk("claims", "name", remove=_trim_held_reference, stays="FALSE", deletes=False),
     _Walk("blocks", "place, block", "coalesce(name, block)", _trim_block, deletes=False),
     _Ends("tombstones", "bucket, key"),
     _Ends("restores", "bucket, key, version"),

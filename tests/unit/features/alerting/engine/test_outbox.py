@@ -193,9 +193,9 @@ async def test_report_goes_once_to_the_channels_that_take_reports(cluster: Alert
             Attachment(name="a.pdf", media_type="application/pdf", content=b"\xff" * outbox.REPORT_BYTES_MAX),
         ),
     )
-    assert [await cluster.service.queue_report("march", report) for _ in range(2)] == [1, 0]
+    assert [await cluster.service.send("march", report) for _ in range(2)] == [1, 0]
     with pytest.raises(InvalidArgument):
-        await cluster.service.queue_report("april", replace(report, text="more"))
+        await cluster.service.send("april", replace(report, text="more"))
     await sleep(5)
     assert cluster.receivers["chat"].messages == [replace(report, delivery_id="report-d1")]
     assert cluster.receivers["pager"].messages == []

@@ -400,7 +400,7 @@ async def test_drill_is_overdue_until_it_runs_and_has_failed_until_it_passes(
 async def test_scan_alerts_of_a_finding_and_of_a_stale_database(alerts: Bench, tmp_path: Path) -> None:
     scans, own = Rig(tmp_path, alerts.clock), LocalScan("n1")
     await alerts.is_quiet("DependencyVulnerable", "DependencyScanUnknown")
-    own.publish_scans(scans.watch.latest)
+    own.set_scan_source(scans.watch.latest)
     scans.publish(osv("X-1", "kit"))
     await scans.watch.work()
     await alerts.is_quiet("DependencyScanUnknown")

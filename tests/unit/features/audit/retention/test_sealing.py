@@ -169,12 +169,12 @@ async def test_lost_segment_is_an_error_unless_it_is_the_oldest_and_past_its_ret
     kept: Kept, monkeypatch: pytest.MonkeyPatch, lost: int
 ) -> None:
     await kept.settle(91)
-    gone, is_own = (await entries(kept))[lost].key, kept.archive._is_own
+    gone, is_own = (await entries(kept))[lost].key, kept.archive._has_valid_tag
 
     async def is_left(key: str) -> bool:
         return key != gone and await is_own(key)
 
-    monkeypatch.setattr(kept.archive, "_is_own", is_left)
+    monkeypatch.setattr(kept.archive, "_has_valid_tag", is_left)
     for reading in (exported(kept.history), found(kept, Query(), 9), found(kept, Query(newest_first=True), 9)):
         with pytest.raises(Corrupt, match="no archived segment"):
             await reading

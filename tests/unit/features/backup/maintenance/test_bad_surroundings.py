@@ -25,7 +25,7 @@ from dwd.features.backup.repository.chain import read_chain
 from dwd.features.backup.repository.core.segments import Segment, archive_folder_path, parse_archive_path
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import Schedule, Scheduler, schedules
-from dwd.features.backup.startup import lacks_directory
+from dwd.features.backup.startup import is_job_repo_unmounted
 from dwd.runtime.private_files import write_private
 from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
@@ -260,9 +260,9 @@ async def test_lost_end_of_an_archive_is_noticed_when_the_repository_was_attache
 
 async def test_node_knows_that_it_lacks_the_directory_of_a_job(keep: Keep) -> None:
     jobs = {"backup.run": {"policy": "p"}, "backup.verify": {"repo": "r"}, "scrub": {"repo": "r"}}
-    assert not any([await lacks_directory(keep.parts, *job) for job in jobs.items()])
+    assert not any([await is_job_repo_unmounted(keep.parts, *job) for job in jobs.items()])
     keep.directory.rename(keep.directory.with_name("aside"))
-    assert [await lacks_directory(keep.parts, *job) for job in jobs.items()] == [True, True, False]
+    assert [await is_job_repo_unmounted(keep.parts, *job) for job in jobs.items()] == [True, True, False]
 
 
 async def test_reader_without_a_cluster_is_told_of_a_prune(keep: Keep, tmp_path: Path) -> None:

@@ -316,7 +316,7 @@ async def test_drill_serves_by_no_saved_key_or_policy(lost: Site, new: Site) -> 
 
 
 async def test_encryption_options_come_back(site: Site, new: Site) -> None:
-    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).encrypt_key("legal", new_key())
     await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
     named, options = Encryption(mode=EncryptionMode.NAMED_KEY, named_key="legal"), EncryptionOptions(bucket_key=True)
     await site.objects.set_bucket_at_rest(OWNER, "photos", encryption=named, options=options, deadline=soon())
@@ -329,7 +329,7 @@ async def test_encryption_options_come_back(site: Site, new: Site) -> None:
 
 
 async def test_named_key_stays_disabled_when_an_older_backup_is_restored(site: Site, new: Site) -> None:
-    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).encrypt_key("legal", new_key())
     await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
     await site.back_up()
     await site.meta.control(SetNamedKeyState(name="legal", standing=Standing.DISABLED), deadline=soon())

@@ -47,7 +47,7 @@ def files(folder: Path) -> dict[Path, int]:
 async def test_every_kind_of_version_comes_back_exactly_in_another_cluster(
     site: Site, fresh: Site, tmp_path: Path
 ) -> None:
-    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).seal("legal", new_key())
+    sealed = OpenedKeys(site.parts.ring, purpose=NAMED_PURPOSE).encrypt_key("legal", new_key())
     await site.meta.control(CreateNamedKey(name="legal", sealed_key=sealed), deadline=soon())
     await site.put("history", b"null")
     await keep_versions(site)

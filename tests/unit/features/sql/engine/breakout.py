@@ -80,7 +80,7 @@ def passed_by_the_kernel(home: Path, report: int, *, namespaces: bool) -> dict[s
     address, parent = listener.getsockname(), os.getppid()
     listener.close()
     has = {"no-network"} if namespaces and sandbox.isolate_network() else set()
-    has |= sandbox.enter(home / "worker", [report], low_priority=False)
+    has |= sandbox.confine_process(home / "worker", [report], low_priority=False)
     sandbox.set_resource_limits(Limits())
     attempts: dict[str, Callable[[], object]] = {
         "descriptor": lambda: os.fstat(INHERITED),

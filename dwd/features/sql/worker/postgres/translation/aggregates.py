@@ -10,7 +10,7 @@ from dwd.features.sql.worker.postgres.translation.arrays import require_one_dime
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, unsupported_error
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import may_repeat
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copy_tree, digits_of, fill
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, copy_tree, fill, get_precision_and_scale
 
 _LOW_DIGITS: LiteralString = "$1 % 100000000000000"
 """SQL that keeps a value's lowest 14 digits, so that the sum of ten billion squares fits into a HUGEINT."""
@@ -25,7 +25,7 @@ sample variance and 0 for a population variance. $6 is the square of the factor 
 _SPREAD_SCALE_MAX = 9
 
 
-def _translate_collection(context: Context, value: Node, *separator: Node) -> Node:
+def _translate_array_string_agg(context: Context, value: Node, *separator: Node) -> Node:
     """Translates array_agg and string_agg. PostgreSQL sorts DISTINCT values, and treats a NULL separator as empty."""
     if function_name(context.node) == "array_agg":
         require_one_dimension(context, value)
@@ -86,7 +86,7 @@ def _translate_numeric_sum(context: Context, value: Node) -> Node:
 
 def _translate_variance(context: Context, value: Node) -> Node | None:
     """Computes a variance from exact sums. DuckDB's own loses digits if the values are large and close together."""
-    name, scale = context.node["function_name"].lower(), digits_of(context.type_of(value))[1]
+    name, scale = context.node["function_name"].lower(), get_precision_and_scale(context.type_of(value))[1]
     if not _may_split(context) or scale > _SPREAD_SCALE_MAX:
         return None
     units = fill("$1 * $2", cast(value, f"DECIMAL(38,{scale})"), constant(10**scale)) if scale else value
@@ -112,7 +112,7 @@ def _get_order_keys(node: Node) -> list[Node]:
 
 
 RULES: Rules = {
-    "array_agg string_agg(_, _?)": _translate_collection,
+    "array_agg string_agg(_, _?)": _translate_array_string_agg,
     "quantile_cont(_)": _translate_percentile,
     "sum(real)": lambda context, _: cast(context.node, "FLOAT"),
     "sum avg(float)": _translate_float_sum,

@@ -12,7 +12,7 @@ from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import as_float, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of
+from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, get_precision_and_scale, literal_of
 
 _NUMBERS = frozenset({"int", "decimal", "numeric", "float", "real"})
 _EXACT = frozenset({"int", "decimal", "numeric"})
@@ -45,12 +45,12 @@ def _translate_operator(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
     left, right = _widen(context, [_coerce(context, left, right), _coerce(context, right, left)])
     kinds = {context.kind(left), context.kind(right)}
-    widths, scales = zip(*(digits_of(context.type_of(side)) for side in (left, right)), strict=True)
+    widths, scales = zip(*(get_precision_and_scale(context.type_of(side)) for side in (left, right)), strict=True)
     if name == "-" and "timestamptz" in kinds and kinds <= {"timestamptz", "timestamp", "date"}:
         # DuckDB would count a day of 23 or 25 hours in the session's zone as a whole day.
         return fill("timezone('UTC', $1::TIMESTAMPTZ) - timezone('UTC', $2::TIMESTAMPTZ)", left, right)
     if kinds <= _EXACT and ("numeric" in kinds or (name == "/" and "decimal" in kinds)):
-        return _compute_numerics(context, left, right)
+        return _translate_numeric_op(context, left, right)
     if name == "/" and kinds <= {"int", ""}:
         name = "//"
     elif name == "*" and min(scales) >= FREE_SCALE:
@@ -63,7 +63,7 @@ def _translate_operator(context: Context, left: Node, right: Node) -> Node:
     return call(name, left, right, like=context.node) | {"may_overflow": may_overflow}
 
 
-def _compute_numerics(context: Context, left: Node, right: Node) -> Node:
+def _translate_numeric_op(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
     if name in {"*", "/"}:
         return as_numeric(call(name, _as_double(context, left), _as_double(context, right), like=context.node))

@@ -13,7 +13,7 @@ from dwd.features.sql.worker.postgres.translation.text_forms import (
     element_variable,
     format_as_text,
 )
-from dwd.features.sql.worker.postgres.translation.times import as_instant
+from dwd.features.sql.worker.postgres.translation.times import cast_date_to_timestamptz
 from dwd.features.sql.worker.syntax.expressions import call, constant, fill, literal_of
 
 
@@ -115,7 +115,7 @@ def _join_elements(context: Context, given: Node, separator: Node, null: Node | 
 
 def _translate_series(context: Context, *given: Node) -> Node | None:
     """Translates generate_series to a set of rows. As a function argument it remains a DuckDB list."""
-    series = call("generate_series", *(as_instant(context, node) for node in given), like=context.node)
+    series = call("generate_series", *(cast_date_to_timestamptz(context, node) for node in given), like=context.node)
     place = context.place
     if place.clause == "select_list" and all(
         node["class"] == "CAST" or node.get("is_operator") for node in place.parents

@@ -24,8 +24,8 @@ from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
     constant,
-    digits_of,
     fill,
+    get_precision_and_scale,
     literal_of,
     strip_bound_type,
 )
@@ -179,7 +179,7 @@ def _to_numeric(context: Context, node: Node) -> Node | None:
     child: Node = node["child"]
     kind = context.kind(child)
     is_long_literal = kind == "float" and literal_of(child, "NUMERIC")
-    scale = digits_of(context.type_of(node))[1] if kind == "numeric" else 0
+    scale = get_precision_and_scale(context.type_of(node))[1] if kind == "numeric" else 0
     digits = format_significant(context, child, scale) if kind in {"float", "real", "numeric"} else child
     if node["type_expr"].get("children"):
         return None if digits is child else node | {"child": as_text(context, child) if is_long_literal else digits}

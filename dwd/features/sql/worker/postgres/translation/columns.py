@@ -10,7 +10,14 @@ from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import Context, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.text_forms import format_as_text, is_whole_row
-from dwd.features.sql.worker.syntax.expressions import constant, digits_of, fill, literal_of, operands, select
+from dwd.features.sql.worker.syntax.expressions import (
+    constant,
+    fill,
+    get_precision_and_scale,
+    literal_of,
+    operands,
+    select,
+)
 from dwd.features.sql.worker.syntax.scopes import first_select, has_star, name_of, sort_keys
 
 SET_FUNCTIONS = frozenset(
@@ -156,7 +163,7 @@ def check_recursive_query(context: Context, node: Node) -> None:
         if has_star(first) or has_star(step):
             return
         start, later = context.type_of(first), context.type_of(step)
-        has_more = later in {"FLOAT", "DOUBLE"} or digits_of(later)[1] > digits_of(start)[1]
+        has_more = later in {"FLOAT", "DOUBLE"} or get_precision_and_scale(later)[1] > get_precision_and_scale(start)[1]
         if has_more and context.kind(first) in {"int", "decimal"}:
             hint = "cast the column in both parts to one type, such as numeric(38, 6) or float8"
             raise unsupported_error("a recursive query whose steps add decimals", hint)

@@ -103,7 +103,7 @@ def parse_literal(context: Context, text: str, target: str, origin: Node) -> Nod
         plain = _normalize(text, kind)
     except (ValueError, ArithmeticError):
         raise _invalid_literal_error(kind, text) from None
-    value = cast(context.make_string(plain, origin), _fit_decimal([plain]) if kind == "decimal" else target)
+    value = cast(context.make_string(plain, origin), _choose_decimal_type([plain]) if kind == "decimal" else target)
     return fill("$1 + to_microseconds(1)", value) if kind.startswith("time") and _ROUNDS_UP.search(text) else value
 
 
@@ -116,7 +116,7 @@ def build_typed_array(context: Context, texts: list[str | None], element: str, o
     node = context.make_parameter(tuple(plain)) if "identifier" in origin else call("list_value", *map(constant, plain))
     if kind == "text" and any(plain):
         return node  # without a cast, system tables can push it down
-    return cast(node, f"{_fit_decimal(plain) if kind == 'decimal' else element}[]")
+    return cast(node, f"{_choose_decimal_type(plain) if kind == 'decimal' else element}[]")
 
 
 def _normalize(text: str, kind: str) -> str:
@@ -148,7 +148,7 @@ def _normalize_datetime(text: str) -> str:
     return re.sub(r"^(\d{4})(\d\d)(\d\d)$", r"\1-\2-\3", text)
 
 
-def _fit_decimal(texts: list[str | None]) -> str:
+def _choose_decimal_type(texts: list[str | None]) -> str:
     parts = [(part or "0").lstrip("-").partition(".") for part in (*texts, "0")]
     whole, scale = max(len(part[0]) for part in parts), max(len(part[2]) for part in parts)
     if whole + scale > DIGITS_MAX:

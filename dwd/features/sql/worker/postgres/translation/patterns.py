@@ -105,9 +105,9 @@ def _prepare_extract(
     PostgreSQL takes the longest match, or the shortest if the first quantifier is non-greedy. RE2 takes the first match
     that it finds, which may be a different one.
 
-    To detect that, `_expand` splits the pattern into simple variants, on each of which both engines agree. The returned
-    subject is an expression that tries all variants. It fails the query if a variant finds a match that PostgreSQL
-    would prefer to RE2's.
+    To detect that, `_expand_pattern_variants` splits the pattern into simple variants, on each of which both engines
+    agree. The returned subject is an expression that tries all variants. It fails the query if a variant finds a match
+    that PostgreSQL would prefer to RE2's.
     """
     subject, pattern, flags = _convert_operands(context, subject, written, flags)
     text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")
@@ -124,7 +124,7 @@ def _prepare_extract(
         if not re.search(r"\||\)\{", body[last.end() :]):  # it decides only where the match ends
             body = body[: last.end(1)] + mark + body[last.end() :]
     pattern, options = context.make_string(modes + body, pattern), context.make_string(letters, flags)
-    sequences, too_long = _expand(body, mark)
+    sequences, too_long = _expand_pattern_variants(body, mark)
     if too_long:
         subject = fill(_FEW_REPETITIONS, subject, context.make_string(modes + "|".join(too_long), pattern), options)
     if not sequences[1:] and all(item[2] == mark for item in _QUANTIFIER.finditer(body) if item[1]):
@@ -156,7 +156,7 @@ def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
             start = starts.pop()
             before, group, after = map("".join, (pieces[:start], pieces[start + 1 : end], pieces[end + 1 :]))
             mark = "?" if _prefers_shortest(group) else ""
-            if (sequences := _expand(group, mark)[0])[1:]:
+            if (sequences := _expand_pattern_variants(group, mark)[0])[1:]:
                 texts = (f"{text.removesuffix(body)}{before}({item}|{group}){after}" for item in (group, *sequences))
                 variants = (context.make_string(item, pattern) for item in texts)
                 matches = [call("regexp_extract_all", subject, item, constant(1), options) for item in variants]
@@ -227,7 +227,7 @@ def _ends_with_anchor(pattern: str) -> bool:
     return pieces[-1:] == ["$"] and ("|", 0) not in zip(pieces, depths, strict=True)
 
 
-def _expand(pattern: str, mark: str) -> tuple[list[str], list[str]]:
+def _expand_pattern_variants(pattern: str, mark: str) -> tuple[list[str], list[str]]:
     """Expands a pattern into one variant for each choice of alternatives and each repetition count of a group.
 
     `mark` is appended to quantifiers, and is "?" to make them non-greedy. Returns the variants, and patterns that
@@ -254,14 +254,16 @@ def _expand(pattern: str, mark: str) -> tuple[list[str], list[str]]:
         elif atoms and (match[1] or (piece[0] == "{" and piece[1:])):
             quantifier, atom = match[1] or piece.rstrip("?"), atoms.pop()
             is_character = characters.issuperset(atom)
-            atoms.append([atom[0] + quantifier + mark] if is_character else _repeat(atom, quantifier, too_long))
+            atoms.append(
+                [atom[0] + quantifier + mark] if is_character else _expand_quantifier(atom, quantifier, too_long)
+            )
         else:
             atoms.append([piece])
             characters.update([piece] if _CHARACTER.fullmatch(piece) else ())
     return [branch for atom in groups[0][0] for branch in atom], too_long
 
 
-def _repeat(group: list[str], quantifier: str, too_long: list[str]) -> list[str]:
+def _expand_quantifier(group: list[str], quantifier: str, too_long: list[str]) -> list[str]:
     bounds = _COUNTS.get(quantifier, quantifier[1:-1]).split(",")
     least, most = (int(item[:4] or REPETITIONS_MAX) for item in (bounds[0], bounds[-1]))
     counts = range(least, max(least, most) + 1)

@@ -15,7 +15,7 @@ from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import KEEPS_KIND, STATISTICS, Context, branches
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
-from dwd.features.sql.worker.syntax.expressions import column, copy_tree, digits_of, is_volatile, operands
+from dwd.features.sql.worker.syntax.expressions import column, copy_tree, get_precision_and_scale, is_volatile, operands
 from dwd.features.sql.worker.syntax.scopes import (
     alias_of,
     fingerprint_node,
@@ -87,7 +87,7 @@ def round_operands(context: Context, node: Node) -> None:
         return
     meets_float = is_comparison and any(context.kind(value) in {"float", "real"} for value in values)
     for value in values:
-        width, scale = digits_of(context.type_of(value)) if is_comparison else (0, 0)
+        width, scale = get_precision_and_scale(context.type_of(value)) if is_comparison else (0, 0)
         if meets_float or _TAKES_FLOATS.fullmatch(function_name(node)):
             _replace(value, as_float(context, dict(value)))
         elif scale and width > DIGITS:  # a long decimal must still equal its own average

@@ -66,7 +66,7 @@ def _split_part(context: Context, text: Node, separator: Node, number: Node) -> 
     return fill(sql, text, separator, number)
 
 
-def _format(context: Context, form: Node, *given: Node) -> Node | None:
+def _translate_format(context: Context, form: Node, *given: Node) -> Node | None:
     """Translates format(). A format with braces and no %s, %I or %L keeps DuckDB's meaning."""
     if (text := context.constant_text(form)) is None:
         check: LiteralString = "if(regexp_matches($1, '%[-$0-9]*[sIL]'), error('a format cannot be computed'), $1)"
@@ -126,7 +126,7 @@ RULES: Rules = {
     "concat concat_ws(_, ...)": _translate_concat_call,
     "substring substr(_, _, _?)": _translate_substring,
     "split_part(_, _, _)": _split_part,
-    "format(_, ...)": _format,
+    "format(_, ...)": _translate_format,
     "length(bytea)": template_rule("octet_length($1)"),
     "octet_length(text)": template_rule("strlen($1)"),
     "trim btrim(_)": template_rule("trim($1, ' ')"),

@@ -17,7 +17,15 @@ from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
 from dwd.features.sql.worker.postgres.translation.rounding import round_digits
-from dwd.features.sql.worker.syntax.expressions import call, cast, constant, digits_of, fill, literal_of, map_tree
+from dwd.features.sql.worker.syntax.expressions import (
+    call,
+    cast,
+    constant,
+    fill,
+    get_precision_and_scale,
+    literal_of,
+    map_tree,
+)
 from dwd.features.sql.worker.syntax.scopes import alias_of, tables_of
 
 FREE_SCALE = 19
@@ -41,7 +49,7 @@ _FIELD: LiteralString = r"""CASE WHEN regexp_matches($1, '^$|[\s(),"\\]')
 
 def text_corrections(name: str) -> tuple[tuple[str, str], ...]:
     """Returns the regex replacements that turn DuckDB's text for a value of type `name` into PostgreSQL's text."""
-    width, scale = digits_of(name)
+    width, scale = get_precision_and_scale(name)
     if width and width == scale:
         return ((r"^(-?)\.", r"\10."),)
     return ((r"\.?0+$", ""),) if scale == FREE_SCALE else _CORRECTIONS.get(kind_of(name), ())

@@ -56,7 +56,7 @@ def _translate_date_trunc(context: Context, field: Node, value: Node, zone: Node
     if zone:
         local = _convert_zone(context, zone, cast(value, "TIMESTAMPTZ"))
         return _convert_zone(context, zone, _translate_date_trunc(context, field, local))
-    value = as_instant(context, value)
+    value = cast_date_to_timestamptz(context, value)
     if (context.constant_text(field) or "").lower().startswith(("cent", "millen")) and context.kind(
         value
     ) != "interval":
@@ -64,7 +64,7 @@ def _translate_date_trunc(context: Context, field: Node, value: Node, zone: Node
     return call("date_trunc", field, value, like=context.node)
 
 
-def as_instant(context: Context, value: Node) -> Node:
+def cast_date_to_timestamptz(context: Context, value: Node) -> Node:
     """Casts a date to timestamptz, as PostgreSQL does for functions that accept both timestamp types."""
     return cast(value, "TIMESTAMPTZ") if context.kind(value) == "date" else value
 
@@ -85,7 +85,7 @@ def parse_zone_offset_minutes(zone: str) -> int | None:
 
 
 def _convert_zone(context: Context, zone: Node, value: Node) -> Node:
-    value = cast(value, "TIMESTAMPTZ") if context.is_untyped(value) else as_instant(context, value)
+    value = cast(value, "TIMESTAMPTZ") if context.is_untyped(value) else cast_date_to_timestamptz(context, value)
     if context.constant_text(zone) is None and context.kind(zone) == "text":
         zone = fill(_FULL_NAME, zone)
     if (east := parse_zone_offset_minutes(context.constant_text(zone) or "")) is None:
@@ -115,7 +115,7 @@ def _to_char(context: Context, value: Node, form: Node) -> Node:
     return fill(template, value, call("concat", *parts))
 
 
-def _parse_datetime(context: Context, value: Node, form: Node) -> Node:
+def _translate_datetime_parse(context: Context, value: Node, form: Node) -> Node:
     text = context.required_text(form, "format")
     codes = text and _FIELD.sub(_to_strftime, text)
     if codes and ("%Y" not in codes or re.search("%[GVu]", codes)):
@@ -139,5 +139,5 @@ RULES: Rules = {
     "date_trunc(_, _, _?)": _translate_date_trunc,
     "timezone(_, _)": _convert_zone,
     "to_char(date|timestamp|timestamptz, _)": _to_char,
-    "to_date to_timestamp(_, _)": _parse_datetime,
+    "to_date to_timestamp(_, _)": _translate_datetime_parse,
 }

@@ -152,7 +152,7 @@ def _translate_call(context: Context, node: Node) -> Node | None:
     ):
         return None
     for signature in _SIGNATURES.get(".".join(node["qualified_name"]["path"]).lower(), ()):
-        if _matches(context, signature, given):
+        if _matches_signature(context, signature, given):
             return _RULES[signature](context, *given)
     return None
 
@@ -162,7 +162,7 @@ def _translate_try(_: Context, node: Node) -> Node:
     return map_tree(node, lambda part: constant(None) if part.get("function_name") == "error" else None)
 
 
-def _matches(context: Context, signature: str, given: list[Node]) -> bool:
+def _matches_signature(context: Context, signature: str, given: list[Node]) -> bool:
     kinds = signature.partition("(")[2][:-1].replace(",", "").split()
     if kinds[-1:] == ["..."]:
         kinds, given = kinds[:-1], given[: len(kinds) - 1]
@@ -190,16 +190,16 @@ def _find_source_offset(offset: int, tree: Node, source: Node) -> int | None:
         return None
     wanted = label(matches[-1])
     twins = (node for node in walk_nodes(tree) if label(node) == wanted)
-    offsets = (location for node, location in _locate(source, None) if label(node) == wanted)
+    offsets = (location for node, location in _iter_source_offsets(source, None) if label(node) == wanted)
     return next(location for twin, location in zip_longest(twins, offsets) if twin is matches[-1])
 
 
-def _locate(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]:
+def _iter_source_offsets(node: Node, around: int | None) -> Iterator[tuple[Node, int | None]]:
     """Yields each node with its source offset. A generated node gets the offset of the expression it replaces."""
     offset = node.get("query_location") or node.get("origin") or around
     yield node, offset
     for _, child in children(node):
-        yield from _locate(child, offset)
+        yield from _iter_source_offsets(child, offset)
 
 
 _BY_NODE: Mapping[str, Callable[[Context, Node], Node | None]] = {
