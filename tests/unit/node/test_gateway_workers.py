@@ -198,7 +198,7 @@ async def test_request_is_left_to_the_daemon_when_it_may_need_another_region(
             ("replication", replace(usual, consistency=Consistency.QUORUM)),
             ("replication", replace(usual, read_through=True)),
             ("replication", replace(usual, rpo_guard=RpoGuard.REFUSE, rpo_seconds=60)),
-            ("pact", object()),
+            ("get_strong_config", object()),
             ("federal_quota", object()),
             ("live_jobs", (SimpleNamespace(kind=RESTORE),)),
             ("bucket", None),

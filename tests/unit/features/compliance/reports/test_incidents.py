@@ -97,7 +97,7 @@ async def test_check_is_violated_while_nobody_attends_to_an_open_incident(
     await incidents.get_with_timeline("i1")
     assert await incidents.probe(SCOPE) is None
     assert "was rejected" in await incidents.self_test(SCOPE)
-    monkeypatch.setattr(rules, "_check", lambda *_: None)
+    monkeypatch.setattr(rules, "_validate_change", lambda *_: None)
     with pytest.raises(NotRefused):
         await incidents.self_test(SCOPE)
 
