@@ -79,4 +79,6 @@ def test_the_nightly_run_has_parts_enough() -> None:
     assert numbers == list(range(1, len(numbers) + 1))
     seconds = parts.estimates(parts.recorded())
     cut = list(zip(seconds, parts.assign_parts(list(parts.recorded()), len(numbers), NIGHTLY.parents[2]), strict=True))
-    assert max(sum(own for own, number in cut if number == part) for part in numbers) <= PART_SECONDS_MAX
+    times_by_part = [[own for own, number in cut if number == part] for part in numbers]
+    # More parts cannot shorten a part that is a single test.
+    assert max(sum(times) for times in times_by_part if len(times) > 1) <= PART_SECONDS_MAX
