@@ -82,10 +82,10 @@ class Records(Generic[V]):
             yield self._decode_record(row)
 
     def read_local(self, copy: RecordCopy, prefix: str = "") -> tuple[Kept[V], ...]:
-        """Returns the records in the local replica, which may be stale. This needs no quorum, and sends no Raft
-        messages.
+        """Returns the records in the local replica, which may be stale.
 
-        Use it only for kinds that fit in one page: 1,000 records and 512 KiB.
+        This needs no quorum, and sends no Raft messages. Use it only for kinds that fit in one page: 1,000 records and
+        512 KiB.
         """
         return tuple(map(self._decode_record, copy.records(self._folder + prefix)))
 

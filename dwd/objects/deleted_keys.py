@@ -52,8 +52,8 @@ class DeletedKeys:
     def rows(self, bucket: str, changed: int = 0) -> Iterator[BucketRow]:
         """Yields the retained keys of `bucket`, each wrapped in a placeholder `BucketRow`.
 
-        Only keys that a change made at timestamp `changed` may need are included. They are read from this node's
-        replica of the control group.
+        `changed` is the timestamp of the change that the caller wants to read. Keys that only earlier changes need are
+        skipped. The keys are read from this node's replica of the control group.
         """
         view, folder = self._meta.view, f"{KIND}/{bucket}/"
         first = folder + zero_padded_name(changed)

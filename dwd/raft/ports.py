@@ -117,7 +117,10 @@ class StateMachine(Protocol):
     if not TYPE_CHECKING:  # subclasses inherit it, as in 1.1, but no implementation needs it
 
         def expects_costly_entries(self) -> bool:
-            """Returns False, so the host may delay entries to batch them (see `CostlyEntries`)."""
+            """Returns False, which means that the next entries are not expected to be slow to apply.
+
+            The host may then delay them, to apply them in larger batches (see `CostlyEntries`).
+            """
             return False
 
 

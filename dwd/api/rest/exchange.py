@@ -51,7 +51,7 @@ IDEMPOTENCY_KEY = register_field(
 )
 JSON_DEPTH_MAX = 16
 JSON_VALUES_MAX = 4_000
-"""The most values in a JSON body. Converting this many blocks the event loop for a few milliseconds."""
+"""The most values in a JSON body. At this limit, converting a body stalls the event loop for a few milliseconds."""
 BodyT = TypeVar("BodyT", bound="RequestBody")
 _BODY_HEADERS = ("content-length", "transfer-encoding", "content-md5")
 _SHA256 = re.compile(r"(?:^|,)\s*sha-256=:([A-Za-z0-9+/=]+):\s*(?=$|,|;)")

@@ -27,6 +27,14 @@ and the rest depends on the op:
 
 A traced GET is answered with status 2, then [microseconds u32] that the device took, and then the usual GET response.
 Older releases answer it with status 0.
+
+In these layouts:
+
+* `head` is the fragment's encoded header, and `index` is the fragment's number within its block.
+* `purpose` is the priority of the read or write: client, repair or urgent repair.
+* `copy` identifies one stored copy of a fragment. It changes whenever the fragment is rewritten.
+* `order` is the ID of a purge, which erases the deleted fragments of the named buckets. A request with a new ID starts
+  a purge, and a repeated request polls its progress.
 """
 
 from __future__ import annotations

@@ -53,7 +53,11 @@ RANGES_AT_ONCE = 4
 SKEW_SECONDS_MIN = 5.0
 """The smallest offset from the caller's clock that is corrected. A smaller one may just be network latency."""
 SLOTS_A_WINDOW = 60
-"""The fewest time slots that the window of a single-point query should span. This selects the resolution."""
+"""Determines the resolution at which a query for a single point reads the history on disk.
+
+The query uses the coarsest resolution that divides its time window into at least this many slots. If no resolution
+does, it uses the finest.
+"""
 
 T = TypeVar("T")
 _log = structlog.get_logger("dwd.observability")

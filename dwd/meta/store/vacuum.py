@@ -33,9 +33,10 @@ REWRITE_BYTES_MAX = 256 * MIB
 
 @frozen
 class VacuumResult:
-    """The result of one vacuum step.
+    """The result of one vacuum step. `reusable_bytes` is the free space left in the file.
 
-    `reusable_bytes` is the free space left in the file. `is_postponed` means that a reader or split blocked the step.
+    `is_postponed` means that the step could not run now. Either a reader blocked it, or the database is being copied in
+    order to split its shard into smaller shards.
     """
 
     reusable_bytes: int = 0

@@ -1,4 +1,7 @@
-"""Defines the description of a request that middleware checks and observers receive. It is the same for all APIs."""
+"""Defines `Request`, which describes a request in the same way for all APIs.
+
+The middleware passes this description to its checks and to its observers.
+"""
 
 from __future__ import annotations
 

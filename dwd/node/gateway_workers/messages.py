@@ -55,12 +55,19 @@ class _Message(BaseModel):
 
 
 class WorkerConfig(_Message):
-    """The first frame that a worker reads. The last five fields are descriptors that it has inherited."""
+    """The first message that a worker reads. The last five fields are file descriptors inherited from the daemon.
+
+    * `line` is the socket for the worker's calls to the daemon.
+    * `hatch` is the socket through which the worker opens streams to this node's devices.
+    * `board` is the shared memory whose counters signal changes in cluster-wide state.
+    * `sockets` are the listening sockets for S3 connections.
+    * `rounds` is the socket for the worker's Raft ReadIndex requests.
+    """
 
     number: int
     settings: Settings
     connections: int
-    """How many S3 connections the whole node may have."""
+    """The maximum number of S3 connections for the whole node."""
     bulk: BulkMode
     line: int
     hatch: int
@@ -75,13 +82,20 @@ class DaemonState(_Message):
     credential: Credential
     addresses: dict[NodeId, str]
     groups: dict[GroupId, tuple[int, int]]
-    """The number of the live database and the active version, for each sound replica on this node."""
+    """The database generation number and the command set version of each usable Raft replica on this node.
+
+    The generation number identifies the replica's current database. Quarantined replicas are left out, and so are
+    witnesses, which have no state machine.
+    """
     objectives: tuple[Objective, ...] = ()
     suspects: frozenset[str] = frozenset()
-    """The callers whose requests must be forwarded to the daemon."""
+    """The addresses, networks, credentials and callers that intrusion detection suspects.
+
+    A worker must forward their requests to the daemon.
+    """
     suspects_generation: int = 0
     stopping: Admission | None = None
-    """How clients are treated, once the daemon is stopping."""
+    """Whether to keep answering clients or to refuse them while the daemon is stopping. It is None until then."""
     is_overloaded: bool = False
     sampling_secret: bytes = Field(default=b"", repr=False)
 
@@ -95,20 +109,23 @@ class WorkerReport(_Message):
     leftovers: list[tuple[DeviceId, BlockId, int]]
     log_lines: list[tuple[str, bytes]]
     traffic: dict[GroupId, Traffic]
-    """The reads of shards that the worker answered itself."""
+    """The load statistics, by shard, of the metadata reads that the worker answered without the daemon."""
     counts: list[Count]
-    """What the worker's requests mean for the SLOs."""
+    """The numbers of total and bad requests that the worker counted for each service level objective (SLO)."""
     requests: bytes
-    """Those that the worker has finished, for the daemon's observers."""
+    """An encoded batch of the requests that the worker has finished. The daemon passes them to its middleware."""
     silent: frozenset[NodeId] = frozenset()
     """The nodes that have not answered the worker."""
     more: bool
-    """More data is waiting that did not fit in this message."""
+    """Whether the worker has more to report than fits in this message."""
     active: int
     leaving: bool
-    """Somebody has sent the worker SIGTERM."""
+    """Whether the worker has received SIGTERM, and so asks the daemon to drain and replace it."""
     is_idle: bool = False
-    """The worker has had no request lately, and calls WAKE at the next."""
+    """Whether the worker has had no request for several heartbeats, so that the daemon may skip heartbeats.
+
+    An idle worker calls `Verb.WAKE` on the daemon when its next request arrives.
+    """
 
 
 class Step(IntEnum):

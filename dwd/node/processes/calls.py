@@ -82,8 +82,8 @@ _MUTATING_VERBS = frozenset({Verb.PROPOSE, Verb.PASS_ON, Verb.NEXT, Verb.RELEASE
 _SPAN_NAMES = {verb: f"daemon.{verb.name.lower()}" for verb in (Verb.PROPOSE, Verb.ANSWER)}
 """The span name of each type of call that is traced.
 
-READ_ROUND is left out because one such call serves many client requests. Requests that are forwarded to the daemon are
-left out because each takes many calls.
+READ_ROUND, which asks for a Raft read index, is not traced because one such call serves many client requests. The calls
+that forward an S3 request to the daemon are not traced either, because each request takes many of them.
 """
 
 

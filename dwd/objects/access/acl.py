@@ -117,7 +117,8 @@ def find_grant(
 ) -> Grant | None:
     """Returns the grant that allows the action, if any. `without_public` ignores public grants.
 
-    A bucket ACL covers the bucket and writes into it. An object ACL covers the object.
+    A bucket's ACL controls actions on the bucket itself, and also who may write or delete its objects. An object's ACL
+    controls who may read that object, and who may read or change its ACL.
     """
     needed = (_NEEDED_OF_BUCKET if on_bucket else _NEEDED_OF_OBJECT).get(action)
     if needed is None:

@@ -91,10 +91,10 @@ class Epochs:
         obey: Callable[[], Awaitable[None]],
         on_fenced: Callable[[BaseException], None],
     ) -> None:
-        """Sets the callbacks. Call it before the host starts.
+        """Sets the callbacks. Call it before this node starts its Raft groups.
 
-        `holds` returns whether this node has replicas, and `obey` executes the stored order. `on_fenced` is called once
-        if the node must stop.
+        `holds` returns whether this node has replicas, and `obey` executes the stored recovery instructions.
+        `on_fenced` is called once if the node must stop.
         """
         self._has_replicas, self._execute_order, self._on_fenced = holds, obey, on_fenced
 
@@ -209,7 +209,10 @@ def make_fenced_error(own: int, by: int, path: Path) -> SafetyRefused:
 
 
 async def _skip_order() -> None:
-    """Does nothing. This default callback applies before the host starts, when no recovery can run."""
+    """Does nothing. It is the `obey` callback until `Epochs.set_callbacks` is called.
+
+    Until then, this node has not started its Raft groups, so no recovery can run.
+    """
 
 
 def _ignore_fence(error: BaseException) -> None:

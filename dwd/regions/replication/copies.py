@@ -51,9 +51,10 @@ class Held:
     horizon: int = 0
     """The timestamp up to which tombstones may have been garbage-collected."""
     has_replacement: bool = False
-    """Whether the entry is a tombstone that resolves a conflict, and names the write that now holds the losing content.
+    """Whether the entry is the tombstone of a resolved conflict whose losing content was kept.
 
-    It is False if the tombstone may be garbage-collected soon.
+    Such a tombstone names the new write that holds that content. If the tombstone may be garbage-collected soon, this
+    field is False anyway.
     """
 
     def has_deleted(self, one: Sighting) -> bool:
@@ -70,9 +71,10 @@ class Held:
         return not self.dot and self.horizon > one.dot
 
     def may_follow_deletion_of(self, one: Sighting) -> bool:
-        """Returns whether this write is later than the version, and the version may have been deleted in between.
+        """Returns whether the version `one` may have been deleted before this entry was written.
 
-        That is possible if the deletion's tombstone could already have been garbage-collected.
+        That is possible if this entry is newer than `one`, and `one` is older than `horizon`. The tombstone of such a
+        deletion may already have been garbage-collected.
         """
         return self.dated > one.dated and self.horizon > one.dot
 

@@ -5,8 +5,8 @@ that waits in a queue increases neither estimate. The window therefore stays sma
 a slow receiver.
 
 TCP may need many round trips for one block: on a new connection, after packet loss, or after the route has changed.
-Sending more blocks at once then raises the rate, since each uses its own connection. The window is therefore also large
-enough for a multiple of the time that one block takes without queuing.
+Sending more blocks at once then raises the rate, since each uses its own connection. The window therefore has a second
+size estimate, in which the delay is the time that one block takes without queuing. The larger estimate applies.
 
 Each request belongs to a flow, which the caller names. Flows share the window fairly.
 
@@ -44,9 +44,10 @@ A block may need two round trips to pass TCP and gRPC flow control, so the windo
 2.
 """
 BLOCK_TIME_GAIN = 2
-"""The window as a multiple of the bytes that the link delivers during one block's transfer without queuing.
+"""The factor in the window's second size estimate: bandwidth * block time * BLOCK_TIME_GAIN.
 
-The window therefore grows until its own queue makes a block take this many times longer.
+The block time is how long one block takes to transfer without queuing. The window therefore grows until its own queue
+makes a block take this many times longer.
 """
 SLOW_BLOCK_SECONDS = 10.0
 """The link counts as slow if a block takes at least this long. More blocks in flight would then only queue."""
@@ -129,10 +130,12 @@ class SendWindow:
         self._admit_waiters()
 
     def record_delivery(self, reservation: Reservation) -> None:
-        """Updates the bandwidth estimate from all bytes that were acknowledged while this request was in flight.
+        """Updates the bandwidth estimate when a request is acknowledged.
 
-        The bytes are divided by the request's duration, or by their own mean time in flight if that is longer.
-        Otherwise a large block that completes during a small request would make a slow link look fast.
+        The sample counts the bytes of all requests that were acknowledged while this one was in flight. It divides them
+        by the longer of two times: this request's duration, and the mean time that those bytes were in flight.
+
+        Without the second time, a large block that completes during a short request would make a slow link look fast.
         """
         seconds = _now() - reservation.admitted_at
         self._acknowledged_bytes += reservation.size
@@ -159,8 +162,12 @@ class SendWindow:
     def _record_block_time(self, seconds: float, bytes_in_flight: int) -> None:
         """Updates the estimate of how long a block takes to transfer when the window is at its minimum size.
 
-        If the connections are the bottleneck, that time equals the measured `seconds`. If the link is the bottleneck,
-        it is shorter in proportion to the bytes in flight. An estimate outside these two bounds is corrected.
+        One block has just taken `seconds`, with `bytes_in_flight` in the window. This gives two bounds:
+
+        * Upper: if each connection limits its own speed, the block would still take `seconds` in a minimal window.
+        * Lower: if the shared link limits the speed, the block would take `seconds * BYTES_MIN / bytes_in_flight`.
+
+        An estimate outside this range is moved to the nearer bound.
         """
         seconds_if_line_is_full = seconds * BYTES_MIN / bytes_in_flight
         estimate = min(max(self._block_seconds, seconds_if_line_is_full), seconds, DELAY_SECONDS_MAX)

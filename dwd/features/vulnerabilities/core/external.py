@@ -14,7 +14,7 @@ Word = Annotated[str, StringConstraints(pattern=r"^[!-~]{1,128}$")]
 
 
 class ExternalModel(BaseModel):
-    """Passes over the fields that it does not name."""
+    """The base class for models of third-party documents. Fields that a model does not declare are ignored."""
 
     model_config = ConfigDict(frozen=True, defer_build=True)
 

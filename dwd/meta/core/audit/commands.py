@@ -13,7 +13,14 @@ from dwd.meta.core.query import StaleQuery
 VERSION = 17
 """The version that the control Raft group must have reached before the audit group can be created."""
 RENEWAL_VERSION = 19
-"""The first control group version in which all nodes support key changes, log restarts and new segment folders."""
+"""The version that the control group must have reached before these features can be used:
+
+* rotating the key that signs the audit log;
+* starting a new audit log after all replicas of the old one were lost;
+* archiving records in a new folder after such a restart, or after a cluster recovery.
+
+From this version on, all nodes support them.
+"""
 FOUNDED_KIND = "trail-group"
 """The kind of the record, stored in the control Raft group, that marks the audit group as created.
 

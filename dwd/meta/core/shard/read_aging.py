@@ -25,7 +25,11 @@ FRONT_MAX = 1_000
 No lifecycle rule needs a higher count.
 """
 TRACES_MAX = 16
-"""The most header substrings to filter by. Searching every row for more would take too long."""
+"""The most byte patterns that a scan searches for in each object's stored headers.
+
+The patterns (`AgedVersions.traces`) are the encoded object tags that lifecycle rules filter by. If a query has more
+patterns than this, the scan ignores them all, because the search would take too long.
+"""
 _STRETCH = "FROM objects o WHERE bucket = ?1 AND key >= ?2 AND key < ?3 AND version = 0"
 _LAST = f"SELECT key {_STRETCH} ORDER BY key LIMIT 1 OFFSET ?4"
 _OLD = (

@@ -118,9 +118,13 @@ def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
 
 
 def count_blocks_on_devices(reader: Reader, query: CountPlaced) -> PlacedCounts:
-    """Counts the blocks that have fragments on the query's devices, grouped by redundancy scheme and device position.
+    """Counts the blocks that have fragments on the devices that the query selects.
 
-    SQLite makes one pass for each element of `query.slots`, so no rows have to leave the shard.
+    Each block belongs to a partition, which has an ordered list of devices. The counts are grouped by redundancy
+    scheme, and by the selected device's position in that list.
+
+    `query.slots[n]` has one byte per partition: the position of the nth selected device, or 255 if there is none.
+    SQLite counts in one pass for each n, so no rows have to leave the shard.
     """
     totals, stride = [], query.stride if query.stride > 1 else 0
     for rank, slots in enumerate(query.slots):

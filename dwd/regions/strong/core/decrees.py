@@ -53,8 +53,12 @@ def newest(majority: Sequence[KeyVote]) -> KeyVote:
 def is_chosen(majority: Sequence[KeyVote]) -> bool:
     """Returns whether a majority's votes prove that their newest value is chosen.
 
-    A vote whose accepted ballot is below its promised ballot proves nothing. The voter may have recovered that value
-    from other voters after it made the promise.
+    They do if the newest vote already records its value as chosen. They also do if all these voters accepted the same
+    ballot, and none has promised a higher one.
+
+    The last condition is needed because a voter that may have lost votes copies them from other voters. It can thus
+    hold a value that it copied after promising a higher ballot. Paxos forbids accepting a value after such a promise,
+    so that vote proves nothing.
     """
     top = newest(majority)
     return top.chosen == top.accepted or all(vote.promised == vote.accepted == top.accepted for vote in majority)

@@ -88,7 +88,7 @@ class Readings:
     unready: frozenset[str] = frozenset()
     """The nodes whose gauges may still be unset, because the nodes have just started or do not report."""
     leader_unready: bool = False
-    """Whether the gauges that only the control group's leader reports may still be unset."""
+    """Whether the leader's gauges may still be unset. These are gauges that only the control group's leader reports."""
 
 
 class Condition(Protocol):

@@ -59,7 +59,10 @@ class PeriodResult:
 
 @frozen
 class CheckResult:
-    """The result of one check. `proof` describes the action that was rejected in its last self-test.
+    """The result of one check.
+
+    Each check has a self-test, which attempts a forbidden action and expects a rejection. `proof` describes the action
+    that was rejected in the last self-test.
 
     `course` is the result over the report's period. `exceptions` lists the times in which the check was violated or not
     assessed. Both are set only in reports.

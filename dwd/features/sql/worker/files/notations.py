@@ -279,7 +279,11 @@ NUMBERS = (
 SIGNED_FRACTION = Notation(
     type="DOUBLE", pattern=r"[-+]?(?:0|[1-9]\d*)(?:\.\d{1,6})?", evidence=r"\+(?:0\.|\d+\.(?!\d{3}\b))", decimal="."
 )
-"""Numbers like +1.5. It excludes phone numbers like +1.2025550100, and +1.234 alone, which may be thousands."""
+"""Numbers that may have a plus sign, like +1.5.
+
+At most six decimals are allowed, which excludes phone numbers like +1.2025550100. A value like +1.234 matches, but is
+not enough to choose this notation, because its dot may separate thousands.
+"""
 ANY_FRACTION = Notation(type="DOUBLE PRECISION", pattern=r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?", evidence="[.,]")
 """Numbers with any sign and any number of digits, used only to detect numbers in a text column.
 

@@ -22,7 +22,11 @@ DECISIONS_MAX = 500
 """The most resolved conflicts that a shard keeps in each bucket's history."""
 LOSER_DELETED_VERSION = 19
 REPLACEMENTS_VERSION = 19
-"""The first shard version in which a region keeps a conflicting write until the write that replaces it arrives."""
+"""The first shard version in which a closed conflict record names the write that preserves its content.
+
+Resolving a conflict may store the losing content as a new write. Another region keeps its own copy of the conflict
+record until that new write has arrived there.
+"""
 KEEP_EDITS_VERSION = 19
 """From this shard version on, tag and ACL edits survive a concurrent automatic conflict resolution."""
 
@@ -51,7 +55,11 @@ class ConflictRecord:
     is_overtaken: bool
     """Whether a client wrote or deleted the key after seeing one of the conflicting writes."""
     is_current_overtaken: bool
-    """Whether conflict resolution restored the current version although a client had already overwritten it."""
+    """Whether the current version has content that a client has already overwritten or deleted.
+
+    This happens if an automatic resolution restored a losing write, but a client had replaced that write. The client's
+    change is not visible because it lost a conflict too.
+    """
     is_loser_deleted: bool = False
     """Whether a client deleted the key in a region that had the losing version. Set from LOSER_DELETED_VERSION on."""
 
@@ -72,9 +80,9 @@ class ConflictRecord:
 
     @property
     def has_later_version(self) -> bool:
-        """Whether the key's current version has a version ID of its own.
+        """Whether a newer version was added to the key after the conflicting writes.
 
-        Conflicts arise in the S3 "null" version, so such a version was written on top of the conflicting one.
+        Writes conflict only in the S3 "null" version of a key. So a current version with any other version ID is newer.
         """
         return self.current_row is not None and self.current_row.version != NULL_VERSION
 
@@ -129,9 +137,10 @@ class CloseConflict:
     keep: Keep
     who: str
     automatic: bool = False
-    """Whether a conflict strategy made the decision, rather than a person.
+    """Whether the bucket's conflict strategy made the decision, rather than a person.
 
-    The current version is then replaced by a special resolution write (see `dwd.base.crdt.resolutions`).
+    With Keep.LOSER and Keep.MERGED, an automatic result is not ordered as a new write. It takes the rank of the winning
+    write that it replaces, so later client writes still beat it (see `dwd.base.crdt.resolutions`).
     """
     suffix: str = ""
     """With Keep.BOTH, the suffix of the conflicting version's new key. That key must belong to this shard."""
@@ -140,7 +149,8 @@ class CloseConflict:
     sealing: bytes = field(default=b"", repr=False)
     """The wrapped encryption key of the object that the command writes.
 
-    With Keep.BOTH and Keep.MERGED, this field and `inline` must be encrypted for the S3 key that is written.
+    Encryption is bound to an object's name. With Keep.BOTH and Keep.MERGED, this field and `inline` must therefore be
+    encrypted for the name of the new object, which is `key + suffix`.
     """
     lock: Lock = UNLOCKED
     room: Room | None = None
