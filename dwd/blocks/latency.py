@@ -44,6 +44,12 @@ READ_HEDGE_OTHERS = 2.0
 SLUGGISH_FACTOR = 4.0
 """The latency above which a device counts as slow, as a multiple of the median over all devices."""
 SLUGGISH_SECONDS_MIN = 0.015
+SLUGGISH_EXPIRY_SECONDS = 300.0
+"""How long a device's read latency stays valid without a new sample.
+
+Only reads trigger probes, so an idle node would otherwise report a device as slow forever. This is shorter than the
+delay of the alert DeviceSlow, so one slow read cannot fire it.
+"""
 PROBE_SECONDS = 1.0
 TYPICAL_SECONDS = 0.25
 """How long the medians over all devices are cached."""
@@ -98,6 +104,8 @@ class _Record:
     inflight: int = 0
     seconds: float = 0.0
     """The smoothed read latency, or 0 if unknown."""
+    expires_at: float = 0.0
+    """The monotonic time from which `seconds` is too old to show that the device is slow."""
     probe_due: float = 0.0
 
 
@@ -177,9 +185,9 @@ class Latencies:
         return record.breaker.allows(self._clock.monotonic())
 
     def is_slow(self, device: DeviceId) -> bool:
-        """Returns whether the device is several times slower than the median device."""
+        """Returns whether the device was recently several times slower than the median device."""
         record = self._records.get(device)
-        if record is None or record.seconds < SLUGGISH_SECONDS_MIN:
+        if record is None or record.seconds < SLUGGISH_SECONDS_MIN or self._clock.monotonic() >= record.expires_at:
             return False
         return record.seconds > SLUGGISH_FACTOR * self._refresh_medians()[0]
 
@@ -242,7 +250,10 @@ class Latencies:
 
     def _record_read_latency(self, record: _Record, took: float) -> None:
         record.reads.add(took)
-        record.seconds = took if not record.seconds else record.seconds + SMOOTHING * (took - record.seconds)
+        now = self._clock.monotonic()
+        has_average = record.seconds and now < record.expires_at
+        record.seconds = record.seconds + SMOOTHING * (took - record.seconds) if has_average else took
+        record.expires_at = now + SLUGGISH_EXPIRY_SECONDS
 
     def _refresh_medians(self) -> tuple[float, float]:
         now = self._clock.monotonic()

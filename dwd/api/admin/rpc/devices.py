@@ -14,7 +14,6 @@ from dwd.api.admin.rpc.device_state import describe_device_state, full_since_uni
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
 from dwd.base.units import DAY_SECONDS
-from dwd.blocks.core.breaker import BreakerState
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
@@ -62,7 +61,8 @@ async def _list_local_devices(context: AdminContext) -> pb.ListDevicesReply:
         reply.unused.append(pb.UnusedDirectory(node_name=name, path=path, reason=reason))
     for row in topology.devices:
         status = context.latencies.standing(row.device)
-        if status.breaker is not BreakerState.CLOSED or status.sluggish:
+        # On an idle node a breaker stays open after its trial is due, although it no longer holds anything back.
+        if not context.latencies.is_usable(row.device) or status.sluggish:
             avoidance = pb.Avoidance(device=hex_id(row.device), breaker=status.breaker.value, sluggish=status.sluggish)
             avoidance.node_name = name
             reply.avoided.append(avoidance)

@@ -11,10 +11,12 @@ from dwd.api.admin.context import DeviceReport
 from dwd.api.admin.rpc.devices import DevicesServicer
 from dwd.base.errors import NotFound
 from dwd.base.ids import DeviceId, NodeId, hex_id
-from dwd.blocks.core.breaker import BreakerState
+from dwd.blocks.core.breaker import FAILURES_MAX, OPEN_SECONDS, BreakerState
 from dwd.blocks.devices.core.scrub_schedule import Pass, ScrubState
+from dwd.blocks.latency import SLUGGISH_EXPIRY_SECONDS, TYPICAL_SECONDS, Latencies
 from dwd.meta.core.control.rows import DeviceState
 from dwd.pb.admin.v1 import devices_pb2 as pb
+from tests.support.fakes.manual_clock import ManualClock
 from tests.unit.node.rows import device_row, node_row, topology
 
 NOW_MS = 1_000_000
@@ -47,6 +49,9 @@ class Here:
 
     def standing(self, device: DeviceId) -> Any:
         return self.standings.get(device, FINE)
+
+    def is_usable(self, device: DeviceId) -> bool:
+        return self.standing(device).breaker is BreakerState.CLOSED
 
     def to(self, node: NodeId) -> Any:
         raise NotFound("node.unknown", f"no node {node}")
@@ -118,6 +123,39 @@ async def test_a_device_says_who_avoids_it_when_its_breaker_is_open_or_it_is_slo
     assert not found[hex_id(DeviceId(1))].avoided
     (one,) = found[hex_id(DeviceId(2))].avoided
     assert (one.node_name, one.breaker, one.sluggish) == ("n1", "open", True)
+
+
+async def list_avoided(here: Here) -> list[str]:
+    return [name for name, device in (await listed(here)).items() if device.avoided]
+
+
+async def test_open_breaker_is_reported_only_until_its_trial_is_due() -> None:
+    here, clock = Here(device_row(1), device_row(2)), ManualClock()
+    here.latencies = Latencies(clock)
+    for _ in range(FAILURES_MAX):
+        here.latencies.record_start(DeviceId(2))
+        here.latencies.record_failure(DeviceId(2))
+    assert await list_avoided(here) == [hex_id(2)]
+    clock.advance(OPEN_SECONDS)
+    assert await list_avoided(here) == []
+
+
+@pytest.mark.parametrize(("next_seconds", "avoided"), [(0.001, []), (1.0, [hex_id(3)])])
+async def test_slow_device_is_judged_again_when_nothing_was_read_for_long(next_seconds, avoided) -> None:
+    here, clock = Here(*map(device_row, (1, 2, 3))), ManualClock()
+    here.latencies = latencies = Latencies(clock)
+
+    def read(device, seconds):
+        latencies.record_response(device, latencies.record_start(device) - seconds, write=False)
+        clock.advance(TYPICAL_SECONDS)
+
+    for device, seconds in ((1, 0.001), (2, 0.001), (3, 1.0)):
+        read(device, seconds)
+    assert await list_avoided(here) == [hex_id(3)]
+    clock.advance(SLUGGISH_EXPIRY_SECONDS)
+    assert await list_avoided(here) == []
+    read(3, next_seconds)
+    assert await list_avoided(here) == avoided
 
 
 @pytest.mark.parametrize(("order", "ends_ms"), [("job-1", NOW_MS + 30_000), ("", NOW_MS - 1_000 + 7 * 86_400_000)])
