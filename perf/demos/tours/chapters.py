@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 from dwctl.dev.layout import DevFolder, DevNode, free_ports, load_plan, write_config, write_plan
+from dwd.blocks.latency import SLUGGISH_EXPIRY_SECONDS
 from perf.demos import misconfigure
 from perf.demos.tours.clients import CALM_RATE, LARGE_EVERY, Visitors, write_files
 from perf.demos.tours.record import Record
@@ -115,7 +116,8 @@ def see_the_doctor(record: Record) -> None:
         sys.exit(f"the doctor did not find: {', '.join(missed)}")
     misconfigure.mend(folder)
     record.do("dwctl wait cluster=healthy")
-    record.do(DOCTOR)
+    # Nodes avoid the devices of a restarted node for a while, and the doctor warns of that.
+    record.until("the doctor finds nothing", lambda: record.succeeds(DOCTOR), seconds=SLUGGISH_EXPIRY_SECONDS + 60)
 
 
 def end(record: Record, visitors: Visitors, objects: int) -> None:

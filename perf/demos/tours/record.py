@@ -63,6 +63,10 @@ class Record:
             sys.exit(f"`{command}` exited with status {typed.code}:\n{typed.text}")
         return typed.text
 
+    def succeeds(self, command: str) -> bool:
+        """Runs a command that the page leaves out, and returns whether it exited with status 0."""
+        return self._shell.type(command, seconds=COMMAND_SECONDS).code == 0
+
     def ask(self, words: str) -> Any:
         return json.loads(self.do(f"dwctl {words} --json | cat"))
 
