@@ -117,7 +117,7 @@ def see_the_doctor(record: Record) -> None:
     misconfigure.mend(folder)
     record.do("dwctl wait cluster=healthy")
     # Nodes avoid the devices of a restarted node for a while, and the doctor warns of that.
-    record.until("the doctor finds nothing", lambda: record.succeeds(DOCTOR), seconds=SLUGGISH_EXPIRY_SECONDS + 60)
+    record.retry(DOCTOR, seconds=SLUGGISH_EXPIRY_SECONDS + 60)
 
 
 def end(record: Record, visitors: Visitors, objects: int) -> None:

@@ -63,9 +63,14 @@ class Record:
             sys.exit(f"`{command}` exited with status {typed.code}:\n{typed.text}")
         return typed.text
 
-    def succeeds(self, command: str) -> bool:
-        """Runs a command that the page leaves out, and returns whether it exited with status 0."""
-        return self._shell.type(command, seconds=COMMAND_SECONDS).code == 0
+    def retry(self, command: str, *, seconds: float) -> None:
+        """Like `do`, but repeats the command until it succeeds or the time is over."""
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            if self._shell.type(command, seconds=COMMAND_SECONDS).code == 0:
+                return
+            time.sleep(POLL_SECONDS)
+        self.do(command)
 
     def ask(self, words: str) -> Any:
         return json.loads(self.do(f"dwctl {words} --json | cat"))
