@@ -50,6 +50,8 @@ SLUGGISH_EXPIRY_SECONDS = 300.0
 Only reads trigger probes, so an idle node would otherwise report a device as slow forever. This is shorter than the
 delay of the alert DeviceSlow, so one slow read cannot fire it.
 """
+MEDIAN_DEVICES_MIN = 3
+"""The fewest devices among which one can stand out. With fewer recent latencies, the medians use expired ones too."""
 PROBE_SECONDS = 1.0
 TYPICAL_SECONDS = 0.25
 """How long the medians over all devices are cached."""
@@ -105,8 +107,12 @@ class _Record:
     seconds: float = 0.0
     """The smoothed read latency, or 0 if unknown."""
     expires_at: float = 0.0
-    """The monotonic time from which `seconds` is too old to show that the device is slow."""
+    """The monotonic time from which `seconds` is too old to judge the device by."""
     probe_due: float = 0.0
+
+    def get_recent_seconds(self, now: float) -> float:
+        """Returns the smoothed read latency, or 0 if it is unknown or has expired."""
+        return self.seconds if now < self.expires_at else 0.0
 
 
 @frozen
@@ -169,7 +175,7 @@ class Latencies:
         record, now = self._get_record(device), self._clock.monotonic()
         record.inflight -= 1
         record.breaker.record_abandoned(now)
-        if now - began > max(record.seconds, READ_HEDGE_SECONDS_MIN):
+        if now - began > max(record.get_recent_seconds(now), READ_HEDGE_SECONDS_MIN):
             self._record_read_latency(record, now - began)
 
     def is_usable(self, device: DeviceId, *, came_back_ms: int = 0) -> bool:
@@ -207,7 +213,7 @@ class Latencies:
         record = self._records.get(device)
         if record is None:
             return Load(weight=weight)
-        return Load(weight=weight, inflight=record.inflight, seconds=record.seconds)
+        return Load(weight=weight, inflight=record.inflight, seconds=record.get_recent_seconds(self._clock.monotonic()))
 
     def standing(self, device: DeviceId) -> LatencyStatus:
         """Returns the device's circuit breaker state, slowness, requests in flight and read latency."""
@@ -251,15 +257,17 @@ class Latencies:
     def _record_read_latency(self, record: _Record, took: float) -> None:
         record.reads.add(took)
         now = self._clock.monotonic()
-        has_average = record.seconds and now < record.expires_at
-        record.seconds = record.seconds + SMOOTHING * (took - record.seconds) if has_average else took
+        average = record.get_recent_seconds(now)
+        record.seconds = average + SMOOTHING * (took - average) if average else took
         record.expires_at = now + SLUGGISH_EXPIRY_SECONDS
 
     def _refresh_medians(self) -> tuple[float, float]:
         now = self._clock.monotonic()
         if now - self._medians_at >= TYPICAL_SECONDS:
             self._medians_at = now
-            measured = [r for r in self._records.values() if r.seconds]
+            measured = [r for r in self._records.values() if r.get_recent_seconds(now)]
+            if len(measured) < MEDIAN_DEVICES_MIN:
+                measured = [r for r in self._records.values() if r.seconds]
             percentiles = [r.reads.percentile for r in measured if r.reads.percentile is not None]
             self._medians = (
                 statistics.median(r.seconds for r in measured) if measured else 0.0,

@@ -1,0 +1,42 @@
+"""Old evidence about a device does not decide what a node reports."""
+
+import pytest
+
+from dwd.blocks.latency import SLUGGISH_EXPIRY_SECONDS, TYPICAL_SECONDS, Latencies
+from tests.support.fakes.manual_clock import ManualClock
+
+
+@pytest.mark.parametrize("former_seconds", [0.001, 1.0])
+def test_only_the_slow_device_is_avoided_when_most_devices_were_replaced(former_seconds):
+    clock = ManualClock()
+    latencies = Latencies(clock)
+
+    def read(seconds_by_device):
+        for device, seconds in seconds_by_device.items():
+            latencies.record_response(device, latencies.record_start(device) - seconds, write=False)
+        clock.advance(TYPICAL_SECONDS)
+
+    read(dict.fromkeys(range(10, 16), former_seconds))
+    clock.advance(SLUGGISH_EXPIRY_SECONDS)
+    read({1: 0.02, 2: 0.02, 3: 0.5})
+    assert [device for device in (1, 2, 3) if latencies.is_slow(device)] == [3]
+
+
+def test_device_is_avoided_again_when_it_still_loses_to_hedged_reads():
+    clock = ManualClock()
+    latencies = Latencies(clock)
+    for device, seconds in {1: 0.001, 2: 0.001, 3: 1.0}.items():
+        latencies.record_response(device, latencies.record_start(device) - seconds, write=False)
+    clock.advance(SLUGGISH_EXPIRY_SECONDS)
+    assert not latencies.is_slow(3)
+    latencies.record_hedge_loss(3, latencies.record_start(3) - 0.03)
+    assert latencies.is_slow(3)
+
+
+def test_balancer_sees_a_device_as_unmeasured_when_its_latency_has_expired():
+    clock = ManualClock()
+    latencies = Latencies(clock)
+    latencies.record_response(1, latencies.record_start(1) - 1.0, write=False)
+    assert latencies.get_load(1, weight=1.0).seconds == pytest.approx(1.0)
+    clock.advance(SLUGGISH_EXPIRY_SECONDS)
+    assert latencies.get_load(1, weight=1.0).seconds == 0
