@@ -276,8 +276,13 @@ class Latencies:
         return self._medians
 
     def _report_breakers(self) -> Iterator[tuple[float, dict[str, str | int]]]:
+        """Yields each breaker's state. One that waits for its trial is half-open, even if no request ever comes."""
+        now = self._clock.monotonic()
         for device, record in list(self._records.items()):
-            yield _LEVEL[record.breaker.state], {"device": hex_id(device)}
+            state = record.breaker.state
+            if state is BreakerState.OPEN and record.breaker.allows(now):
+                state = BreakerState.HALF_OPEN
+            yield _LEVEL[state], {"device": hex_id(device)}
 
     def _report_slow_devices(self) -> Iterator[tuple[float, dict[str, str | int]]]:
         for device in list(self._records):

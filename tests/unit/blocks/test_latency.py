@@ -2,7 +2,10 @@
 
 import pytest
 
+from dwd.base.ids import hex_id
+from dwd.blocks.core.breaker import FAILURES_MAX, OPEN_SECONDS
 from dwd.blocks.latency import SLUGGISH_EXPIRY_SECONDS, TYPICAL_SECONDS, Latencies
+from dwd.runtime.observability.metrics import get_instrument
 from tests.support.fakes.manual_clock import ManualClock
 
 
@@ -40,3 +43,22 @@ def test_balancer_sees_a_device_as_unmeasured_when_its_latency_has_expired():
     assert latencies.get_load(1, weight=1.0).seconds == pytest.approx(1.0)
     clock.advance(SLUGGISH_EXPIRY_SECONDS)
     assert latencies.get_load(1, weight=1.0).seconds == 0
+
+
+def test_gauge_shows_a_breaker_as_half_open_when_its_trial_is_due(request):
+    clock, device = ManualClock(), 0xB4EA
+    latencies = Latencies(clock)
+    request.addfinalizer(latencies.register_gauges())
+
+    def read_gauge():
+        readings = get_instrument("dwd.blocks.breaker.state").readings()
+        return [level for level, labels in readings if dict(labels)["device"] == hex_id(device)]
+
+    for _ in range(FAILURES_MAX):
+        latencies.record_start(device)
+        latencies.record_failure(device)
+    assert read_gauge() == [2]
+    clock.advance(OPEN_SECONDS)
+    assert read_gauge() == [1]
+    latencies.record_response(device, latencies.record_start(device), write=False)
+    assert read_gauge() == [0]
