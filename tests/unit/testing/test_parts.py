@@ -82,3 +82,4 @@ def test_the_nightly_run_has_parts_enough() -> None:
     times_by_part = [[own for own, number in cut if number == part] for part in numbers]
     # More parts cannot shorten a part that is a single test.
     assert max(sum(times) for times in times_by_part if len(times) > 1) <= PART_SECONDS_MAX
+    assert max(seconds) <= 2 * PART_SECONDS_MAX
