@@ -104,7 +104,7 @@ def run_job(
     for line in format_plan(plan):
         (sink if flags.yes else sink.for_prompt()).note(line)
     confirm(f"{kind}: continue?", yes=flags.yes, name=destroys)
-    job = _start_or_detach(
+    job = _submit_and_exit_unless_waiting(
         client, request, agreed or (None if flags.yes else to_agreed_plan(plan)), sink, wait=flags.wait
     )
     ended = follow_job(client, sink, job)
@@ -133,7 +133,9 @@ def start_job(
         _print_plan(fetch_plan(client, request), sink)
         raise typer.Exit
     named = _match_plan_option(client, fetch_plan(client, request)) if current_invocation().plan else None
-    return _start_or_detach(client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait)
+    return _submit_and_exit_unless_waiting(
+        client, request, named or (Agreed(hash=agreed) if agreed else None), sink, wait=wait
+    )
 
 
 def drop_empty(**arguments: str) -> dict[str, str]:
@@ -196,7 +198,7 @@ def submit_job(client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed
     return started
 
 
-def _start_or_detach(
+def _submit_and_exit_unless_waiting(
     client: Client, request: jobs_pb2.StartJobRequest, agreed: Agreed | None, sink: Output, *, wait: bool
 ) -> str:
     started = submit_job(client, request, agreed)

@@ -3,7 +3,7 @@
 A restart then neither skips a pass nor starts it over. Each pass has these files:
 
     NAME.json                  its progress, a `Pass`
-    NAME.UNIX_MS-NUMBER.note   a note: a finding made at that time, which the pass must check again later
+    NAME.UNIX_MS-NUMBER.note   a finding made at that time, which the pass must check again later
 
 If a file is lost or damaged, some work is repeated and nothing else happens. The period between passes is measured in
 wall time, because it can be longer than the life of a process. Wall time can jump. Callers may therefore use an elapsed
@@ -33,16 +33,16 @@ from dwd.runtime.files import Files
 
 SAVE_SECONDS = 10.0
 """The interval at which progress is saved, and thus the most work that a restart repeats."""
-NOTES_MAX = 4_096
-"""The limit on a pass's notes, which are findings to recheck. At the limit, the pass pauses until some are removed."""
+FINDINGS_MAX = 4_096
+"""The limit on a pass's findings to recheck. At the limit, the pass pauses until some are removed."""
 KEPT_MS = 90 * DAY_MS
-"""The retention of pass and note files. Older files belong to devices or shards that no longer exist."""
-_NOTE = re.compile(r"(.+)\.(\d+)-(\d+)\.note")
+"""The retention of pass and finding files. Older files belong to devices or shards that no longer exist."""
+_FINDING = re.compile(r"(.+)\.(\d+)-(\d+)\.note")
 
 _log = structlog.get_logger("dwd.runtime")
 
 N = TypeVar("N")
-NoteId = tuple[int, int]
+FindingId = tuple[int, int]
 
 
 @frozen
@@ -79,8 +79,8 @@ class Passes:
         self._clock, self._directory = clock, directory
         self._passes: dict[str, Pass] = {}
         self._saved_at: dict[str, float] = {}
-        self._notes: defaultdict[str, dict[NoteId, bytes]] = defaultdict(dict)
-        """The pending notes of each pass. A note that is stored on disk has empty content in this map."""
+        self._findings: defaultdict[str, dict[FindingId, bytes]] = defaultdict(dict)
+        """The pending findings of each pass. A finding that is stored on disk has empty content in this map."""
         self._loading, self._is_loaded = asyncio.Lock(), False
 
     async def read(self, name: str) -> Pass:
@@ -108,7 +108,7 @@ class Passes:
             current = replace(current, began_ms=now_ms, done=0)
         self._passes[name] = current
         days = 1 + max(0, now_ms - current.began_ms) // DAY_MS
-        if current.done < days * per_day and len(self._notes.get(name, ())) < NOTES_MAX:
+        if current.done < days * per_day and len(self._findings.get(name, ())) < FINDINGS_MAX:
             return current
         if not current.saved_ms:
             await self._save(name)
@@ -126,40 +126,40 @@ class Passes:
         self._passes[name] = replace(current, cursor=b"", done=current.done + done, is_finished=True)
         await self._save(name)
 
-    async def add_finding(self, name: str, note: object) -> None:
+    async def add_finding(self, name: str, finding: object) -> None:
         """Stores a finding that the pass must check again later. `read_due_finding` returns it.
 
-        `note` is a frozen value. Raises NoSpace, StorageFailed and Busy.
+        `finding` is a frozen value. Raises NoSpace, StorageFailed and Busy.
         """
-        notes, content = self._notes[name], to_json(note)
-        note_id = self._clock.unix_ms(), 1 + max((number for _, number in notes), default=0)
-        await self._write(_format_finding_filename(name, note_id), content)
-        notes[note_id] = b"" if self._directory else content
+        findings, content = self._findings[name], to_json(finding)
+        finding_id = self._clock.unix_ms(), 1 + max((number for _, number in findings), default=0)
+        await self._write(_format_finding_filename(name, finding_id), content)
+        findings[finding_id] = b"" if self._directory else content
 
-    async def read_due_finding(self, name: str, shape: type[N], age_seconds: float) -> tuple[NoteId, N] | None:
+    async def read_due_finding(self, name: str, shape: type[N], age_seconds: float) -> tuple[FindingId, N] | None:
         """Returns a stored finding that is due for rechecking, or None.
 
-        A note is due if its timestamp is at least `age_seconds` in the past or future. It stays stored until
+        A finding is due if its timestamp is at least `age_seconds` in the past or future. It stays stored until
         `remove_finding` is called.
         """
         _ = await self.read(name)
         now_ms = self._clock.unix_ms()
-        for note_id, content in list(self._notes.get(name, {}).items()):
-            if abs(now_ms - note_id[0]) >= age_seconds * 1000:
+        for finding_id, content in list(self._findings.get(name, {}).items()):
+            if abs(now_ms - finding_id[0]) >= age_seconds * 1000:
                 try:
-                    return note_id, from_json(
-                        shape, content or await self._read(_format_finding_filename(name, note_id))
+                    return finding_id, from_json(
+                        shape, content or await self._read(_format_finding_filename(name, finding_id))
                     )
                 except (Corrupt, StorageFailed):
-                    await self.remove_finding(name, note_id)
+                    await self.remove_finding(name, finding_id)
         return None
 
-    async def remove_finding(self, name: str, note_id: NoteId) -> None:
-        self._notes[name].pop(note_id, None)
+    async def remove_finding(self, name: str, finding_id: FindingId) -> None:
+        self._findings[name].pop(finding_id, None)
         if directory := self._directory:
             with suppress(DwError):
                 await directory.run(
-                    lambda: directory.files.remove(directory.path / _format_finding_filename(name, note_id))
+                    lambda: directory.files.remove(directory.path / _format_finding_filename(name, finding_id))
                 )
 
     async def _save(self, name: str) -> None:
@@ -184,8 +184,8 @@ class Passes:
         for file_name in files.list(directory.path) if files.exists(directory.path) else ():
             path = directory.path / file_name
             with suppress(Corrupt, StorageFailed):
-                if (note := _NOTE.fullmatch(file_name)) and int(note[2]) >= oldest_ms:
-                    self._notes[note[1]][int(note[2]), int(note[3])] = b""
+                if (finding := _FINDING.fullmatch(file_name)) and int(finding[2]) >= oldest_ms:
+                    self._findings[finding[1]][int(finding[2]), int(finding[3])] = b""
                 elif path.suffix == ".json" and (saved := from_json(Pass, files.read(path))).saved_ms >= oldest_ms:
                     self._passes[path.stem] = saved
                 else:
@@ -198,5 +198,5 @@ def _write_file(directory: PassDirectory, file_name: str, content: bytes) -> Non
     directory.files.write_durably(directory.path / file_name, content)
 
 
-def _format_finding_filename(name: str, note_id: NoteId) -> str:
-    return f"{name}.{note_id[0]}-{note_id[1]}.note"
+def _format_finding_filename(name: str, finding_id: FindingId) -> str:
+    return f"{name}.{finding_id[0]}-{finding_id[1]}.note"

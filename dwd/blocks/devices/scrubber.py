@@ -97,7 +97,7 @@ class DeviceScrub:
         began = self._clock.monotonic()
         if self.device.state is DeviceState.OPEN:
             await volumes.flush()
-        piece = await volumes.run(lambda: _scrub_next_chunk(volumes, current))
+        piece = await volumes.run(lambda: _scrub_next_piece(volumes, current))
         if self.state.current.number != current.number:  # an operator ordered a new pass meanwhile
             return piece.size
         self._record_progress(piece, self.state.current, volumes.index.live_bytes, self._clock.monotonic() - began)
@@ -155,7 +155,7 @@ class DeviceScrub:
             return ScrubState()
 
 
-def _scrub_next_chunk(volumes: Volumes, current: Pass) -> _Piece:
+def _scrub_next_piece(volumes: Volumes, current: Pass) -> _Piece:
     """Reads and verifies the pass's next piece. It runs on a worker thread."""
     segment, offset = current.segment, current.offset
     entries = volumes.index.list_in_volume(segment, offset, PIECE_FRAGMENTS) if segment else []

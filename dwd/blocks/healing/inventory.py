@@ -84,8 +84,8 @@ class Inventory:
         """Reads the counters if the shard has changed. Raises Unavailable, DeadlineExceeded."""
         last, position, now = self._readings.get(group), self._meta.position(group), self._clock.monotonic()
         if group not in self._exempt:
-            note = await self._passes.read_due_finding(f"exempt-{group}", _Exemptions, 0)
-            self._exempt[group] = frozenset(note[1].candidates if note else ())
+            finding = await self._passes.read_due_finding(f"exempt-{group}", _Exemptions, 0)
+            self._exempt[group] = frozenset(finding[1].candidates if finding else ())
         if last is None or (last.position != position and now >= last.rest_until):
             holdings = await read_block_counts(self._meta, group, deadline=now + CALL_SECONDS)
             rest_until = now + REST_SECONDS_PER_COUNTER * len(holdings)
@@ -99,8 +99,8 @@ class Inventory:
         if candidates == self._exempt[group]:
             return
         self._exempt[group], self._readings[group].revision, name = candidates, -1, f"exempt-{group}"
-        while note := await self._passes.read_due_finding(name, _Exemptions, 0):
-            await self._passes.remove_finding(name, note[0])
+        while finding := await self._passes.read_due_finding(name, _Exemptions, 0):
+            await self._passes.remove_finding(name, finding[0])
         with suppress(DwError):  # the pass is then repeated after a restart
             await self._passes.add_finding(name, _Exemptions(candidates=tuple(sorted(candidates))))
 

@@ -166,9 +166,9 @@ class OrphanWorker:
     async def _advance_sweep(self, device: SweptDevice) -> bool:
         name = f"orphans-{hex_id(device.id)}"
         if due := await self._passes.read_due_finding(name, _Suspects, self._options.grace_seconds):
-            note_id, suspects = due
+            finding_id, suspects = due
             await self._remove_confirmed_orphans(device, suspects)
-            await self._passes.remove_finding(name, note_id)
+            await self._passes.remove_finding(name, finding_id)
             self.noted = max(0, self.noted - len(suspects.copies))
             return True
         return await self._sweep_page(device, name)

@@ -83,9 +83,9 @@ class TierSweep:
     async def _sweep_tier(self, scheme: str) -> bool:
         name = f"tier-{hashlib.sha256(scheme.encode()).hexdigest()[:16]}"
         if due := await self._passes.read_due_finding(name, _Suspects, ORPHAN_GRACE_SECONDS):
-            note_id, suspects = due
+            finding_id, suspects = due
             await self._delete_confirmed_orphans(scheme, suspects)
-            await self._passes.remove_finding(name, note_id)
+            await self._passes.remove_finding(name, finding_id)
         elif current := await self._passes.resume(name, per_day=BLOCKS_PER_DAY):
             await self._sweep_page(scheme, name, current.cursor.decode())
         else:

@@ -70,7 +70,7 @@ async def test_pass_runs_when_its_saved_state_is_useless(accident: str) -> None:
 
 
 async def test_notes_survive_restarts_and_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("dwd.runtime.passes.NOTES_MAX", 1)
+    monkeypatch.setattr("dwd.runtime.passes.FINDINGS_MAX", 1)
     node = Node()
     await node.restart().add_finding("scan", NOTE)
     passes = node.restart()

@@ -109,7 +109,7 @@ def _build_rule(rows: Rows, original: Rule | None) -> Rule:
         moves=tuple(Move(when=_parse_when(when), storage_class=target) for when, target in rows["moves"]),
         noncurrent_days=parse_count(noncurrent_days, "the days for earlier versions", least=1),
         noncurrent_kept=parse_count(kept, "the number of exempt versions") or 0,
-        noncurrent_moves=tuple(_build_version_transition(*row) for row in rows["noncurrent_moves"]),
+        noncurrent_moves=tuple(_build_noncurrent_transition(*row) for row in rows["noncurrent_moves"]),
         abort_days=parse_count(abort_days, "the days for incomplete uploads", least=1),
     )
     if rule.expires and rule.sweeps_markers:
@@ -121,7 +121,7 @@ def _build_rule(rows: Rows, original: Rule | None) -> Rule:
     return rule
 
 
-def _build_version_transition(days: str, kept: str, storage_class: str) -> Move:
+def _build_noncurrent_transition(days: str, kept: str, storage_class: str) -> Move:
     if not days.strip():
         raise make_form_error("a transition of earlier versions has no time", "enter the days after being replaced")
     when = When(days=parse_count(days, "the days for earlier versions"))
