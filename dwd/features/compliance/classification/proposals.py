@@ -6,6 +6,7 @@ A proposal is made when a detector finds sensitive data in a written object. It 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.card_numbers import mask_card_numbers
@@ -13,13 +14,16 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.formats.classification import DataClass
 from dwd.base.frozen import frozen
+from dwd.base.json_form import from_json
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.records.commands import ABSENT
+from dwd.meta.core.control.records.commands import ABSENT, RecordRow
 from dwd.meta.records import Records
 
 KIND = "class.proposal"
 KEPT_MAX = 500
 """The limit on open and dismissed proposals together."""
+FULL_RETRY_SECONDS = 5.0
+"""The pause after finding nothing to evict. Without it, every sampled write could decode all proposals."""
 PREFIX_CHARACTERS_MAX = 64
 KEY_CHARACTERS_MAX = 128
 
@@ -63,16 +67,19 @@ class Proposals:
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._view = meta.view
         self._records = Records(KIND, Proposal, meta=meta, clock=clock)
+        self._clock, self._full_until = clock, float("-inf")
 
     async def add_if_new(self, proposal: Proposal) -> None:
-        """Stores a proposal, unless this node already knows of it or of KEPT_MAX proposals."""
-        known = self._view.records(f"{KIND}/")
-        if len(known) < KEPT_MAX and f"{KIND}/{proposal.name}" not in {row.path for row in known}:
-            try:
+        """Stores a proposal. Does nothing if it already exists, or if KEPT_MAX proposals await a decision."""
+        rows = self._view.records(f"{KIND}/")
+        if f"{KIND}/{proposal.name}" in {row.path for row in rows}:
+            return
+        try:
+            if len(rows) < KEPT_MAX or await self._evict_one(rows):
                 await self._records.put(proposal.name, proposal, expected=ABSENT)
-            except Conflict as error:
-                if error.code != "meta.record_changed":
-                    raise
+        except Conflict as error:
+            if error.code != "meta.record_changed":
+                raise
 
     async def all(self) -> list[Proposal]:
         """Returns the proposals whose buckets still exist, oldest first."""
@@ -93,3 +100,14 @@ class Proposals:
         else:
             await self._records.remove(proposal.name)
         await self._records.trim(0, spare=lambda stored: self._view.bucket(stored.bucket) is not None)
+
+    async def _evict_one(self, rows: Sequence[RecordRow]) -> bool:
+        """Removes a proposal of a deleted bucket, or else the oldest dismissed one. Returns whether it did."""
+        if self._clock.monotonic() < self._full_until:
+            return False
+        stored = [from_json(Proposal, row.body) for row in rows]
+        orphaned = [proposal for proposal in stored if self._view.bucket(proposal.bucket) is None]
+        if candidates := orphaned or [proposal for proposal in stored if proposal.dismissed_by]:
+            return await self._records.remove(min(candidates, key=lambda proposal: proposal.seen_unix_ms).name)
+        self._full_until = self._clock.monotonic() + FULL_RETRY_SECONDS
+        return False
