@@ -134,7 +134,7 @@ def panels(past: Past) -> tuple[Panel, ...]:
         row = (
             *(
                 Cell(name, "bold"),
-                *_render_gateway(stats),
+                *_render_request_cells(stats),
                 cells.size(stats.get("received", 0)),
                 cells.size(stats.get("sent", 0)),
             ),
@@ -143,7 +143,7 @@ def panels(past: Past) -> tuple[Panel, ...]:
         )
         nodes.append(Row(key=name, cells=row))
     operations = (
-        Row(key=name, cells=(Cell(name, "bold"), *_render_gateway(stats)))
+        Row(key=name, cells=(Cell(name, "bold"), *_render_request_cells(stats)))
         for name, stats in past.totals_by("operation").items()
     )
     events = (event_row(number, event) for number, event in enumerate(past.events))
@@ -154,7 +154,7 @@ def panels(past: Past) -> tuple[Panel, ...]:
     )
 
 
-def _render_gateway(stats: dict[str, float]) -> tuple[Cell, ...]:
+def _render_request_cells(stats: dict[str, float]) -> tuple[Cell, ...]:
     return (
         *(cells.count(stats.get("requests", 0)), cells.count(stats.get("failed", 0), alarming=True)),
         *(cells.seconds(stats.get("p50")), cells.seconds(stats.get("p99"))),

@@ -103,7 +103,7 @@ class Objects(Uploads, Protocol):
         then: Sequence[Action] = (),
         deadline: float,
     ) -> BucketInfo:
-        """Creates a bucket. `then` lists follow-up actions that the caller must be allowed on the new bucket.
+        """Creates a bucket. The caller also needs permission for each action in `then` on the new bucket.
 
         `compression` and `encryption` default to the cluster's settings. Raises InvalidArgument, and AlreadyExists
         objects.bucket_owned_by_you or objects.bucket_exists.
@@ -171,8 +171,8 @@ class Objects(Uploads, Protocol):
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
         """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
 
-        If `rules` is empty and the bucket has no list of regions, the bucket stays in all regions. Raises
-        InvalidArgument geo.no_federation or geo.invalid_region.
+        A bucket that is not restricted to some regions is stored in all, and empty `rules` do not change that.
+        Raises InvalidArgument geo.no_federation or geo.invalid_region.
         """
         ...
 
@@ -243,8 +243,8 @@ class Objects(Uploads, Protocol):
 
         Raises InvalidArgument objects.range_not_satisfiable (field `size`), objects.no_such_part,
         objects.customer_key_needed or objects.customer_key_not_used. Raises PermissionDenied
-        objects.customer_key_wrong, and NotFound objects.no_such_version or objects.is_delete_marker. Errors for a
-        delete marker, even the latest, have the fields `version` and `marker`.
+        objects.customer_key_wrong, and NotFound objects.no_such_version or objects.is_delete_marker. If the version
+        is a delete marker, the error has the fields `version` and `marker`, even if no version was specified.
         """
         ...
 

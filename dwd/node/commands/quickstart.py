@@ -35,8 +35,8 @@ def quickstart(
 
     It keeps one copy of each object, so a disk failure loses the data. More nodes can join later.
 
-    Every start sets up the key in DWD_QUICKSTART_ACCESS_KEY and DWD_QUICKSTART_SECRET_KEY, the buckets in
-    DWD_QUICKSTART_BUCKETS, and the file in DWD_QUICKSTART_APPLY.
+    Every start sets up the key in DWD_QUICKSTART_ACCESS_KEY and DWD_QUICKSTART_SECRET_KEY, creates the buckets in
+    DWD_QUICKSTART_BUCKETS, and applies the configuration file named by DWD_QUICKSTART_APPLY.
     """
     # A container's process 1 has no default handlers. The steps before the daemon sets its own can stop anywhere.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))

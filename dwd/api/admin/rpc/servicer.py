@@ -233,7 +233,10 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
 
 
 async def list_settings(context: AdminContext, request: pb.ListSettingsRequest) -> pb.ListSettingsReply:
-    """Lists the settings of the named node, or of this one. Raises NotFound, or Unavailable without an answer."""
+    """Lists the settings of the named node, or of this one.
+
+    Raises NotFound for an unknown node, or Unavailable if the node does not respond.
+    """
     if not request.local and request.node:
         node = resolve_node(context.meta.view.topology(), request.node).node
         if node != context.node:

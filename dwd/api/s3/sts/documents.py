@@ -29,6 +29,7 @@ _PARAMETERS = {
 """The supported parameters of each action.
 
 Other parameters are rejected rather than ignored, because most of them are meant to restrict the session.
+`ExternalId` restricts nothing: it only satisfies a role that demands one, and no role here can.
 """
 _NO_ROLE = "arn:xxx:xxx:xxx:xxxx"
 """A placeholder that means no role. MinIO's manual tells clients to send it if their SDK requires a role ARN."""

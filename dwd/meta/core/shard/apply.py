@@ -1,4 +1,4 @@
-"""Dispatches each shard command to its handler, testing the most frequent first."""
+"""Dispatches each shard command to its handler."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ def _has_newer(shard: Shard, bucket: str, key: bytes, version: versions.Version,
 
 
 def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
-    """Discards long-idle uploads and their temporary block lists, and old records of completed uploads."""
+    """Discards abandoned temporary block lists, idle multipart uploads, and old records of completed uploads."""
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
     if shard.is_trimming():  # an upload of the sibling must not let go of its blocks before they are claimed
@@ -94,7 +94,11 @@ def expire_abandoned(shard: Shard, command: ExpireAbandoned, at: At) -> Receipt:
 
 
 def trim_tombstones(shard: Shard, command: TrimTombstones, at: At) -> Receipt:
-    """Deletes old tombstones in log order, so that only a prefix of the change feed is lost."""
+    """Deletes old tombstones in log order, so that only a prefix of the change feed is lost.
+
+    Hazard: a merged shard has tombstones with the log indexes of both parents. Until these are trimmed, `feed_start`
+    can lie before a trimmed tombstone, so a reader of the feed may miss an old deletion without meta.feed_truncated.
+    """
     if not 0 < command.limit <= DRAIN_LIMIT_MAX:
         raise InvalidArgument("meta.limit", f"a limit of 1 to {DRAIN_LIMIT_MAX} rows")
     rows = list(

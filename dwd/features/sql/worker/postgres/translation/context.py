@@ -59,7 +59,7 @@ class Context(TypedTree):
         self.may_have_numerics = any(_MAKES_NUMERIC.fullmatch(name) or STATISTICS.fullmatch(name) for name in names)
         """Whether the query may compute a `numeric` that DuckDB holds as a DOUBLE, such as a quotient.
 
-        If false, no expression is such a value, so DuckDB need not be asked for types to find out.
+        If false, rules can skip the DuckDB type lookups that detect such values.
         """
         self.macros: set[str] = set()
         """The names of the macros that are defined so far."""
