@@ -54,7 +54,7 @@ async def run_child(dr: DrContext, job: RunningJob, kind: str, arguments: Mappin
     command = CreateJob(
         kind=kind, arguments=arguments_of(arguments), plan=plan, plan_hash=digest, asked_by=_format_requester(job.id)
     )
-    child = JobId((await job.control(command)).count)
+    child = (await job.control(command)).job_id
     while (row := dr.meta.view.job(child)) is None or not row.is_finished:
         await job.report(blocker=f"{kind} {job_name(child)}")
         await job.wait(POLL_SECONDS)

@@ -369,7 +369,7 @@ class RestoreKind:
                 receipt = await job.control(command)
                 if isinstance(command, SetBucketDocument) and command.fenced:
                     for group in self._dr.meta.holders(command.bucket):
-                        await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.count))
+                        await job.shard(group, UnsealBucket(bucket=command.bucket, bucket_epoch=receipt.bucket_epoch))
         if settings.notes:
             record = await history.read_restore_record(self._dr, job.id)
             notes = truncate_notes(list(dict.fromkeys((*record.notes, *settings.notes))))

@@ -231,7 +231,7 @@ class CreateBucket:
 class SetBucketAtRest:
     """Sets the compression and encryption of a bucket's new objects.
 
-    A change starts a new bucket epoch (Receipt.count), which the caller must send to the shards.
+    A change starts a new bucket epoch (Receipt.bucket_epoch), which the caller must send to the shards.
 
     Refused: NotFound for the bucket; NotFound objects.no_such_named_key; Conflict meta.bucket_changed if a given
     `epoch` is outdated or the bucket is being deleted.
@@ -246,7 +246,7 @@ class SetBucketAtRest:
 class SetBucketPolicy:
     """Sets a bucket's storage policy.
 
-    Receipt.count is the bucket's epoch. A change starts a new one, which the caller must send to the shards with
+    Receipt.bucket_epoch is the bucket's epoch. A change starts a new one, which the caller must send to the shards with
     UnsealBucket.
 
     Refused: NotFound; Busy meta.bucket_sealed; Conflict meta.bucket_changed if a given `expected_epoch` is outdated.
@@ -262,8 +262,8 @@ class SetBucketPolicy:
 
 @frozen
 class BeginDeleteBucket:
-    """Marks a bucket as DELETING under a new epoch (Receipt.count). The caller then uses that epoch to block writes in
-    the bucket's shards.
+    """Marks a bucket as DELETING under a new epoch (Receipt.bucket_epoch). The caller then uses that epoch to block
+    writes in the bucket's shards.
 
     A bucket that is already DELETING keeps its epoch. Refused: NotFound; Conflict if `epoch` is given and the bucket is
     not DELETING under it.
@@ -276,7 +276,7 @@ class BeginDeleteBucket:
 
 @frozen
 class CancelDeleteBucket:
-    """Makes a bucket ACTIVE again under a new epoch (Receipt.count), which the caller must send to the shards.
+    """Makes a bucket ACTIVE again under a new epoch (Receipt.bucket_epoch), which the caller must send to the shards.
 
     Refused: NotFound; Conflict.
     """
@@ -400,8 +400,8 @@ class SetShardMap:
 class SetBucketDocument:
     """Replaces a bucket's configuration document of one kind, or removes it if `document` is empty.
 
-    Set `fenced` if objects depend on the document. A change then starts a new bucket epoch (Receipt.count), which the
-    caller must send to the shards. Receipt.existed says whether there was a document.
+    Set `fenced` if objects depend on the document. A change then starts a new bucket epoch (Receipt.bucket_epoch),
+    which the caller must send to the shards. Receipt.existed says whether there was a document.
 
     Refused: NotFound; Busy meta.bucket_sealed; InvalidArgument meta.blob_length.
     """
@@ -740,7 +740,7 @@ MapCommand = BeginResharding | NoteResharding | PublishResharding | EndReshardin
 
 @frozen
 class CreateJob:
-    """Creates a job, and prunes the oldest finished ones. Receipt.count is the job's ID.
+    """Creates a job, and prunes the oldest finished ones. Receipt.job_id is the job's ID.
 
     If a live job has the same kind and arguments, it stays unchanged and Receipt.existed is set. Refused:
     InvalidArgument for exceeded limits or job.plan_hash; Busy job.live.
@@ -755,7 +755,7 @@ class CreateJob:
 
 @frozen
 class LeaseJob:
-    """Leases a job to `node` for `lease_ms` from this entry's timestamp. Receipt.count is the lease's epoch.
+    """Leases a job to `node` for `lease_ms` from this entry's timestamp. Receipt.lease_epoch is the lease's epoch.
 
     A lease that has expired, or whose node is DOWN, is taken over. Refused: NotFound; Conflict job.leased if another
     node holds it, or job.not_leasable if the job is paused or finished.

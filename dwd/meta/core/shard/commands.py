@@ -72,8 +72,8 @@ class PutObject:
     """Writes an object, and releases the data that it replaces.
 
     The data is either `inline` (encrypted), up to INLINE_BLOCKS_MAX `blocks`, or a `staged` list followed by `blocks`.
-    Its plaintext length must equal `size`. Receipt.existed says whether the key had an object, and Receipt.count is the
-    new version ID.
+    Its plaintext length must equal `size`. Receipt.existed says whether the key had an object, and Receipt.version_id
+    is the new version ID.
 
     Fails as in Precondition, or with Conflict meta.block_exists, meta.block_too_old, or NotFound meta.no_such_list.
     """
@@ -149,8 +149,8 @@ class DropStaged:
 class DeleteObject:
     """Deletes an object, and leaves a tombstone in the change feed. Deleting a missing key succeeds.
 
-    With versioning it adds a delete marker instead, whose version ID is Receipt.count. Receipt.existed says whether the
-    key had an object.
+    With versioning it adds a delete marker instead, whose version ID is Receipt.version_id. Receipt.existed says
+    whether the key had an object.
     """
 
     bucket: str
@@ -440,7 +440,7 @@ class DeleteVersion:
 
 @frozen
 class LockVersion:
-    """Sets a version's retention and legal hold. None leaves either unchanged. Receipt.count is the version ID.
+    """Sets a version's retention and legal hold. None leaves either unchanged. Receipt.version_id is the version ID.
 
     Weakening a retention fails with PermissionDenied objects.locked, except in governance mode with `bypass`. It may
     also fail with NotFound objects.no_such_version or InvalidArgument meta.lock.
@@ -464,7 +464,7 @@ class LockVersion:
 
 @frozen
 class DescribeObject:
-    """Replaces an object's headers if it is unchanged since `seen`. Receipt.count is its version ID.
+    """Replaces an object's headers if it is unchanged since `seen`. Receipt.version_id is its version ID.
 
     Fails with NotFound objects.no_such_key or Conflict meta.object_changed.
     """

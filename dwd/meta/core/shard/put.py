@@ -27,7 +27,7 @@ Draftable = PutObject | DeleteObject | CopyInsideShard | CompleteUpload
 """The commands that can write to a strong (linearizable) bucket.
 
 For such a bucket, the command's `era` field is set to the epoch of the bucket's config. The command then only stores a
-tentative write (a draft), which Paxos must accept. Receipt.count is the draft's ID.
+tentative write (a draft), which Paxos must accept. Receipt.version_id is the draft's ID.
 """
 
 

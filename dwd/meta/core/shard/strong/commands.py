@@ -23,7 +23,7 @@ class CastVote:
     """Asks the shard for a Paxos vote on a key: a prepare request, or an accept request if `decree` is set.
 
     `draft` identifies the pending write that the proposer wants decided. Receipt.existed says whether the vote was
-    granted, and Receipt.count is the highest promised ballot.
+    granted, and Receipt.promised_ballot is the highest promised ballot.
 
     Fails with Unavailable geo.clock_ahead if the draft's timestamp is too far ahead of the local clock. Fails with
     Unavailable geo.strong_changing if `draft` is set while the bucket's config is closing.
