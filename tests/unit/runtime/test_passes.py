@@ -1,4 +1,4 @@
-"""Passes keep their period, position and notes across restarts."""
+"""Passes keep their period, position and findings across restarts."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from dwd.testing.files import MemoryFiles
 from tests.support.fakes.manual_clock import ManualClock
 
 PATH = Path("/data/passes")
-NOTE = Owner(bucket="b", key="k")
+FINDING = Owner(bucket="b", key="k")
 
 
 class Node:
@@ -69,18 +69,18 @@ async def test_pass_runs_when_its_saved_state_is_useless(accident: str) -> None:
     assert await passes.resume("scan") is None
 
 
-async def test_notes_survive_restarts_and_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_findings_survive_restarts_and_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("dwd.runtime.passes.FINDINGS_MAX", 1)
     node = Node()
-    await node.restart().add_finding("scan", NOTE)
+    await node.restart().add_finding("scan", FINDING)
     passes = node.restart()
     assert (await passes.read_due_finding("scan", Owner, 60), await passes.resume("scan")) == (None, None)
     node.clock.advance(60)
-    note_id, note = await passes.read_due_finding("scan", Owner, 60)
-    assert note == NOTE
-    await passes.remove_finding("scan", note_id)
+    finding_id, finding = await passes.read_due_finding("scan", Owner, 60)
+    assert finding == FINDING
+    await passes.remove_finding("scan", finding_id)
     assert await node.restart().resume("scan")
-    await passes.add_finding("scan", NOTE)
+    await passes.add_finding("scan", FINDING)
     node.clock.advance(KEPT_MS / 1000 + 1)
     await node.restart().read("another")
     assert node.files.list(PATH) == []
