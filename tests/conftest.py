@@ -15,8 +15,8 @@ import pytest
 import structlog
 
 import dwd.node.features  # noqa: F401 - it registers services, jobs and settings
-from tests.integration.forked import forking
-from tests.integration.harness import ANY_MACHINE_SQL, Cluster, running
+from tests.support.daemons.forked import forking
+from tests.support.daemons.harness import ANY_MACHINE_SQL, Cluster, running
 
 SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""

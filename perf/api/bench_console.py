@@ -26,7 +26,7 @@ from perf.harness.cluster import Cluster, cpu_seconds, dwctl, resident_mib
 from perf.meta.bench_large_bucket import MODEL, fill_stopped, shard_directory
 from perf.meta.bench_listing import BUCKET, Figure
 from tests.console.visitor import Visitor, crawl, page_at
-from tests.integration.clients import client_at
+from tests.support.daemons.clients import client_at
 
 PAGE_MS_MAX, VIEWER_PERCENT_MAX = 200.0, 1.0
 WATCHED = ("/ui", "/ui/topology", "/ui/alerts")

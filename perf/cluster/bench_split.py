@@ -28,7 +28,7 @@ from perf.harness.cluster import WITHOUT_NUMBER, Cluster, cpu_seconds, dwctl
 from perf.harness.s3_load import Result
 from perf.meta.bench_large_bucket import MODEL, SHARD, fill_stopped, shard_directory
 from perf.meta.bench_listing import BUCKET, Figure
-from tests.integration.clients import client_at
+from tests.support.daemons.clients import client_at
 
 SIZE, STORED = 100, 200
 """Objects this small lie in the shard's rows, so the shard does all the work."""

@@ -41,7 +41,7 @@ from dwd.runtime.os_files import OsFiles
 from perf.harness.cluster import Cluster, resident_mib
 from perf.harness.shard_data import fill, key_of
 from perf.meta.bench_listing import BUCKET, PAGE, Figure
-from tests.integration.clients import client_at
+from tests.support.daemons.clients import client_at
 
 MODEL = "model"
 SMALL = 10_000

@@ -28,7 +28,7 @@ import apsw
 
 from perf.harness.cluster import Cluster, dwctl
 from perf.meta.bench_listing import BUCKET, PAGE, SCAN_SECONDS_A_MILLION, Figure, multiply
-from tests.integration.clients import client_at
+from tests.support.daemons.clients import client_at
 
 SIZE = 4_096
 LISTINGS = 20

@@ -15,7 +15,7 @@ from dwctl.dev.links import Rule
 from dwctl.dev.relay import HOST, Way, proxy_connection
 from perf.harness.federation import store_of
 from perf.peers.seaweedfs import SeaweedFS
-from tests.integration.clients import client_at
+from tests.support.daemons.clients import client_at
 
 RETRIES = 5
 """A new site was seen to answer 500 to some writes. Lag counts from the answer that succeeds."""

@@ -14,7 +14,7 @@ from dwd.base.units import MIB
 from tests.ageing.disks import DISK_BYTES, Disk, execute, unmount
 from tests.ageing.store import Host, Store
 from tests.golden import nodes as golden
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 AT_RISK_SECONDS = 5.0
 """A single host may lose the writes of this time with its metadata disk."""

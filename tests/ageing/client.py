@@ -13,8 +13,8 @@ from typing import Any
 from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.units import KIB, MIB
-from tests.integration.harness import until
 from tests.power_loss.ledger import Content, Ledger
+from tests.support.daemons.harness import until
 from tests.support.raft.seeded import SeededRng
 
 BUCKET = "ageing"

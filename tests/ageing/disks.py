@@ -16,7 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from dwd.base.units import MIB
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 DISK_BYTES = 768 * MIB
 BLOCK_BYTES = 4096

@@ -17,7 +17,7 @@ from dwd.base.units import KIB
 from dwd.blocks.placement.core.profiles import parse_scheme
 from tests.ageing.client import BUCKET
 from tests.ageing.store import HEAL_SECONDS, Store
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 SETTLE_DAYS = 11
 """Abandoned uploads expire after seven days. Then their blocks are collected, and the volumes compacted."""

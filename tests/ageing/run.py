@@ -24,7 +24,7 @@ from tests.ageing.clock import ENV_CALENDAR, create_calendar
 from tests.ageing.disks import execute
 from tests.ageing.scenario import BASELINE_DAY, age_store
 from tests.ageing.store import Store
-from tests.integration.harness import clock
+from tests.support.daemons.harness import clock
 
 PROGRAMS = ("cc", "filefrag", "fsfreeze", "ip", "losetup", "mkfs.ext4", "ps", "strace", "unshare")
 

@@ -17,9 +17,9 @@ from dwd.base.errors import DwError
 from tests.ageing.client import Client
 from tests.ageing.clock import step_day, today
 from tests.ageing.disks import Disk, execute
-from tests.integration.clients import client_at
-from tests.integration.harness import Daemon, clock, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Daemon, clock, until
+from tests.support.daemons.install import Node
 from tests.support.raft.seeded import SeededRng
 
 T = TypeVar("T")

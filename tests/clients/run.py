@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from tests.integration.harness import Cluster, Daemon
-from tests.s3.certificate import self_signed
+from tests.support.daemons.harness import Cluster, Daemon
+from tests.support.s3.certificate import self_signed
 
 HERE = Path(__file__).parent
 NODES = 3

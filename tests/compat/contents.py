@@ -10,7 +10,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from tests.compat.regions import Region
-from tests.integration.clients import content
+from tests.support.daemons.clients import content
 
 BUCKETS = {
     "copies": ("--profile", "replica-3"),

@@ -13,7 +13,7 @@ import boto3
 
 from tests.compat import contents
 from tests.compat.regions import Region
-from tests.s3.second_servers import moto
+from tests.support.s3.second_servers import moto
 
 WEBSITE, WEBSITE_DOMAIN = "website", "web.example.net"
 BUCKETS = (WEBSITE, contents.IMPORTED)

@@ -18,7 +18,7 @@ from typing import Any
 from dwd.base.releases import Release
 from tests.compat import contents, contents_1_2
 from tests.compat.regions import DEVICES, FACTS, REPOSITORY, REPOSITORY_KEY, Region
-from tests.integration.harness import dwd, until
+from tests.support.daemons.harness import dwd, until
 
 
 def make_data(source: Path, root: Path) -> None:

@@ -17,8 +17,8 @@ import psycopg
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster
 
 Example = tuple[str, ...]
 """The text of a query, and then its parameters as dwctl takes them."""

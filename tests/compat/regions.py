@@ -14,9 +14,9 @@ from typer.testing import CliRunner
 from dwctl.dev.layout import free_ports
 from dwd.node.cli import app
 from tests.compat.releases import DATA, KEPT
-from tests.integration.clients import client_at
-from tests.integration.harness import Ran, run
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Ran, run
+from tests.support.daemons.install import Node
 
 FACTS, REPOSITORY, REPOSITORY_KEY = "facts.json", "backups", "backups.key"
 DEVICES = 3

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.compat.releases import EXAMPLE_SUFFIX, kept_examples
-from tests.integration.clients import content
+from tests.support.daemons.clients import content
 
 Program = Callable[..., str]
 

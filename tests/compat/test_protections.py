@@ -14,10 +14,10 @@ import pytest
 from dwd.base.releases import THIS_SERIES
 from perf.upgrade import wheels
 from tests.compat.regions import Region
-from tests.integration.harness import until
-from tests.integration.upgrading import require_tag
+from tests.support.daemons.harness import until
 from tests.support.daemons.observations import refusal
 from tests.support.daemons.stored_data import finalize, running
+from tests.support.daemons.upgrading import require_tag
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PROTECTING = (

@@ -18,10 +18,10 @@ from perf.upgrade import wheels
 from tests.compat import contents, contents_1_2
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
-from tests.integration.clients import SIZES, client_at, content, verify
-from tests.integration.harness import Cluster, until
-from tests.integration.upgrading import require_tag
+from tests.support.daemons.clients import SIZES, client_at, content, verify
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.stored_data import finalize, running
+from tests.support.daemons.upgrading import require_tag
 
 pytestmark = pytest.mark.integration
 WITH_BACKUPS = RELEASES[1:]

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.integration.clients import Anywhere, content
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import Anywhere, content
+from tests.support.daemons.harness import Cluster
 
 MARKUP_KEY = "\"'><img src=x onerror=alert(1)>{{7*7}}.html"
 

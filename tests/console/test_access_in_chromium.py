@@ -17,11 +17,11 @@ from playwright.sync_api import Browser, Page, expect
 
 from dwctl.dev.layout import free_ports
 from tests.console.chromium import Window, chromium, examine, wait_live
-from tests.integration.clients import client_at
-from tests.integration.harness import run, until
-from tests.integration.install import Node
-from tests.s3.second_servers import PROGRAMS, program, running
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import run, until
+from tests.support.daemons.install import Node
 from tests.support.fakes.iam import policy
+from tests.support.s3.second_servers import PROGRAMS, program, running
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
 SCRIPT = Path(__file__).parents[1] / "clients/javascript/oidc_provider.mjs"

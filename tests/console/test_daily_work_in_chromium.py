@@ -14,9 +14,9 @@ from playwright.sync_api import Page, expect
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.console.staging import MARKUP_KEY
 from tests.console.visitor import Visitor
-from tests.integration.clients import client_at
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 from tests.support.fakes.iam import policy
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]

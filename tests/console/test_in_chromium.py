@@ -12,8 +12,8 @@ from dwd.api.console.pages.table import all_pages
 from tests.console.chromium import Window, chromium, examine, wait_live
 from tests.console.staging import MARKUP_KEY, stage
 from tests.console.visitor import Visitor, crawl, page_at
-from tests.integration.clients import Load
-from tests.integration.harness import Cluster, running, until
+from tests.support.daemons.clients import Load
+from tests.support.daemons.harness import Cluster, running, until
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
 SEEN_FROM, VICTIM = "n1", "n3"

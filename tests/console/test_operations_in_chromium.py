@@ -11,9 +11,9 @@ from playwright.sync_api import Browser, Dialog, Page, expect
 
 from dwd.api.console.formats import url
 from tests.console.chromium import Window, chromium, examine, wait_live
-from tests.integration.clients import content
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import until
+from tests.support.daemons.clients import content
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import until
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
 CART = '{{\n  "customer": 4711,\n  "items": [\n    "tea",\n    "{}"\n  ],\n  "note": "<b>ring twice</b>"\n}}\n'

@@ -27,8 +27,8 @@ from dwd.meta.core.control.rows import Domain, Liveness, NodeRow, NodeStanding, 
 from dwd.meta.core.membership import choose_members
 from dwd.meta.core.pins import Pin, encode_pin, pin_setting_name
 from dwd.raft.core.types import EMPTY_CONFIGURATION, Configuration, Member, MemberRole
+from tests.support.node.rows import node_row, topology
 from tests.support.raft.scenario import parse, write
-from tests.unit.node.rows import node_row, topology
 
 FILES = sorted((Path(__file__).parent / "testdata" / "fleet").glob("*.txt"))
 UNITS = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}

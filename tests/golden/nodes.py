@@ -17,9 +17,9 @@ from typing import Any
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.journal.segments import HEADER_BYTES
 from perf.upgrade.wheels import TAGGED, export_commit, tagged_commit
-from tests.integration.clients import client_at, content
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.name.removeprefix("node-").removesuffix(".tar.xz") for path in HERE.glob("node-*.tar.xz"))

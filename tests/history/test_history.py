@@ -13,7 +13,7 @@ from dwd.base.errors import DwError
 from tests.history.clients import BUCKET, S3, content
 from tests.history.run import run_on
 from tests.history.world import World
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 pytestmark = pytest.mark.integration
 SEED, SECONDS = 3, 8.0

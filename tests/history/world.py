@@ -25,7 +25,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.undo_log import drop_unsynced
 from tests.history.disks import SmallDisks
-from tests.integration.harness import Ran, run
+from tests.support.daemons.harness import Ran, run
 from tests.support.testing_daemon import faulty_daemon
 
 CLOCK = SystemClock()

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 
 PATIENCE_SECONDS = 90.0
 REST_SECONDS = 1.0

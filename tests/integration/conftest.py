@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.harness import Cluster, running
+from tests.support.daemons.harness import Cluster, running
 
 HERE = Path(__file__).parent
 

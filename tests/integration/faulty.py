@@ -12,7 +12,7 @@ from botocore.config import Config
 from dwctl.dev import cluster as dev
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from tests.integration.harness import Cluster
+from tests.support.daemons.harness import Cluster
 from tests.support.testing_daemon import faulty_daemon
 
 

@@ -7,8 +7,8 @@ from urllib.request import urlopen
 
 from dwctl.context import read_cluster
 from dwctl.session import as_document, connected
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 
 
 def metric(node: Node, name: str, label: str = "") -> float:

@@ -16,8 +16,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from tests.console.visitor import ANSWER_SECONDS, Seen, Visitor
-from tests.integration.harness import ANY_MACHINE_SQL, Cluster, Ran, running
 from tests.integration.sql_doors import Door, Postgres, Rest
+from tests.support.daemons.harness import ANY_MACHINE_SQL, Cluster, Ran, running
 
 SECRET = b"what only the victim may read"
 PRIVATE = "/victim/private"

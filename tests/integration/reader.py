@@ -18,7 +18,7 @@ from pathlib import Path
 from dwctl import manual
 from dwctl.dev.cluster import has_started
 from perf.harness.shell import Shell
-from tests.integration.harness import Daemon, until
+from tests.support.daemons.harness import Daemon, until
 
 NETWORK = f"127.{1 + os.getpid() // 256 % 254}.{os.getpid() % 256}."
 """The pages name fixed ports, so each process has addresses of its own."""

@@ -13,7 +13,7 @@ import termios
 from collections.abc import Mapping
 from contextlib import suppress
 
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 _PART = re.compile(r"\x1b\[(\d+);1H|\x1b\[[0-9;?]*([a-zA-Z])|([^\x1b]+)")
 _CONTROLLING = "import os, sys; os.login_tty(0); os.execv(sys.executable, [sys.executable, *sys.argv[1:]])"

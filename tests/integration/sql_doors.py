@@ -19,7 +19,7 @@ from dwctl.session import connected
 from dwd.base.errors import DwError
 from dwd.features.sql.core.errors import sqlstate
 from dwd.features.sql.engine.pool import SPARES
-from tests.integration.harness import COMMAND_SECONDS, Cluster, until
+from tests.support.daemons.harness import COMMAND_SECONDS, Cluster, until
 
 Row = list[str | None]
 """Each value is the text that the door gave, so that no digit is lost."""

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from dwctl.dev.layout import free_ports
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, until
 
 BUCKET = "movers"
 SAFETY = 4

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from dwd.runtime.clock import SystemClock
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_database
 
 pytestmark = pytest.mark.integration

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.harness import Cluster, until
-from tests.s3.certificate import self_signed
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.mail_server import MailServer
 from tests.support.fakes.vendors import Discord, Hook, OpsGenie, PagerDuty, Slack, Teams
+from tests.support.s3.certificate import self_signed
 
 
 def outcomes(cluster: Cluster, *words: str) -> dict[str, str]:

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from tests.integration.faulty import Faulty
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.vendors import Incident, PagerDuty, Slack, Vendor
 
 RULE = "DescriptorsRunningOut"

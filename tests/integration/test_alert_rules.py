@@ -26,10 +26,10 @@ from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwd.runtime.processes import find_lock_holder
 from tests.integration.alert_watch import AlertWatch
-from tests.integration.clients import client_at
 from tests.integration.faulty import Faulty
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import Cluster, clock, flip, running, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import Cluster, clock, flip, running, until
 from tests.support.daemons.observations import used_bytes
 from tests.support.daemons.state_hash import flip_row, scan
 from tests.support.fakes.proofs import proves

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 
 
 def test_leader_reports_every_member_and_every_node_its_devices(cluster: Cluster) -> None:

@@ -16,9 +16,9 @@ import jsonschema
 import pytest
 
 from dwd.base.cluster_file.yaml_text import parse_documents
-from tests.integration.clients import client_at
-from tests.integration.federation import federation
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.federation import federation
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.slow
 SCHEMA = Path(__file__).parents[2] / "docs" / "schemas" / "cluster.json"

@@ -11,8 +11,8 @@ import pytest
 
 from perf.demos.attack_steps import GUESSER, HOME, PROBER, SPRAYED, THIEF, Attack, Key, require_loopback
 from tests.console.visitor import Visitor
-from tests.integration.harness import Cluster, until
 from tests.integration.owasp import send
+from tests.support.daemons.harness import Cluster, until
 
 OBJECTS = 20
 FLOOD = 3_000

@@ -12,7 +12,7 @@ import pytest
 
 from dwd.base.formats.evidence_packages import MANIFEST, TRAIL
 from tests.console.visitor import Visitor
-from tests.integration.harness import Cluster, running, until
+from tests.support.daemons.harness import Cluster, running, until
 
 
 def ask(cluster: Cluster, *words: str) -> Any:

@@ -16,8 +16,8 @@ from botocore.exceptions import ClientError
 from dwd.api.console.formats import url
 from dwd.base.formats.audit.verifier import verify
 from tests.console.visitor import Visitor
-from tests.integration.clients import Anywhere, bucket, client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere, bucket, client_at
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.timestamp_authority import timestamp_authority
 
 

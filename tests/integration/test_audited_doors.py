@@ -18,8 +18,8 @@ from dwctl.context import read_cluster
 from dwctl.dev.layout import free_ports
 from dwd.pb.admin.v1.admin_pb2 import CreateBucketRequest
 from dwd.pb.admin.v1.admin_pb2_grpc import AdminStub
-from tests.integration.clients import bucket, catch_up, client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import bucket, catch_up, client_at
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.observations import recorded, refused
 from tests.support.fakes.sinks import Splunk
 

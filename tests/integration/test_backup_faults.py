@@ -20,8 +20,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.features.backup.restore.core.spec import format_stamp_time
-from tests.integration.clients import SIZES, Anywhere, catch_up, client_at, content
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.clients import SIZES, Anywhere, catch_up, client_at, content
+from tests.support.daemons.harness import Cluster, clock, until
 
 pytestmark = pytest.mark.campaign
 

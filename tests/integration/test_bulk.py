@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import content
+from tests.support.daemons.harness import Cluster, until
 
 COUNT = 12_000
 

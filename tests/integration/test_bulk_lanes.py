@@ -9,8 +9,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.integration.clients import Anywhere
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import Anywhere
+from tests.support.daemons.harness import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import bucket
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import bucket
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.observations import everywhere
 
 OBJECTS, BYTES = 48, 70_000

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from dwd.meta.core.versions import NEWEST
-from tests.integration.clients import client_at
-from tests.integration.harness import dwd_later, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import dwd_later, until
+from tests.support.daemons.install import Node
 
 
 @pytest.mark.slow

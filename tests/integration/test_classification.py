@@ -11,8 +11,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX
-from tests.integration.clients import catch_up, client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import catch_up, client_at
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.observations import refusal, with_tls
 
 CARD, MASKED = "4111111111111111", "411111******1111"

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.integration
 

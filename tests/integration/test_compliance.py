@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 
 from dwd.base.formats.compliance import Framework
-from tests.integration.clients import bucket, client_at
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.clients import bucket, client_at
+from tests.support.daemons.harness import Cluster, clock, until
 from tests.support.daemons.observations import MakeCluster, refusal, with_tls
 
 OF_OTHER_PACKAGES = (

@@ -6,7 +6,7 @@ import pytest
 
 from dwd.api.console.pages.table import all_pages
 from tests.console.visitor import Visitor
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 
 
 @pytest.mark.slow

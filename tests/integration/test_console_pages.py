@@ -13,8 +13,8 @@ import pytest
 from dwd.api.console.formats import url
 from dwd.api.console.pages.buckets import KEYS_PER_PAGE
 from tests.console.visitor import Seen, Visitor
-from tests.integration.clients import bucket, catch_up, client_at, content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import bucket, catch_up, client_at, content
+from tests.support.daemons.harness import Cluster, until
 
 ODD_KEYS = ("\"'><img src=x onerror=alert(1)>{{7*7}}.html", "a//b/../c", "é +%2F&x=#?\u202egnp.exe", "line\r\nend")
 

@@ -21,8 +21,8 @@ import yaml
 from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import free_ports
-from tests.integration.clients import client_at
-from tests.integration.harness import until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 DEPLOY = Path(__file__).parents[2] / "deploy"

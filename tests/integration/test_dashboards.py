@@ -20,9 +20,9 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.features.metrics.local import STEP
-from tests.integration.clients import Load, catch_up, client_at
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Load, catch_up, client_at
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import Cluster, until
 from tools.dashboards.showing import prometheus, targets_of
 
 pytestmark = [pytest.mark.campaign, pytest.mark.skipif(not shutil.which("prometheus"), reason="needs Prometheus")]

@@ -18,8 +18,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwd.base.units import MIB
-from tests.integration.clients import client_at, content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.campaign
 

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import Anywhere, content
-from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
+from tests.support.daemons.clients import Anywhere, content
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 SIZE = 5_000_000

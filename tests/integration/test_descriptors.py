@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.integration.clients import client_at, content
-from tests.integration.harness import Daemon, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import Daemon, until
+from tests.support.daemons.install import Node
 
 BUCKET = "few"
 LIMIT = 300

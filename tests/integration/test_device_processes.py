@@ -18,9 +18,9 @@ import dwd
 from dwctl.dev.layout import DevFolder
 from dwd.base.units import MIB
 from dwd.runtime.processes import find_lock_holder, is_zombie, resident_bytes
-from tests.integration.clients import Anywhere, client_at, content
-from tests.integration.harness import Cluster, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import Anywhere, client_at, content
+from tests.support.daemons.harness import Cluster, until
+from tests.support.daemons.install import Node
 
 pytestmark = pytest.mark.integration
 SIZE = 5 * MIB

@@ -17,8 +17,8 @@ from dwctl.dev.layout import DevFolder
 from dwctl.dev.processes import live_pid
 from perf.demos import misconfigure
 from tests.integration.faulty import Faulty
-from tests.integration.harness import Cluster, running, until
 from tests.integration.screens import Terminal
+from tests.support.daemons.harness import Cluster, running, until
 from tests.support.fakes.doctor import CHECKS
 from tests.support.fakes.secrets import planted_secrets
 

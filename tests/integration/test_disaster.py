@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import client_at, content
-from tests.integration.federation import federation
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.federation import federation
+from tests.support.daemons.harness import Cluster, until
 
 BUCKET = "shop"
 

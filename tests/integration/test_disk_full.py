@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import client_at, content
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 
 MIB = 1 << 20
 

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.clients import SIZES, Anywhere, content, remove, verify
-from tests.integration.harness import Cluster, empty, flip, until
+from tests.support.daemons.clients import SIZES, Anywhere, content, remove, verify
+from tests.support.daemons.harness import Cluster, empty, flip, until
 from tests.support.daemons.observations import used_bytes
 
 BUCKET = "disks"

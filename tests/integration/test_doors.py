@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 from dwctl.context import read_cluster
 from dwctl.dev.cluster import fetch_http_status
 from dwctl.dev.layout import free_ports
-from tests.integration.harness import Cluster, run, until
+from tests.support.daemons.harness import Cluster, run, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 

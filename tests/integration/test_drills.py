@@ -12,8 +12,8 @@ import pytest
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.drills.scenarios.region_failover import CHECK_SECONDS
 from dwd.features.drills.scratch.reaper import find_processes_in
-from tests.integration.federation import federation
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.federation import federation
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.campaign
 Make = Callable[..., Cluster]

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import bucket, catch_up, client_at, content
-from tests.integration.harness import Cluster, run, until
+from tests.support.daemons.clients import bucket, catch_up, client_at, content
+from tests.support.daemons.harness import Cluster, run, until
 
 
 def fails(cluster: Cluster, code: int, *arguments: str) -> str:
@@ -92,7 +92,7 @@ def test_unavailable_when_no_node_answers_and_not_found_when_no_cluster_is_chose
 
 
 def test_operator_of_another_cluster_is_not_let_in(cluster: Cluster, tmp_path: Path) -> None:
-    from tests.integration.install import Node  # noqa: PLC0415
+    from tests.support.daemons.install import Node  # noqa: PLC0415
 
     other = Node(tmp_path / "other", "other")
     other.init()

@@ -13,9 +13,9 @@ import pytest
 
 from dwctl.cmdline import effects
 from dwctl.main import main
-from tests.integration.harness import Cluster, Ran, run, until
 from tests.support.cli.schemas import breaches
 from tests.support.cli.stage import has, verbs
+from tests.support.daemons.harness import Cluster, Ran, run, until
 
 pytestmark = pytest.mark.integration
 Dwctl = Callable[..., Ran]

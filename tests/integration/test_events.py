@@ -14,9 +14,9 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.integration.clients import Anywhere, bucket, content
 from tests.integration.faulty import Faulty
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.clients import Anywhere, bucket, content
+from tests.support.daemons.harness import Cluster, clock, until
 
 DAY_MS = 86_400_000
 

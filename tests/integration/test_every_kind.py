@@ -19,7 +19,7 @@ from dwd.api.admin.kinds.declaration import list_kinds
 from dwd.blocks.placement.settings import CLASS_PLACES
 from dwd.features.backup.repository.identities import Identity, new_identity
 from dwd.features.drills.canaries import BUCKET
-from tests.integration.harness import Cluster, Ran
+from tests.support.daemons.harness import Cluster, Ran
 from tests.support.fakes.iam import oidc_provider
 
 EXAMPLE = Path(__file__).with_name("every_kind.yaml")

@@ -13,7 +13,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwctl import Client
-from tests.integration.federation import Federation, federation
+from tests.support.daemons.federation import Federation, federation
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "region_failover.py"
 pytestmark = [pytest.mark.integration, pytest.mark.slow]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.federation import federation
+from tests.support.daemons.federation import federation
 
 HOW_TO = Path(__file__).parents[2] / "docs" / "how-to" / "failover.md"
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.integration.clients import Load, bucket
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Load, bucket
+from tests.support.daemons.harness import Cluster, until
 
 BEFORE, DURING = 12, 9
 

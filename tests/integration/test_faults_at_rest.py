@@ -10,8 +10,8 @@ from urllib.request import urlopen
 
 import pytest
 
-from tests.integration.clients import SIZES, client_at, content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import SIZES, client_at, content
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 SAMPLE_SECONDS = 3

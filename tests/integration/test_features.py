@@ -10,8 +10,8 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 
 ROOT = Path(__file__).parents[2]
 EXAMPLE = ROOT / "examples" / "unversioned"

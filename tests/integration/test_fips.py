@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from dwctl import manual
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster
 
 MODULE = os.environ.get("FIPS_MODULE", "")
 PAGE = manual.read_markdown(manual.resolve_topic("run-in-fips-mode"))

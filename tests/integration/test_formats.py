@@ -19,11 +19,11 @@ from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.runtime.os_files import OsFiles
 from perf.upgrade.wheels import COMMITS, FIRST, ROOT, TAGGED, export_commit
 from tests.golden import nodes as golden
-from tests.integration.clients import client_at, content
-from tests.integration.harness import run, until
-from tests.integration.install import Node
-from tests.integration.upgrading import require_tag
-from tests.unit.features.upgrade.offline import samples
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import run, until
+from tests.support.daemons.install import Node
+from tests.support.daemons.upgrading import require_tag
+from tests.support.features import offline_samples as samples
 
 pytestmark = pytest.mark.campaign
 

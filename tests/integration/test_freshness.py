@@ -13,7 +13,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from tests.integration.faulty import Faulty
-from tests.integration.harness import clock, running, until
+from tests.support.daemons.harness import clock, running, until
 
 
 @pytest.fixture

@@ -19,11 +19,11 @@ import pytest
 
 import dwd
 from dwd.runtime.processes import resident_bytes
-from tests.integration.clients import client_at, content
 from tests.integration.gateway_workers import metric, wait_replaced, workers
-from tests.integration.harness import until
-from tests.integration.install import Node
-from tests.s3.certificate import self_signed
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
+from tests.support.s3.certificate import self_signed
 
 pytestmark = pytest.mark.campaign
 BODY = content("k", 300_000)

@@ -15,9 +15,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from dwctl.dev.cluster import fetch_http_status
-from tests.integration.balancer import Writers, balancing
-from tests.integration.clients import bucket, client_at, content, verify
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.balancer import Writers, balancing
+from tests.support.daemons.clients import bucket, client_at, content, verify
+from tests.support.daemons.harness import Cluster, clock, until
 
 GAP_SECONDS_MAX = 4.0
 """Generous: it is a few tenths of a second, on a loaded machine more; the figure is printed."""

@@ -7,9 +7,9 @@ from contextlib import closing
 
 import pytest
 
-from tests.integration.clients import client_at
-from tests.integration.harness import until
 from tests.integration.reader import Machines
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import until
 
 pytestmark = pytest.mark.campaign
 BODIES = {f"k{number}": os.urandom(size) for number, size in enumerate([30_000] * 16 + [500_000] * 4 + [5_000_000])}

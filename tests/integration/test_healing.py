@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from tests.integration.clients import bucket
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import bucket
+from tests.support.daemons.harness import Cluster, until
 
 OBJECTS = 4
 BYTES = 1_500_000

@@ -13,9 +13,9 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.integration.clients import client_at
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 from tests.support.fakes.iam import Provider, policy
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]

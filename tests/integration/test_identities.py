@@ -16,9 +16,9 @@ import pytest
 
 from dwd.net.pki import identity as identities
 from dwd.testing.faults import SkewedClock
-from tests.integration.clients import catch_up, client_at, content
 from tests.integration.faulty import Faulty
-from tests.integration.harness import Cluster, clock, dwd, dwd_later, running, until
+from tests.support.daemons.clients import catch_up, client_at, content
+from tests.support.daemons.harness import Cluster, clock, dwd, dwd_later, running, until
 
 YEARS = 2 * 365 * 86_400
 RENEWALS = 3

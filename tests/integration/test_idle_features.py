@@ -5,8 +5,8 @@ import re
 import pytest
 
 from dwd.node.features import FEATURES
-from tests.integration.harness import until
-from tests.integration.install import Node
+from tests.support.daemons.harness import until
+from tests.support.daemons.install import Node
 
 MODULES_MAX = 255
 """Of `dwd.features`. It leaves little room, so that a new import at the start is noticed."""

@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 IMAGE = os.environ.get("IMAGE", "")
 pytestmark = [

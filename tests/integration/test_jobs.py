@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import Anywhere, bucket, content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere, bucket, content
+from tests.support.daemons.harness import Cluster, until
 
 TRIES = 4
 LOOKS, LOOK_SECONDS = 12_000, 0.005

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import bucket, client_at, content
-from tests.integration.harness import Cluster, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import bucket, client_at, content
+from tests.support.daemons.harness import Cluster, until
+from tests.support.daemons.install import Node
 
 BODY_BYTES = 300_000
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from dwd.runtime.processes import is_zombie, resident_bytes
-from tests.integration.clients import Load, bucket, client_at, content
-from tests.integration.harness import Cluster, Ran, clock, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import Load, bucket, client_at, content
+from tests.support.daemons.harness import Cluster, Ran, clock, until
+from tests.support.daemons.install import Node
 
 SAFETY, CONFLICT = 4, 8
 WRITTEN = 6

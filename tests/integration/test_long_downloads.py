@@ -9,8 +9,8 @@ import pytest
 
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import KIB
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, until
 
 BLOCKS = 16
 

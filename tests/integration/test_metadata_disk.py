@@ -13,10 +13,10 @@ import pytest
 from dwd.node.metadata_copy.manifest import Manifest, read_manifest
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
-from tests.integration.clients import client_at, content
-from tests.integration.federation import federation
-from tests.integration.harness import dwd, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.federation import federation
+from tests.support.daemons.harness import dwd, until
+from tests.support.daemons.install import Node
 
 pytestmark = pytest.mark.campaign
 SIZES = {"inline": 100, "bundled": 20_000, "large": 2_000_000}

@@ -16,9 +16,9 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.units import KIB, MIB
-from tests.integration.clients import client_at, content
-from tests.integration.harness import Daemon, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import Daemon, until
+from tests.support.daemons.install import Node
 
 pytestmark = [pytest.mark.campaign, pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount disks")]
 

@@ -10,7 +10,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.integration.faulty import Faulty
-from tests.integration.harness import Cluster, running, until
+from tests.support.daemons.harness import Cluster, running, until
 
 
 def by_node(cluster: Cluster, metric: str, *words: str) -> dict[str, float]:

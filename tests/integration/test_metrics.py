@@ -16,8 +16,8 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 from dwd.base.units import KIB, MIB
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.prometheus_names import family_name, prometheus_name
-from tests.integration.clients import bucket, catch_up, client_at, content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import bucket, catch_up, client_at, content
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.collector import Collector, Seen, collecting
 from tools.metrics import declared
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 
 from dwctl import manual
-from tests.integration.clients import Anywhere
-from tests.integration.harness import Cluster, until
 from tests.s3.conftest import client
+from tests.support.daemons.clients import Anywhere
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
 
 PAGE = manual.read_markdown(manual.resolve_topic("how-to/import"))

@@ -20,9 +20,9 @@ from botocore.exceptions import ClientError, ConnectionClosedError
 from dwctl.dev.layout import free_ports
 from dwd.base.units import MIB
 from perf.peers.minio import SingleMinIO
-from tests.integration.clients import client_at
-from tests.integration.harness import Ran, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Ran, until
+from tests.support.daemons.install import Node
 from tests.support.fakes.iam import policy
 from tests.support.fakes.meta_nodes import CLOCK
 

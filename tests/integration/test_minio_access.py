@@ -27,7 +27,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from perf.peers.minio import SingleMinIO
-from tests.integration.install import Node
+from tests.support.daemons.install import Node
 from tests.support.fakes.minio_export import IAM, archive
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]

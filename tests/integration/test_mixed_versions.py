@@ -19,10 +19,10 @@ from botocore.exceptions import ClientError
 from dwd.base.exits import Exit
 from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
 from perf.upgrade.wheels import FIRST, export_commit
-from tests.integration.clients import SIZES, Load, bucket, client_at, content, verify
-from tests.integration.harness import Cluster, dwd, empty, until
-from tests.integration.install import Node
-from tests.integration.upgrading import require_tag
+from tests.support.daemons.clients import SIZES, Load, bucket, client_at, content, verify
+from tests.support.daemons.harness import Cluster, dwd, empty, until
+from tests.support.daemons.install import Node
+from tests.support.daemons.upgrading import require_tag
 
 GROUPS = (0, 1)
 """Control and the first shard."""

@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from dwd.base.notifications import OFFERED
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.campaign
 OBJECT = {"Bucket": "told", "Key": "k"}

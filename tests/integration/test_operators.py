@@ -17,8 +17,8 @@ from dwctl.context import read_cluster
 from dwctl.credentials import load_credentials
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.pb.admin.v1 import admin_pb2, admin_pb2_grpc
-from tests.integration.clients import catch_up
-from tests.integration.harness import Cluster, clock, dwd, until
+from tests.support.daemons.clients import catch_up
+from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.observations import refused
 
 IN_FORCE_SECONDS = 5.0

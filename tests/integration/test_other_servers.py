@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 
 from dwd.base.units import MIB
-from tests.integration.harness import Cluster, until
-from tests.s3.second_servers import SERVERS, SecondServer
+from tests.support.daemons.harness import Cluster, until
+from tests.support.s3.second_servers import SERVERS, SecondServer
 
 pytestmark = pytest.mark.campaign
 SIZES = {"empty": 0, "a/b c+ü&<%41.txt": 5, "a/block": 70_000, "a-b": 1, "in parts": 11 * MIB}

@@ -23,10 +23,10 @@ import pytest
 
 from dwd.runtime.clock import SystemClock
 from tests.console.visitor import Seen
-from tests.integration.clients import client_at
-from tests.integration.harness import until
 from tests.integration.owasp import PRIVATE, SECRET, Target, attacked, send
 from tests.integration.sql_doors import ask, state_of
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import until
 from tests.support.fakes.advisory_sources import CRITICAL, PUBLIC_KEY, osv, write_database
 from tests.support.fakes.lying_files import lies
 

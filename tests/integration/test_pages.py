@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.harness import until
 from tests.integration.reader import Machines, Reader
+from tests.support.daemons.harness import until
 from tests.support.fakes.mail_server import MailServer
 from tests.support.fakes.vendors import Hook, OpsGenie, PagerDuty, Slack
 

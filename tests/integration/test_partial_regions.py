@@ -9,9 +9,9 @@ from urllib.parse import urlsplit
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import content
-from tests.integration.federation import federation
-from tests.integration.harness import until
+from tests.support.daemons.clients import content
+from tests.support.daemons.federation import federation
+from tests.support.daemons.harness import until
 
 pytestmark = pytest.mark.campaign
 BUCKET = "parted"

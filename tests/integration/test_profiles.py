@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.integration.clients import Anywhere, Load, bucket, content, verify
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere, Load, bucket, content, verify
+from tests.support.daemons.harness import Cluster, until
 
 FEW = {f"k{n}": size for n, size in enumerate((0, 5_000, 100_000, 131_072, 700_000, 5_000_000))}
 

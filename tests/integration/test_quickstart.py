@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from dwctl.dev.layout import free_ports
-from tests.integration.clients import client_at
-from tests.integration.harness import run, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import run, until
+from tests.support.daemons.install import Node
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 PHOTO = os.urandom(700_000)

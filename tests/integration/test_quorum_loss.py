@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import Anywhere, client_at
-from tests.integration.harness import COMMAND_SECONDS, POLL_SECONDS, Cluster, empty, until
+from tests.support.daemons.clients import Anywhere, client_at
+from tests.support.daemons.harness import COMMAND_SECONDS, POLL_SECONDS, Cluster, empty, until
 
 BUCKET = "survivors"
 SETTLED = 8

@@ -13,9 +13,9 @@ import pytest
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwd.net.pki import identity
-from tests.integration.clients import Load, content
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import clock, dwd, until
+from tests.support.daemons.clients import Load, content
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import clock, dwd, until
 from tests.support.testing_daemon import faulty_daemon
 
 pytestmark = pytest.mark.campaign

@@ -10,8 +10,8 @@ from dwctl.dev import cluster as dev
 from dwctl.dev.federation import start_relay
 from dwctl.dev.federation_plan import FederationSpec, plan_federation
 from dwctl.dev.layout import DevFolder, load_plan
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import until
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import until
 
 pytestmark = pytest.mark.campaign
 BUCKET = "shared"

@@ -14,11 +14,11 @@ import pytest
 from dwctl.dev.cluster import fetch_http_status
 from perf.upgrade.lab import Lab, outcome, stock
 from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
-from tests.integration.balancer import Writers, balancing
-from tests.integration.clients import content
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import until
-from tests.integration.upgrading import await_release, eventually, require_tag, versions
+from tests.support.daemons.balancer import Writers, balancing
+from tests.support.daemons.clients import content
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import until
+from tests.support.daemons.upgrading import await_release, eventually, require_tag, versions
 
 pytestmark = pytest.mark.campaign
 

@@ -10,9 +10,9 @@ from urllib.request import urlopen
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import client_at, content
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import until
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import until
 
 MIB = 1024 * 1024
 BUCKET = "shared"

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, until
 
 NODES = 8
 

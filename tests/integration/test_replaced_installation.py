@@ -8,8 +8,8 @@ from urllib.request import Request, urlopen
 import pytest
 
 from tests.console.visitor import Visitor
-from tests.integration.clients import catch_up
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import catch_up
+from tests.support.daemons.harness import Cluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 ROOT = Path(__file__).parents[2]

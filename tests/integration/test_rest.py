@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from dwctl import Client, errors
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.integration
 ROOT = Path(__file__).parents[2]

@@ -11,7 +11,7 @@ from typing import Any
 import boto3
 import pytest
 
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.harness import Cluster, clock, until
 
 pytestmark = pytest.mark.campaign
 

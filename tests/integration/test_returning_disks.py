@@ -3,9 +3,9 @@
 import pytest
 
 from perf.upgrade.wheels import export_commit
-from tests.integration.clients import Anywhere, content, verify
-from tests.integration.harness import until
-from tests.integration.upgrading import require_tag
+from tests.support.daemons.clients import Anywhere, content, verify
+from tests.support.daemons.harness import until
+from tests.support.daemons.upgrading import require_tag
 
 BUCKET = "disks"
 OBJECTS = {f"object-{number}": 1_100_000 for number in range(20)}

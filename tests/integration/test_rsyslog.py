@@ -12,10 +12,10 @@ import pytest
 
 from dwd.features.audit.siem.core.sinks import Receipt, Sink, SinkKind
 from dwd.features.audit.siem.delivery import deliver, with_message_size
-from tests.s3.certificate import self_signed
 from tests.support.fakes.audit_nodes import act
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.waiting import until
+from tests.support.s3.certificate import self_signed
 
 pytestmark = pytest.mark.campaign
 RSYSLOGD = shutil.which("rsyslogd") or shutil.which("/usr/sbin/rsyslogd")

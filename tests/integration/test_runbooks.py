@@ -17,9 +17,9 @@ import pytest
 from dwd.features.runbooks.library import shipped
 from tests.compat.programs import RUNBOOKS, read_kept
 from tests.compat.releases import RELEASES
-from tests.integration.clients import client_at
-from tests.integration.federation import federation
-from tests.integration.harness import Cluster, clock, run, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.federation import federation
+from tests.support.daemons.harness import Cluster, clock, run, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 ALONE = "approvals=0"

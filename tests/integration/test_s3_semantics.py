@@ -17,8 +17,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import Anywhere, bucket, content
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.clients import Anywhere, bucket, content
+from tests.support.daemons.harness import Cluster, clock, until
 from tests.support.daemons.observations import everywhere
 
 MIB = 1 << 20

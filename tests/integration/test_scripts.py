@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.federation import Federation, federation
+from tests.support.daemons.federation import Federation, federation
 
 SCRIPTS = Path(__file__).parents[2] / "deploy" / "scripts"
 pytestmark = pytest.mark.campaign

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import Anywhere, Load, bucket, catch_up
-from tests.integration.harness import Cluster, run, until
+from tests.support.daemons.clients import Anywhere, Load, bucket, catch_up
+from tests.support.daemons.harness import Cluster, run, until
 
 
 def shards(cluster: Cluster) -> Any:

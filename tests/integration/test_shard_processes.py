@@ -11,8 +11,8 @@ from threading import Event
 import pytest
 
 from dwd.runtime.resources import read_kernel_file
-from tests.integration.clients import Anywhere
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 WRITERS = 6

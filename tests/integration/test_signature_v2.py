@@ -11,8 +11,8 @@ from urllib.request import Request, urlopen
 
 import pytest
 
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster
 
 pytestmark = pytest.mark.integration
 

@@ -14,10 +14,10 @@ from botocore.exceptions import ClientError
 
 from dwd.base.units import KIB
 from dwd.runtime.clock import SystemClock
-from tests.integration.clients import bucket, catch_up, client_at, content
 from tests.integration.faulty import Faulty
-from tests.integration.harness import Cluster, running, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import bucket, catch_up, client_at, content
+from tests.support.daemons.harness import Cluster, running, until
+from tests.support.daemons.install import Node
 from tests.support.fakes.vendors import Hook
 
 DOCUMENT = """\

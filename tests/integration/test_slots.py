@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from perf.upgrade.wheels import TAGGED, THIS, wheel
-from tests.integration.harness import Cluster, Ran, dwd, until
+from tests.support.daemons.harness import Cluster, Ran, dwd, until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 NEW_SETTING = "[s3]\nof_a_later_release = true"

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import Anywhere, bucket, content
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere, bucket, content
+from tests.support.daemons.harness import Cluster, until
 
 SHARD = 1
 BODY_BYTES = 8_000

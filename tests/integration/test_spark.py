@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.clients.cluster import program, run
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster
 
 PAGE = Path(__file__).parents[2] / "docs/analytics.md"
 LOCAL_SETTINGS = """

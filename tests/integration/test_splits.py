@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.integration.clients import Anywhere, Load, verify
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere, Load, verify
+from tests.support.daemons.harness import Cluster, until
 
 BUCKET = "cut"
 

@@ -12,9 +12,9 @@ import pytest
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import ensure_s3_certificate
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster, until
 from tests.integration.sql_doors import Door, Footprint, Grpc, Postgres, Refused, Rest, ask, outcome, state_of
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, until
 from tests.support.fakes.lying_files import parquet
 
 pytestmark = pytest.mark.campaign

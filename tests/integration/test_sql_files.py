@@ -10,8 +10,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from tests.integration.clients import bucket, catch_up, client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import bucket, catch_up, client_at
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.observations import recorded, refused
 
 ROWS = 50_000

@@ -20,10 +20,10 @@ import pytest
 from dwd.features.sql.core.statements import Statement
 from dwd.features.sql.engine.pool import SPARES
 from dwd.features.sql.guard.watch import detect_injections
-from tests.integration.harness import until
 from tests.integration.owasp import SECRET, Target, attacked
 from tests.integration.sql_doors import Door, Footprint, Grpc, Refused, ask, outcome, state_of
 from tests.sql_corpus.attacks import sample
+from tests.support.daemons.harness import until
 from tests.support.fakes import lying_files
 
 pytestmark = pytest.mark.campaign

@@ -8,8 +8,8 @@ from urllib.error import HTTPError
 
 import psycopg
 
-from tests.integration.harness import Cluster, until
 from tests.sql_corpus.ordinary import DOCS
+from tests.support.daemons.harness import Cluster, until
 
 PAGE = (DOCS / "sql-secure-patterns.md").read_text()
 # It breaks a text that it is pasted into, and raises no alert on the shared cluster.

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.sql import client, login
 
 JDBC = Path("/usr/share/java/postgresql.jar")

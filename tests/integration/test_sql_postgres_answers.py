@@ -16,8 +16,6 @@ import duckdb
 import psycopg
 import pytest
 
-from tests.integration.clients import client_at
-from tests.integration.harness import ANY_MACHINE_SQL, COMMAND_SECONDS, Cluster
 from tests.sql_corpus.postgres_answers import (
     TABLE,
     Answer,
@@ -27,6 +25,8 @@ from tests.sql_corpus.postgres_answers import (
     table_as_parquet,
     verdict,
 )
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import ANY_MACHINE_SQL, COMMAND_SECONDS, Cluster
 from tests.support.daemons.sql import login
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")

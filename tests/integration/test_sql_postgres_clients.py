@@ -10,9 +10,9 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.integration.harness import ANY_MACHINE_SQL, Cluster, until
-from tests.s3.second_servers import PROGRAMS
+from tests.support.daemons.harness import ANY_MACHINE_SQL, Cluster, until
 from tests.support.daemons.sql import client, login
+from tests.support.s3.second_servers import PROGRAMS
 
 CLIENTS = Path(__file__).parents[1] / "clients"
 SALES = "id,item,price,day\n1,tea,1.5,2026-01-01\n2,jam,2.25,2026-01-02\n3,,4.0,2026-01-03\n"

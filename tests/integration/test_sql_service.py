@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import catch_up
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import catch_up
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.sql import call
 
 ENDLESS = "select sum(hash(range)) from range(1000000000000)"

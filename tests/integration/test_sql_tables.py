@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from dwctl import manual
-from tests.integration.clients import Anywhere, bucket, catch_up
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere, bucket, catch_up
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.sql import call
 
 PAGE = manual.read_markdown(manual.resolve_topic("query-the-system-tables"))

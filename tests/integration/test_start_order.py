@@ -10,7 +10,7 @@ from dwd.node.config.load import load
 from dwd.node.daemon import Daemon
 from dwd.node.ports import Ports
 from dwd.node.serving import listeners
-from tests.integration.install import Node
+from tests.support.daemons.install import Node
 
 
 def listens(address):

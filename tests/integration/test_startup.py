@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from dwctl.dev.layout import free_ports
-from tests.integration.clients import client_at, content
 from tests.integration.gateway_workers import metric
-from tests.integration.harness import Ran, dwd_later, until
-from tests.integration.install import Node
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import Ran, dwd_later, until
+from tests.support.daemons.install import Node
 
 
 @pytest.fixture(scope="module")

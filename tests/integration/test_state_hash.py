@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, until
 from tests.support.daemons.state_hash import FLIPPED, SHARD, etags, flip_row, scan
 
 pytestmark = pytest.mark.campaign

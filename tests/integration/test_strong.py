@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import content
-from tests.integration.federation import Federation, federation
-from tests.integration.harness import until
+from tests.support.daemons.clients import content
+from tests.support.daemons.federation import Federation, federation
+from tests.support.daemons.harness import until
 
 pytestmark = pytest.mark.campaign
 MIB = 1024 * 1024

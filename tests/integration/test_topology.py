@@ -11,8 +11,8 @@ import pytest
 
 from dwctl.dev.cluster import fetch_http_status
 from dwd.base.exits import Exit
-from tests.integration.clients import Anywhere, Load, content, verify
-from tests.integration.harness import Cluster, running, until
+from tests.support.daemons.clients import Anywhere, Load, content, verify
+from tests.support.daemons.harness import Cluster, running, until
 
 
 def doors(cluster: Cluster, name: str) -> tuple[int, int, int]:

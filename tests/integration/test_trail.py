@@ -11,8 +11,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwd.base.ids import AUDIT_GROUP
-from tests.integration.clients import catch_up, client_at
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import catch_up, client_at
+from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.campaign
 

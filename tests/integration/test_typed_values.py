@@ -8,7 +8,7 @@ import pytest
 
 from dwctl.context import read_cluster
 from dwctl.session import connected
-from tests.integration.harness import Cluster
+from tests.support.daemons.harness import Cluster
 
 
 @pytest.mark.campaign

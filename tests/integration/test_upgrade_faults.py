@@ -13,7 +13,7 @@ import pytest
 from dwd.features.upgrade.core.values import Stage
 from perf.upgrade.lab import Lab
 from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
-from tests.integration.upgrading import (
+from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
     await_release,

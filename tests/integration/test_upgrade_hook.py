@@ -9,7 +9,7 @@ import pytest
 
 from perf.upgrade.lab import DWD, SHELF
 from perf.upgrade.wheels import CRASHING, THIS
-from tests.integration.upgrading import QUICKLY, require_no_failure, serving
+from tests.support.daemons.upgrading import QUICKLY, require_no_failure, serving
 
 pytestmark = pytest.mark.campaign
 

@@ -14,7 +14,7 @@ from dwd.base.releases import series_for_active_version
 from perf.upgrade.lab import Lab, dwd
 from perf.upgrade.wheels import FIRST, SECOND, TAGGED, THIS, wheel
 from tests.integration.reader import Step, steps
-from tests.integration.upgrading import require_no_failure, serving, versions
+from tests.support.daemons.upgrading import require_no_failure, serving, versions
 
 pytestmark = pytest.mark.campaign
 ORDER = ("--soak", "5s", "--drain", "1s", "--waive", "backups")

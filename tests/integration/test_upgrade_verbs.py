@@ -11,7 +11,7 @@ import pytest
 
 from dwd.base.releases import THIS, THIS_SERIES
 from dwd.features.upgrade.core.preflight import Check
-from tests.integration.harness import Cluster
+from tests.support.daemons.harness import Cluster
 
 PATCH = f"{THIS.series}.{THIS.patch + 1}"
 

@@ -19,7 +19,7 @@ from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
 from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock
 from perf.upgrade.wheels import CRASHING, FAILING, FIRST, LEAKING, NEXT, SLOW, TAGGED, THIS
-from tests.integration.upgrading import (
+from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
     QUICKLY,

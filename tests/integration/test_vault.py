@@ -13,10 +13,10 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import free_ports
-from tests.integration.clients import client_at, content
-from tests.integration.harness import Ran, until
-from tests.integration.install import Node
-from tests.s3.second_servers import program, running
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import Ran, until
+from tests.support.daemons.install import Node
+from tests.support.s3.second_servers import program, running
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 POLICY = "".join(f'path "transit/{one}/dwd" {{ capabilities = ["update"] }}\n' for one in ("encrypt", "decrypt"))

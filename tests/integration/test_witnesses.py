@@ -6,8 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from tests.integration.clients import Anywhere
-from tests.integration.harness import Cluster, until
+from tests.support.daemons.clients import Anywhere
+from tests.support.daemons.harness import Cluster, until
 
 BUCKET = "witnessed"
 

@@ -12,9 +12,9 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.integration.clients import Anywhere
-from tests.integration.harness import Cluster, until
-from tests.integration.install import free_ports
+from tests.support.daemons.clients import Anywhere
+from tests.support.daemons.harness import Cluster, until
+from tests.support.daemons.install import free_ports
 
 CHECKS = (
     "not_a_server_error",

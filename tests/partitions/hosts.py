@@ -15,8 +15,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from tests.integration.harness import Ran, until
-from tests.integration.install import Node
+from tests.support.daemons.harness import Ran, until
+from tests.support.daemons.install import Node
 
 BRIDGE = "dwd0"
 

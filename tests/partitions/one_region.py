@@ -13,9 +13,9 @@ from tests.history.clients import BUCKET, S3, Client, Keys
 from tests.history.record import History, Outcome, is_acknowledged
 from tests.history.verdict import judge
 from tests.history.world import CLOCK
-from tests.integration.harness import until
 from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
+from tests.support.daemons.harness import until
 
 GAP_SECONDS_MAX = 3.0
 LINE_GAP_SECONDS_MAX = 4.0

@@ -13,10 +13,10 @@ from functools import partial
 from pathlib import Path
 
 from dwd.base.units import KIB, MIB
-from tests.integration.clients import client_at, content
-from tests.integration.harness import clock, until
 from tests.partitions.hosts import Host
 from tests.partitions.results import Result
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import clock, until
 
 SECONDS_MAX = 600
 BUCKET = "data"

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.integration.clients import client_at, content
-from tests.integration.harness import clock, until
 from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import clock, until
 
 NAME = "mtu 1400 and ready"
 BUCKET = "data"

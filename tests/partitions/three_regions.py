@@ -9,11 +9,11 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
-from tests.integration.balancer import Writers, balancing
-from tests.integration.clients import client_at, content
-from tests.integration.harness import clock, until
 from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
+from tests.support.daemons.balancer import Writers, balancing
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import clock, until
 
 BUCKET = "app"
 FAILOVER_SECONDS_MAX = 30

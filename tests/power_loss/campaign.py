@@ -19,10 +19,10 @@ from collections.abc import Callable, Sequence
 from enum import Enum
 from pathlib import Path
 
-from tests.integration.harness import until
 from tests.power_loss.clients import BUCKET, Writers, check, clients
 from tests.power_loss.ledger import Ledger
 from tests.power_loss.machine import CLOCK, Loss, PowerCluster
+from tests.support.daemons.harness import until
 from tests.support.raft.seeded import SeededRng
 from tests.support.testing_daemon import find_shard_processes, has_shard_processes, signal_shard_processes
 

@@ -23,7 +23,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.journal.recovery import Recovery
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import drop_unsynced
-from tests.integration import forked
+from tests.support.daemons import forked
 from tests.support.testing_daemon import faulty_daemon
 
 CLOCK = SystemClock()

@@ -17,7 +17,7 @@ import pytest
 from botocore.config import Config
 from obstore.store import S3Store
 
-from tests.integration.harness import Cluster
+from tests.support.daemons.harness import Cluster
 
 SCRIPTS = Path(sys.executable).parent
 COMMAND_SECONDS = 180

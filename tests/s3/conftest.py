@@ -12,10 +12,10 @@ import pytest
 from botocore.config import Config
 
 from dwd.api.s3.options import GatewayOptions
-from tests.integration.harness import Cluster
-from tests.s3.certificate import self_signed
 from tests.s3.clients import Clients
+from tests.support.daemons.harness import Cluster
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, gateway_in_thread
+from tests.support.s3.certificate import self_signed
 
 
 @pytest.fixture(scope="module")

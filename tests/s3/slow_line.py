@@ -14,9 +14,9 @@ from pathlib import Path
 
 from dwd.base.units import MIB
 from dwd.runtime.clock import SystemClock
-from tests.integration.harness import until
 from tests.partitions.hosts import Host, make_bridge
 from tests.s3.clients import program
+from tests.support.daemons.harness import until
 
 SHAPE = ("root", "tbf", "rate", "1mbit", "burst", "16k", "latency", "400ms")
 RESENT_SHARE_MAX = 0.1

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import catch_up, client_at
-from tests.integration.harness import Cluster, running
 from tests.s3.clients import Clients
+from tests.support.daemons.clients import catch_up, client_at
+from tests.support.daemons.harness import Cluster, running
 
 pytestmark = pytest.mark.integration
 BUCKET = "sealed"

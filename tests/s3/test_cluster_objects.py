@@ -19,7 +19,7 @@ from botocore.exceptions import ClientError
 from dwd.api.s3 import native_crc64
 from dwd.objects.core import crc64
 from tests.s3.clients import Clients
-from tests.s3.streaming import streaming_put
+from tests.support.s3.streaming import streaming_put
 
 pytestmark = pytest.mark.integration
 MIB = 1024 * 1024

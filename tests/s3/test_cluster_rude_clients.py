@@ -15,8 +15,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from dwd.api.s3.options import GatewayOptions
-from tests.integration.harness import until
 from tests.s3.clients import Clients
+from tests.support.daemons.harness import until
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 MIB = 1024 * 1024

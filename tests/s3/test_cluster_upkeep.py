@@ -9,9 +9,9 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from tests.integration.clients import catch_up
-from tests.integration.harness import until
 from tests.s3.clients import Clients
+from tests.support.daemons.clients import catch_up
+from tests.support.daemons.harness import until
 
 pytestmark = pytest.mark.integration
 BUCKET = "upkeep"

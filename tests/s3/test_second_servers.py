@@ -22,8 +22,8 @@ from dwd.objects.s3client.server import Server
 from dwd.objects.transfer.lookup import find_counterparts
 from dwd.runtime.clock import SystemClock, SystemRng
 from tests.contract.remote_bucket_contract import HEADERS, STRANGE_KEYS, RemoteBucketContract, listed
-from tests.s3.second_servers import SERVERS, SecondServer
 from tests.support.fakes.two_sides import fill
+from tests.support.s3.second_servers import SERVERS, SecondServer
 
 FILE_NAMES = tuple(key for key in STRANGE_KEYS if "//" not in key and ".." not in key and key[-1] != "/")
 """A server that keeps objects in directories has no empty or dotted parts of a path, and no bytes in a directory."""

@@ -23,9 +23,9 @@ from urllib.parse import urlsplit
 
 import boto3
 
-from tests.integration.harness import Cluster
 from tests.s3.conformance.iam_client import PROVIDER
 from tests.s3.conformance.scorecard import Result, scorecard
+from tests.support.daemons.harness import Cluster
 from tests.support.fakes.iam import Provider
 
 ROOT = Path(__file__).resolve().parents[3]

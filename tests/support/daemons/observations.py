@@ -10,8 +10,8 @@ from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import DevFolder
 from dwctl.dev.tls import ensure_s3_certificate
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster
 
 
 def recorded(cluster: Cluster, *conditions: str) -> list[dict[str, Any]]:

@@ -10,7 +10,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from tests.integration.harness import COMMAND_SECONDS, Cluster
+from tests.support.daemons.harness import COMMAND_SECONDS, Cluster
 
 
 def login(cluster: Cluster, **other: str) -> dict[str, Any]:

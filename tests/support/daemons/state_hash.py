@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from tests.integration.harness import Cluster
+from tests.support.daemons.harness import Cluster
 
 SHARD = 1
 FLIPPED = "00000000000000000000000000000000"

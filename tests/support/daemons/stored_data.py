@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from tests.compat.regions import Region
-from tests.integration.harness import Ran, until
+from tests.support.daemons.harness import Ran, until
 
 SHORT_CERTIFICATE = "cannot renew this node's certificate"
 """A daemon logs this when it starts with a recovered certificate, which lasts one day."""

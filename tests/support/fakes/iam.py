@@ -33,7 +33,7 @@ from dwd.pb.admin.v1 import access_pb2, admin_pb2, iam_pb2
 from tests.support.fakes.gateway import gateway
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 OK, DENIED = "ok", "AccessDenied"
 _session = boto3.session.Session()

@@ -15,7 +15,7 @@ from typing import Any, Self
 
 from aiosmtpd.smtp import SMTP, AuthResult
 
-from tests.s3.certificate import self_signed
+from tests.support.s3.certificate import self_signed
 
 
 class MailServer:

@@ -6,7 +6,7 @@ from dwd.base.formats.compliance import CheckFinding, Scope, State
 from dwd.base.ids import DeviceId
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.features.compliance.classification.acting import ADMIN
+from tests.support.features.classification import ADMIN
 
 DISK = DeviceId(7)
 

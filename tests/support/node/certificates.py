@@ -22,7 +22,7 @@ from dwd.node.identity.certificate import NodeCertificate
 from dwd.node.identity.renewal import CertificateWorker
 from dwd.raft.host.clock_guard import ClockStatus
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import CLUSTER, node_row, topology
+from tests.support.node.rows import CLUSTER, node_row, topology
 
 LASTING = timedelta(days=90)
 DAY = 86_400

@@ -15,7 +15,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 ADMIN = Caller(user="u", access_key="", admin=True)
 

@@ -19,7 +19,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 ADMIN = Caller(user="u", access_key="", admin=True)
 RULE = Rule(rule_id="all", form="TopicConfiguration", webhook="hook", events=("s3:ObjectCreated:*",), prefix="in/")

@@ -21,7 +21,7 @@ from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.waiting import until
-from tests.unit.objects.bodies import ADMIN, BytesBody
+from tests.support.objects.bodies import ADMIN, BytesBody
 
 SIZE = 140_000
 

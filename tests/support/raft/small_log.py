@@ -14,8 +14,8 @@ from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import LogWrite, RecoveredLog
 from dwd.runtime.journal.recovery import Recovery
 from dwd.testing.files import MemoryFiles
-from tests.property.raft.log.log_model import entry, position
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.raft.log_model import entry, position
 
 DIRECTORY = Path("/data/log")
 ONE, TWO, THREE = GroupId(1), GroupId(2), GroupId(3)

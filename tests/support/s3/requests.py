@@ -13,7 +13,7 @@ from dwd.base.errors import DwError
 from dwd.base.work import Work, run_to_completion
 from dwd.objects.encryption import Encryption, EncryptionMode
 from tests.support.fakes.gateway import Answer, Gateway
-from tests.unit.api.s3.documents import text
+from tests.support.s3.documents import text
 
 
 def told(answer: Answer) -> tuple[int, str]:

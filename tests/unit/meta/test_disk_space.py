@@ -28,7 +28,7 @@ from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
 from tests.support.fakes.meta_group import SHARD, Group
 from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
-from tests.unit.node.rows import node_row, topology
+from tests.support.node.rows import node_row, topology
 
 BALLAST = Path("/ballast")
 BODY = b"x" * 200 * KIB

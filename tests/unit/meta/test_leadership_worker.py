@@ -14,7 +14,7 @@ from dwd.meta.core.leaderships import Leading, LedGroup
 from dwd.meta.workers.leaderships import MOVES_AT_ONCE, REST_SECONDS, SETTLE_SECONDS, LeadershipWorker
 from dwd.runtime.worker import Progress
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import node_row, topology
+from tests.support.node.rows import node_row, topology
 
 
 class Cluster:

@@ -16,7 +16,7 @@ from dwd.meta.core.versions import AUTOMATIC, NEWEST
 from dwd.meta.workers.version import VersionWorker
 from dwd.runtime.worker import Progress
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import node_row, topology
+from tests.support.node.rows import node_row, topology
 
 SHARD, ELSEWHERE = GroupId(1), GroupId(2)
 

@@ -14,7 +14,7 @@ from dwd.meta.core.control.rows import DeviceState, Domain, NodeAddresses
 from dwd.meta.core.versions import NEWEST
 from dwd.node.membership.announce import AnnounceWorker, LocalDevice, weight_of
 from dwd.runtime.clock import SystemClock
-from tests.unit.node.rows import device_row, node_row, topology
+from tests.support.node.rows import device_row, node_row, topology
 
 HERE = NodeId(1)
 

@@ -10,7 +10,7 @@ from dwd.base.ids import DeviceId
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeStanding
 from dwd.node.blocks.control_topology import ControlTopology
-from tests.unit.node.rows import device_row, node_row, topology
+from tests.support.node.rows import device_row, node_row, topology
 
 UP, DOWN, LOST = DeviceHealth.UP, DeviceHealth.DOWN, DeviceHealth.LOST
 

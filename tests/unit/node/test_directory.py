@@ -36,7 +36,7 @@ from dwd.regions.replication.rpc import delegation
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
-from tests.unit.node.rows import members
+from tests.support.node.rows import members
 
 
 def methods_of(*files: Any) -> tuple[str, ...]:

@@ -31,7 +31,7 @@ from dwd.node.data_dir.paths import lock_data_dir, paths_of
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 from tests.golden.nodes import RELEASES, unpack
-from tests.unit.features.upgrade.offline.samples import ENDS, NOW, dump, run
+from tests.support.features.offline_samples import ENDS, NOW, dump, run
 
 FIRST = SERIES[0]
 RELEASED_CHECKSUMS = {1001: "460dd366769eb2748f318f4ac5bc9943eefc742fec5c39ea40f2bb2f2ea985d9"}

@@ -20,7 +20,7 @@ from dwd.meta.core.shard.rows import EpochUse, ShardCounts
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.runtime.worker import Progress
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import topology
+from tests.support.node.rows import topology
 
 UP, DOWN, LOST = DeviceHealth.UP, DeviceHealth.DOWN, DeviceHealth.LOST
 SETTLE = 5.0

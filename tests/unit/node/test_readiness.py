@@ -11,7 +11,7 @@ from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.meta.core.control.rows import DeviceState, NodeStanding
 from dwd.node.serving.readiness import why_draining, why_no_devices, why_no_space, why_not_in_layout
-from tests.unit.node.rows import device_row, node_row, topology
+from tests.support.node.rows import device_row, node_row, topology
 
 OWN, OTHER = NodeId(1), NodeId(2)
 

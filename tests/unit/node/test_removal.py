@@ -24,7 +24,7 @@ from dwd.node.membership.removal import (
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.os_files import OsFiles
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import CLUSTER, members
+from tests.support.node.rows import CLUSTER, members
 
 ME = NodeId(1)
 IDENTITY: Any = SimpleNamespace(node_id=ME, cluster_id=CLUSTER)

@@ -23,7 +23,7 @@ from tests.support.node.certificates import (
     World,
     world,
 )
-from tests.unit.node.rows import CLUSTER, node_row, topology
+from tests.support.node.rows import CLUSTER, node_row, topology
 
 __all__ = ["world"]  # a fixture
 

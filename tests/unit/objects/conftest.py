@@ -9,7 +9,7 @@ import pytest
 
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.objects.bodies import ADMIN
+from tests.support.objects.bodies import ADMIN
 
 
 @pytest.fixture

@@ -18,7 +18,7 @@ from dwd.objects.values import SOURCE_ETAG, ChecksumKind, Claim, CompletedPart, 
 from tests.contract.objects_contract import Given
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.objects.bodies import ADMIN
+from tests.support.objects.bodies import ADMIN
 
 CLUSTER = Encryption(mode=EncryptionMode.CLUSTER)
 KEY, OTHER_KEY = bytes(range(32)), bytes(32)

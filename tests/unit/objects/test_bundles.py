@@ -30,6 +30,7 @@ from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.regions import federation
 from tests.support.fakes.restore_site import OWNER, Site, kinds_of
 from tests.support.fakes.waiting import until
+from tests.support.objects.bodies import ADMIN
 from tests.support.objects.faults import collect
 from tests.support.objects.shared_blocks import (
     COLD,
@@ -44,7 +45,6 @@ from tests.support.objects.shared_blocks import (
     together,
 )
 from tests.support.regions.strong import make_strong
-from tests.unit.objects.bodies import ADMIN
 
 
 async def delete(node: ObjectNode, *keys: str) -> None:

@@ -18,7 +18,7 @@ from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.gateway import ALICE, Answer, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.objects.bodies import ADMIN, Pieces
+from tests.support.objects.bodies import ADMIN, Pieces
 
 PNG = b"\x89PNG\r\n\x1a\n" + bytes(600)
 HTML = b"<html><script>alert(1)</script>" + b" " * 600

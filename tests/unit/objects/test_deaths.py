@@ -28,10 +28,10 @@ from dwd.objects.service import ObjectService
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders, VersionRequest
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.bodies import ADMIN, BytesBody, pattern
 from tests.support.objects.faults import Gateway, Harm, collect
 from tests.support.objects.lifecycle import LaterClock, finish, put, rule
 from tests.support.objects.shared_blocks import rows
-from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 
 BLOCK = 20_000
 """More than rides in a command."""

@@ -13,8 +13,8 @@ from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.bodies import ADMIN, Pieces
 from tests.support.objects.faults import failing
-from tests.unit.objects.bodies import ADMIN, Pieces
 
 BLOCKS = 34
 """More than a command names: some are staged."""

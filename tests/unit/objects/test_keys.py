@@ -12,7 +12,7 @@ from dwd.base.limits import KEY_BYTES_MAX
 from dwd.objects.values import CopySource, ObjectHeaders
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.objects.bodies import ADMIN, Pieces
+from tests.support.objects.bodies import ADMIN, Pieces
 
 Verb = Callable[[ObjectNode, str], Awaitable[Any]]
 

@@ -15,7 +15,7 @@ from dwd.objects.values import ListRequest, ObjectHeaders, VersionRequest
 from tests.support.fakes.loop_watch import in_short_turns
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.objects.bodies import ADMIN
+from tests.support.objects.bodies import ADMIN
 
 ROWS = 1_000
 HEADERS = encode_headers(ObjectHeaders(storage_class="GLACIER", user={str(number): "" for number in range(700)}))

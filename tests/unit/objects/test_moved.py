@@ -13,8 +13,8 @@ from dwd.meta.core.shard.commands import UnsealBucket
 from dwd.objects.values import CopySource, ObjectHeaders, VersionRequest
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.bodies import ADMIN, Pieces
 from tests.support.objects.shared_blocks import move, rows
-from tests.unit.objects.bodies import ADMIN, Pieces
 
 
 async def test_a_reader_goes_on_when_blocks_are_stored_anew_under_its_hands(node: ObjectNode) -> None:

@@ -32,7 +32,7 @@ from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.rest import rest
 from tests.support.fakes.tier_node import ADMIN, TierNode, finish, tier_node
-from tests.unit.objects.bodies import BytesBody, Pieces, pattern
+from tests.support.objects.bodies import BytesBody, Pieces, pattern
 
 DATA = pattern(max(4 * NARROW_BYTES, 600_000))
 KEY = (ADMIN, "bkt", "k")

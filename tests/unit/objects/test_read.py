@@ -20,8 +20,8 @@ from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.waiting import PATIENCE_SECONDS, until
+from tests.support.objects.bodies import ADMIN, Pieces
 from tests.support.sampling import examples
-from tests.unit.objects.bodies import ADMIN, Pieces
 
 BLOCKS = 4
 SIZE = BLOCKS * BLOCK_BYTES

@@ -24,7 +24,7 @@ from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.memory_rebuilds import MemoryRebuilds
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.objects.bodies import ADMIN
+from tests.support.objects.bodies import ADMIN
 
 HERE = NodeId(1)
 BLOCKS = 5

@@ -22,9 +22,9 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
 from tests.support.fakes.regions import federation
 from tests.support.fakes.waiting import until
+from tests.support.objects.bodies import ADMIN, BytesBody, pattern
 from tests.support.objects.faults import collect
 from tests.support.objects.shared_blocks import COLD, SEALED, compose, compress, move, rows
-from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 
 SMALL = pattern(100_000)
 

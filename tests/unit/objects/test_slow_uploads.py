@@ -25,7 +25,7 @@ from dwd.runtime.budget import ByteBudget
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.waiting import until
-from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
+from tests.support.objects.bodies import ADMIN, BytesBody, pattern
 
 
 class SlowBody(SystemClock):

@@ -29,8 +29,8 @@ from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import INLINE_BYTES_MAX, ObjectNode
 from tests.support.fakes.waiting import until
+from tests.support.objects.bodies import ADMIN, Pieces, pattern
 from tests.support.objects.faults import failing
-from tests.unit.objects.bodies import ADMIN, Pieces, pattern
 
 
 async def put(node: ObjectNode, body: Any, *, key: str = "k", precondition: Precondition | None = None) -> Any:

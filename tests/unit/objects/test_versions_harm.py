@@ -14,8 +14,8 @@ from dwd.objects.service import ObjectService
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders, VersionRequest
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.objects.bodies import ADMIN, BytesBody
 from tests.support.objects.faults import Gateway, Harm, collect
-from tests.unit.objects.bodies import ADMIN, BytesBody
 
 LARGE = 20_000
 """More than rides in a command."""

@@ -13,7 +13,7 @@ import uvloop
 from dwd.base.machine import Fallback
 from dwd.node.installation import detect_fallbacks
 from dwd.runtime import tls_transport
-from tests.s3.certificate import self_signed
+from tests.support.s3.certificate import self_signed
 
 
 class End(asyncio.Protocol):

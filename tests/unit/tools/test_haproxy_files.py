@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from dwctl import manual
-from tests.integration.balancer import FILES
+from tests.support.daemons.balancer import FILES
 
 PAGE = manual.read_markdown(manual.resolve_topic("use-a-load-balancer"))
 

@@ -16,8 +16,8 @@ from dwd.meta.core.control.rows import Liveness
 from dwd.meta.jobs.kinds import RunningJob
 from tests.support.fakes.job_cluster import JobCluster
 from tests.support.fakes.virtual_time import run_mortally
+from tests.support.jobs.counting import Counting, all_pieces, pieces
 from tests.support.sampling import examples
-from tests.unit.meta.jobs.counting import Counting, all_pieces, pieces
 
 NODES = 4
 EACH = 2

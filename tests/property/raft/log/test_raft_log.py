@@ -20,8 +20,8 @@ from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite, RecoveredLog
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.property.raft.log.log_model import Change, Group, entry, position, state_after
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.raft.log_model import Change, Group, entry, position, state_after
 from tests.support.sampling import examples
 
 DIRECTORY = Path("/data/log")

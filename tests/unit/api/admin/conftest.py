@@ -26,7 +26,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
 from tests.support.fakes.features import servicers_of
 from tests.support.fakes.meta_group import CLUSTER, ONE_SHARD
-from tests.unit.node.rows import node_row
+from tests.support.node.rows import node_row
 
 CLOCK = SystemClock()
 CLOSED = "127.0.0.1:1"

@@ -17,7 +17,7 @@ from dwd.blocks.latency import SLUGGISH_EXPIRY_SECONDS, TYPICAL_SECONDS, Latenci
 from dwd.meta.core.control.rows import DeviceState
 from dwd.pb.admin.v1 import devices_pb2 as pb
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import device_row, node_row, topology
+from tests.support.node.rows import device_row, node_row, topology
 
 NOW_MS = 1_000_000
 FINE = SimpleNamespace(breaker=BreakerState.CLOSED, sluggish=False)

@@ -19,7 +19,7 @@ from dwd.objects.values import ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.tier_node import ADMIN, DEPOT, TierNode, tier_node
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 
 class Later(SystemClock):

@@ -20,7 +20,7 @@ from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
-from tests.unit.objects.bodies import ADMIN, BytesBody
+from tests.support.objects.bodies import ADMIN, BytesBody
 
 
 async def test_only_the_revoked_link_is_refused(tmp_path: Path) -> None:

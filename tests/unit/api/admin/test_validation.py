@@ -19,7 +19,7 @@ from dwd.pb.admin.v1 import validation_pb2 as pb
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.objects.bodies import ADMIN
+from tests.support.objects.bodies import ADMIN
 
 NOBODY: Any = None
 

@@ -20,7 +20,7 @@ from dwd.cluster.sharding.core.rules import read_sharding_rules
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2, settings_pb2
-from tests.unit.node.rows import node_row, topology
+from tests.support.node.rows import node_row, topology
 
 NOW_MS = 1_000_000
 RECOVER = "dwctl cluster recover plan"

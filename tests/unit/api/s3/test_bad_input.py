@@ -19,13 +19,13 @@ from dwd.api.s3.options import GatewayOptions
 from dwd.base.units import GIB
 from dwd.meta.core.control.commands import CreateUser
 from dwd.runtime.clock import SystemClock
-from tests.s3.streaming import streaming_put
 from tests.support.fakes.gateway import ACCESS_KEY, SECRET_KEY, Answer, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
+from tests.support.s3.documents import text, texts
 from tests.support.s3.lifecycle import configuration, rule
 from tests.support.s3.requests import begun, told
-from tests.unit.api.s3.documents import text, texts
+from tests.support.s3.streaming import streaming_put
 
 REGION = "eu-west-1"
 UNSIGNED = {"x-amz-content-sha256": "UNSIGNED-PAYLOAD"}

@@ -17,7 +17,7 @@ from tests.support.fakes.gateway import Answer, Gateway, gateway
 from tests.support.fakes.memory_rules import checksum
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.api.s3.documents import text
+from tests.support.s3.documents import text
 
 DATA = bytes(range(256)) * 80
 ALGORITHM, TYPE, SOURCE = "x-amz-checksum-algorithm", "x-amz-checksum-type", "x-amz-copy-source"

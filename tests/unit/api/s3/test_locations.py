@@ -9,8 +9,8 @@ import pytest
 from dwd.api.s3.core.head import parse_head
 from dwd.api.s3.core.locations import object_path, object_url, redirect_url
 from tests.support.fakes.gateway import gateway
+from tests.support.s3.documents import text
 from tests.support.s3.forms import post, signed
-from tests.unit.api.s3.documents import text
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from dwd.objects.values import UploadPage
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.gateway import Gateway, gateway
 from tests.support.fakes.memory_objects import MemoryObjects
-from tests.unit.api.s3.documents import text, texts
+from tests.support.s3.documents import text, texts
 
 
 @pytest.fixture

@@ -28,8 +28,8 @@ from dwd.net.http.send_queue import UNSENT_BYTES_LOW, count_unsent_bytes
 from dwd.objects.download_pace import PACED_BYTES_MAX, begin_download
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.files import Buffer
-from tests.s3.certificate import self_signed
 from tests.support.fakes.waiting import until
+from tests.support.s3.certificate import self_signed
 
 REQUEST = b"GET / HTTP/1.1\r\nHost: x\r\n\r\n"
 MORE_THAN_SOCKETS_HOLD = bytes(32 << 20)

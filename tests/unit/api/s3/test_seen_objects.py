@@ -13,7 +13,7 @@ from dwd.meta.core.control.commands import CreateUser
 from tests.support.fakes.gateway import Answer, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.api.s3.documents import text, texts
+from tests.support.s3.documents import text, texts
 
 LONG_AGO = "Thu, 01 Jan 2015 00:00:00 GMT"
 PART = b"p" * (5 * 1024 * 1024)

@@ -19,10 +19,10 @@ from dwctl.dev.layout import free_ports
 from dwd.api.admin.context import OPERATOR
 from dwd.net.http.proxies import Sender, TrustedProxies
 from dwd.runtime.processes import listening_ports
-from tests.s3.certificate import self_signed
 from tests.support.fakes.iam import World, iam_world, policy
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.waiting import until
+from tests.support.s3.certificate import self_signed
 
 PROXY, CLIENT, STRANGER = "127.0.0.1", "127.0.0.7", "127.0.0.8"
 HAPROXY = (

@@ -11,7 +11,7 @@ from dwd.meta.core.shard.commands import PutObject
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
-from tests.unit.objects.bodies import ADMIN
+from tests.support.objects.bodies import ADMIN
 
 
 async def test_only_buckets_without_redundancy_are_counted(tmp_path: Path) -> None:

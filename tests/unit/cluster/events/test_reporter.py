@@ -21,7 +21,7 @@ from dwd.meta.core.control.events.commands import Cause, RecordEvent
 from dwd.meta.core.control.rows import Liveness, SettingRow
 from dwd.raft.host.leadership import NO_NODE, Election, Leadership
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.node.rows import members, node_row, topology
+from tests.support.node.rows import members, node_row, topology
 
 HERE, THERE = NodeId(1), NodeId(2)
 

@@ -18,7 +18,7 @@ from dwd.meta.core.control.rows import Domain, SettingRow
 from dwd.meta.core.shard.ranges import LAST
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from tests.support.fakes.manual_clock import EPOCH_MS
-from tests.unit.node.rows import node_row, topology
+from tests.support.node.rows import node_row, topology
 
 KEYS = [b"b\0%02d" % number for number in range(100)]
 EVEN = KeyLoad(operations=100, sample=tuple((key, 1.0) for key in KEYS))

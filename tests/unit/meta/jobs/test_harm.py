@@ -7,8 +7,8 @@ import pytest
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
 from tests.support.fakes.job_cluster import JobCluster
+from tests.support.jobs.counting import Counting, all_pieces, pieces
 from tests.support.jobs.harness import Scenario, survive
-from tests.unit.meta.jobs.counting import Counting, all_pieces, pieces
 
 
 def check(cluster: JobCluster, row: JobRow) -> None:

@@ -25,7 +25,7 @@ from dwd.runtime.observability.metrics import Gauge, Key, instruments
 from dwd.runtime.silence import record_progress
 from tests.support.fakes.job_cluster import OPTIONS, JobCluster, JobNode
 from tests.support.fakes.virtual_time import run_mortally
-from tests.unit.meta.jobs.counting import STEPS, Counting, Meet, all_pieces, pieces
+from tests.support.jobs.counting import STEPS, Counting, Meet, all_pieces, pieces
 
 Story = Callable[[JobCluster, JobId], Coroutine[Any, Any, None]]
 OPERATOR = NodeId(0)

@@ -18,9 +18,9 @@ from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.net.http.sockets import measure_backlog
 from dwd.runtime.clock import SystemClock
-from tests.s3.certificate import self_signed
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.waiting import until
+from tests.support.s3.certificate import self_signed
 
 HOST = "127.0.0.1"
 

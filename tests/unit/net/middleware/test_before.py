@@ -22,7 +22,7 @@ from dwd.objects.documents import store_document
 from dwd.objects.encryption import Encryption, EncryptionMode
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.features.compliance.classification.acting import OWNER, put
+from tests.support.features.classification import OWNER, put
 
 
 @pytest.fixture

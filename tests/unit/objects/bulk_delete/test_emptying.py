@@ -23,7 +23,7 @@ from dwd.objects.values import Caller, ListRequest, ObjectHeaders, VersionReques
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
 from tests.support.fakes.solo_job import SoloJob
-from tests.unit.features.compliance.classification.acting import start_restore
+from tests.support.features.classification import start_restore
 
 U = Caller(user="u", access_key="k", admin=True)
 Hook = Callable[[ShardCommand], Awaitable[None]]

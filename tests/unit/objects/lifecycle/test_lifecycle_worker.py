@@ -30,9 +30,9 @@ from dwd.objects.values import (
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import SHARD, soon
 from tests.support.fakes.object_node import ObjectNode
+from tests.support.features.classification import hold, label
+from tests.support.objects.bodies import BytesBody
 from tests.support.objects.lifecycle import ADMIN, LaterClock, finish, keys, put, rule, with_bucket
-from tests.unit.features.compliance.classification.acting import hold, label
-from tests.unit.objects.bodies import BytesBody
 
 
 class DyingClient:

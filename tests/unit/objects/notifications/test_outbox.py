@@ -34,6 +34,7 @@ from dwd.objects.values import ObjectHeaders, Precondition
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import SHARD, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.objects.bodies import BytesBody
 from tests.support.objects.notifications import (
     ADMIN,
     RULE,
@@ -45,7 +46,6 @@ from tests.support.objects.notifications import (
     set_rules,
     worker,
 )
-from tests.unit.objects.bodies import BytesBody
 
 ALL = replace(RULE, events=tuple(sorted(OFFERED)), prefix="")
 PUT, DELETE = "ObjectCreated:Put", "ObjectRemoved:Delete"

@@ -20,9 +20,9 @@ from dwd.objects.s3client.credentials import FixedCredentials
 from dwd.objects.s3client.server import Server
 from dwd.objects.s3protocol.signing import signing_key
 from dwd.runtime.clock import SystemClock
-from tests.s3.certificate import self_signed
 from tests.support.fakes.gateway import ACCESS_KEY, ALICE, SECRET_KEY, gateway
 from tests.support.fakes.scripted_server import NoChance
+from tests.support.s3.certificate import self_signed
 
 KEYS = Keys(access_key=ACCESS_KEY, secret_key=SECRET_KEY)
 NOW = 1_700_000_000

@@ -19,7 +19,7 @@ from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.tier_node import ADMIN, DELETED_MAX, TierNode, finish, tier_node
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 DATA = b"kept far away " * 10_000
 

@@ -47,7 +47,7 @@ from tests.support.fakes.memory_blocks import NodeTopology
 from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
 from tests.support.fakes.solo_job import SoloJob
 from tests.support.fakes.tier_node import ADMIN, DEPOT, TierNode, finish, tier_node
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 DATA = b"what the remote must not read " * 10_000
 AWAY = Unavailable("remote.unreachable", "the server cannot be reached")

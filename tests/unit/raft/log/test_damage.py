@@ -16,8 +16,8 @@ from dwd.raft.ports import Doubt, LogWrite
 from dwd.runtime.journal.recovery import DamageKind, Recovery
 from dwd.runtime.journal.scan import ScannedBatch
 from dwd.testing.files import MemoryFiles
-from tests.property.raft.log.log_model import entry, position
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.raft.log_model import entry, position
 from tests.support.raft.small_log import (
     DIRECTORY,
     ONE,

@@ -6,8 +6,8 @@ from dwd.base.ids import LogIndex
 from dwd.raft.log.store import RaftLog
 from dwd.raft.ports import Doubt, LogWrite
 from dwd.testing.files import MemoryFiles
-from tests.property.raft.log.log_model import entry
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.raft.log_model import entry
 from tests.support.raft.small_log import DIRECTORY, ONE, TWO, WRITES, build
 
 

@@ -27,7 +27,7 @@ from dwd.raft.ports import LogWrite
 from dwd.runtime.clock import SystemRng
 from dwd.testing.recording_files import RecordingFiles, _RecordingFile
 from dwd.runtime.undo_log import UndoLog
-from tests.property.raft.log.log_model import entry
+from tests.support.raft.log_model import entry
 
 data, undo, syncs = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3] == "True"
 

@@ -16,7 +16,7 @@ from dwd.raft.ports import Doubt, LogWrite
 from dwd.runtime.journal.frames import BatchHead, Frame, FrameHeader, Position
 from dwd.runtime.journal.recovery import Damage, DamageKind, SegmentBegun
 from dwd.runtime.journal.scan import ScannedBatch
-from tests.property.raft.log.log_model import entry, position
+from tests.support.raft.log_model import entry, position
 
 ONE, TWO = GroupId(1), GroupId(2)
 Found = tuple[FrameHeader, memoryview]

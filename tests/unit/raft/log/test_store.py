@@ -17,9 +17,9 @@ from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.raft.ports import Doubt, LogWrite
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
-from tests.property.raft.log.log_model import entry, position
 from tests.support.fakes.virtual_time import SeededRng
 from tests.support.fakes.waiting import until
+from tests.support.raft.log_model import entry, position
 
 DIRECTORY = Path("/data/log")
 SMALL = RaftLogOptions(segment_bytes=64 * KIB, budget_bytes=256 * KIB, cache_bytes=0, batch_bytes=32 * KIB)

@@ -15,7 +15,6 @@ from dwd.features.alerting.channels.core.channel import OpsGenieOptions
 from dwd.features.alerting.channels.core.notification import Action, Delivered, Refused, Retry
 from dwd.features.alerting.channels.sender import deliver
 from dwd.features.alerting.core.rule import Severity
-from tests.s3.certificate import self_signed
 from tests.support.fakes.manual_clock import EPOCH_MS, ManualClock
 from tests.support.fakes.vendors import (
     RETRY_AFTER_SECONDS,
@@ -30,6 +29,7 @@ from tests.support.fakes.vendors import (
     Vendor,
     bytewise_answers,
 )
+from tests.support.s3.certificate import self_signed
 from tests.unit.features.alerting.channels.samples import (
     ACKNOWLEDGED,
     DOWN,

@@ -16,11 +16,11 @@ from dwd.base.formats.audit.records import Record
 from dwd.features.audit.siem.core import elastic, splunk, syslog
 from dwd.features.audit.siem.core.sinks import Receipt, Sink, SinkKind, validate_sink
 from dwd.features.audit.siem.delivery import deliver
-from tests.s3.certificate import self_signed
 from tests.support.fakes.audit_nodes import act
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.sinks import Elastic, Splunk, Syslog
 from tests.support.fakes.vendors import Fault, bytewise_answers
+from tests.support.s3.certificate import self_signed
 
 HEAD = re.compile(
     r'<(\d+)>1 \d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z prod dwd [0-9a-f]{16} write \[meta sequenceId="(\d+)"\] '

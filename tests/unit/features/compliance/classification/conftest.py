@@ -13,7 +13,7 @@ from dwd.objects.service import ObjectService
 from dwd.runtime.clock import SystemRng
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.features.compliance.classification.acting import OWNER
+from tests.support.features.classification import OWNER
 
 
 @pytest.fixture

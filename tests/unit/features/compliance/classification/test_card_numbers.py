@@ -19,7 +19,7 @@ from dwd.features.compliance.classification.core.card_scanner import CardScanner
 from dwd.features.compliance.classification.core.detectors import detect
 from dwd.features.compliance.settings import ALLOWED_NUMBERS
 from dwd.runtime.observability import logs
-from tests.unit.features.compliance.classification.acting import CARD, MASKED
+from tests.support.features.classification import CARD, MASKED
 
 CARDS = (CARD, "5555 5555 5555 4444", "3782-822463-10005", "6011111111111117", "30569309025904", "2223003122003222")
 OTHERS = (

@@ -20,7 +20,7 @@ from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_group import CLUSTER
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.features.compliance.classification.acting import Job, hold, keys, label, refused, setting
+from tests.support.features.classification import Job, hold, keys, label, refused, setting
 
 SCOPE = Scope(framework=Framework.SOC2, bucket="bkt")
 

@@ -15,7 +15,7 @@ from dwd.net.http.tls import client_context, new_server_context
 from dwd.net.keys import fips
 from dwd.node.config.settings import Settings
 from dwd.node.interpreter import build_process_options, prepare_process
-from tests.unit.features.compliance.classification.acting import refused
+from tests.support.features.classification import refused
 
 ROOT = Path(__file__).parents[5]
 MAKE_CONTEXTS = {"dwd.net.http.tls", "dwctl.probe"}

@@ -31,9 +31,7 @@ from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_group import CLUSTER
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.support.features.compliance import DISK
-from tests.support.objects.shared_blocks import body, read, together
-from tests.unit.features.compliance.classification.acting import (
+from tests.support.features.classification import (
     ADMIN,
     OWNER,
     Job,
@@ -45,6 +43,8 @@ from tests.unit.features.compliance.classification.acting import (
     retain,
     start_restore,
 )
+from tests.support.features.compliance import DISK
+from tests.support.objects.shared_blocks import body, read, together
 
 LARGE = bytes(40_000)
 

@@ -19,8 +19,7 @@ from dwd.objects.values import Caller
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.support.features.compliance import destroy
-from tests.unit.features.compliance.classification.acting import (
+from tests.support.features.classification import (
     ADMIN,
     OWNER,
     Job,
@@ -31,6 +30,7 @@ from tests.unit.features.compliance.classification.acting import (
     refused,
     retain,
 )
+from tests.support.features.compliance import destroy
 
 
 async def untag(node: ObjectNode, caller: Caller) -> None:

@@ -23,8 +23,8 @@ from dwd.meta.core.control.commands import SetBucketDocument
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
+from tests.support.features.classification import OWNER, hold, label, put, refused, retain, setting
 from tests.support.features.compliance import destroy
-from tests.unit.features.compliance.classification.acting import OWNER, hold, label, put, refused, retain, setting
 
 PHI, DAY = DataClass.PHI, 86_400
 

@@ -17,7 +17,7 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Claim, CompletedPart, CopySource, ObjectHeaders
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode
-from tests.unit.features.compliance.classification.acting import CARD, MASKED, OWNER, keys, label, put, refused, setting
+from tests.support.features.classification import CARD, MASKED, OWNER, keys, label, put, refused, setting
 
 HL7 = b"MSH|^~\\&|lab\rPID|1||Doe"
 

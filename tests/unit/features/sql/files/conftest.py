@@ -23,7 +23,7 @@ from dwd.net.middleware.request import Interface, Request
 from dwd.objects.values import Caller, ObjectHeaders
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.objects.bodies import ADMIN, BytesBody
+from tests.support.objects.bodies import ADMIN, BytesBody
 
 
 async def _in_force() -> None:

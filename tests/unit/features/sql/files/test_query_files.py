@@ -21,8 +21,8 @@ from dwd.objects.values import CompletedPart, ObjectHeaders
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.waiting import until
+from tests.support.objects.bodies import ADMIN, BytesBody, pattern
 from tests.unit.features.sql.files.conftest import OWNER, Lake, operator, user
-from tests.unit.objects.bodies import ADMIN, BytesBody, pattern
 
 LARGE = pattern(2 * BLOCK_BYTES + 1_000)
 

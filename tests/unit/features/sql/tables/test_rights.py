@@ -29,7 +29,7 @@ from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller, ObjectHeaders
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import ObjectNode, object_node
-from tests.unit.objects.bodies import BytesBody
+from tests.support.objects.bodies import BytesBody
 
 OWNER, GUEST = (Caller(user=name, access_key="K", admin=False) for name in ("u", "guest"))
 KEYS = ("team/a", "team/b", "zone")

@@ -14,7 +14,7 @@ from aiohttp import test_utils, web
 from dwd.base.errors import NotFound, Unavailable
 from dwd.features.upgrade.kubernetes.api import PodApi
 from dwd.features.upgrade.kubernetes.core.objects import Resource
-from tests.s3.certificate import self_signed
+from tests.support.s3.certificate import self_signed
 
 
 async def test_answer_of_a_proxy_is_neither_a_missing_object_nor_a_result(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ import pytest
 from dwd.base.errors import Busy, NoSpace
 from dwd.features.upgrade.offline import images as module
 from dwd.features.upgrade.offline.images import Images, open_image_directory, remove_stale_images
-from tests.unit.features.upgrade.offline.samples import run
+from tests.support.features.offline_samples import run
 
 
 def test_image_is_whole_when_the_daemon_writes_and_checkpoints_meanwhile(

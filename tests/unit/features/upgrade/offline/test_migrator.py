@@ -25,7 +25,7 @@ from dwd.runtime.os_files import OsFiles
 from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.full_vfs import FULL_VFS, FullVfs
 from tests.support.fakes.manual_clock import ManualClock
-from tests.unit.features.upgrade.offline.samples import (
+from tests.support.features.offline_samples import (
     ENDS,
     NEXT,
     NOW,

@@ -17,10 +17,10 @@ from typing import Any
 
 import pytest
 
-from tests.integration.clients import client_at, content
-from tests.integration.harness import clock, until
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import clock, until
 
-FILES = Path(__file__).parents[2] / "deploy" / "haproxy"
+FILES = Path(__file__).parents[3] / "deploy" / "haproxy"
 PAUSE_SECONDS = 0.05
 
 

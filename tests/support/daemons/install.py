@@ -8,7 +8,7 @@ from typing import Any
 
 from dwctl.dev.cluster import has_started
 from dwctl.dev.layout import free_ports
-from tests.integration.harness import Daemon, Ran, dwd, run, until
+from tests.support.daemons.harness import Daemon, Ran, dwd, run, until
 
 
 class Node:

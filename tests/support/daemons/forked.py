@@ -155,10 +155,10 @@ def _start_server(program: str, address: str) -> subprocess.Popen[bytes]:
         listener.listen()
         words = [program, str(listener.fileno()), " " * COMMAND_LINE_BYTES]
         return subprocess.Popen(
-            [sys.executable, "-m", "tests.integration.fork_server", *words],
+            [sys.executable, "-m", "tests.support.daemons.fork_server", *words],
             stdin=subprocess.PIPE,
             pass_fds=[listener.fileno()],
-            cwd=Path(__file__).parents[2],
+            cwd=Path(__file__).parents[3],
         )
 
 

@@ -1,6 +1,6 @@
 """A process that imports `dwd` or `dwctl` once, and forks for each run of it. `forked.py` is its client.
 
-    python -m tests.integration.fork_server PROGRAM LISTENING_FD PADDING
+    python -m tests.support.daemons.fork_server PROGRAM LISTENING_FD PADDING
 
 A request is one packet of JSON with three file descriptors. The answers are the pid and then the exit code.
 The server ends when its standard input closes.
@@ -44,7 +44,7 @@ def import_dwctl() -> None:
     for package in ("dwctl", "dwd.pb.admin"):
         for found in pkgutil.walk_packages(import_module(package).__path__, f"{package}."):
             import_module(found.name)
-    import_module("tests.integration.forked")
+    import_module("tests.support.daemons.forked")
 
 
 def serve(listener: socket.socket) -> dict[str, Any]:
@@ -93,7 +93,7 @@ def run(command: list[str]) -> None:
     """Only a daemon goes through the end of the interpreter, which takes longer than most other commands."""
     _, _, module, *sys.argv[1:] = command
     if module == "dwctl.main":
-        sys.modules["dwctl.dev.processes"].subprocess = sys.modules["tests.integration.forked"]
+        sys.modules["dwctl.dev.processes"].subprocess = sys.modules["tests.support.daemons.forked"]
         sys.modules["dwctl.dev.layout"]._places = itertools.count(os.getpid() * 97)  # as if it had just been imported
     sys.modules.pop(module, None)
     try:

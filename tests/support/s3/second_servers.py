@@ -22,7 +22,7 @@ from botocore.config import Config
 
 from dwctl.dev.layout import free_ports
 from perf.peers.ceph import Ceph
-from tests.integration.harness import until
+from tests.support.daemons.harness import until
 
 PROGRAMS = Path(os.environ.get("S3_VENV", ".venv-s3")) / "bin"
 ACCESS_KEY, SECRET_KEY = "GK" + "5e" * 12, "c0" * 32

@@ -14,7 +14,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.integration.harness import Cluster, clock, until
+from tests.support.daemons.harness import Cluster, clock, until
 
 T = TypeVar("T")
 RETRY_SECONDS = 60.0

@@ -10,8 +10,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from tests.integration.clients import client_at
-from tests.integration.harness import Cluster, Ran, run, running, until
+from tests.support.daemons.clients import client_at
+from tests.support.daemons.harness import Cluster, Ran, run, running, until
 
 
 class Federation:

@@ -28,7 +28,7 @@ from dwctl.dev.layout import DevFolder, make_plan
 from dwctl.session import as_document, cluster_status, connected
 from dwd.base.errors import DwError
 from dwd.runtime.clock import SystemClock
-from tests.integration import forked
+from tests.support.daemons import forked
 
 T = TypeVar("T")
 clock = SystemClock()

@@ -15,7 +15,7 @@ from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
 from perf.upgrade import wheels
 from perf.upgrade.lab import Lab, founded, stock
 from perf.upgrade.traffic import Traffic
-from tests.integration.harness import Cluster, running, until
+from tests.support.daemons.harness import Cluster, running, until
 
 T = TypeVar("T")
 PATIENCE_SECONDS = 600.0
