@@ -8,7 +8,7 @@ import pytest
 
 from dwctl import live_view
 from dwd.pb.admin.v1 import consensus_pb2 as pb
-from tests.unit.dwctl.conftest import Node
+from tests.support.cli.scripted_node import Node
 
 
 def answer_in_turn(node: Node, monkeypatch: pytest.MonkeyPatch, *answers: Any) -> list[Any]:

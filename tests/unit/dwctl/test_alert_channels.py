@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from dwd.pb.admin.v1 import alert_channels_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 URL = "https://hooks.example.com/SECRET"

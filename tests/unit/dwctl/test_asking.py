@@ -24,7 +24,7 @@ from dwd.pb.admin.v1 import (
     settings_pb2,
     upgrades_pb2,
 )
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 

@@ -14,8 +14,8 @@ from dwd.base.units import DAY_MS
 from dwd.features.compliance.reports.core.forms import lay_out_report
 from dwd.pb.admin.v1 import attestation_pb2 as pb
 from dwd.pb.admin.v1 import incidents_pb2, reviews_pb2
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.features.evidence import KEY, START, days, made, package
-from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 PUBLIC = KEY.public_key().public_bytes_raw().hex()

@@ -14,8 +14,8 @@ from dwd.base.errors import Unavailable
 from dwd.base.formats.audit import verifier
 from dwd.pb.admin.v1 import audit_pb2 as pb
 from tests.support.cli.replies import answer_in_turn
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.features.evidence import GOLDEN
-from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 EXPORT, PROOF = GOLDEN / "export-1.jsonl", GOLDEN / "proof-1.jsonl"

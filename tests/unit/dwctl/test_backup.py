@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import repositories_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 
 def test_listed_time_is_not_before_the_backup(node: Node, dwctl: Callable[..., Ran]) -> None:

@@ -19,8 +19,8 @@ from dwctl.cmdline import spellings, tree
 from dwd.base.errors import DwError
 from tests.support.cli.bad_values import Crashes, bad_values, outside, stay_inside, write_files
 from tests.support.cli.lines import Line, lines
+from tests.support.cli.scripted_node import Node
 from tests.support.cli.stage import examples, play, root, staged, verbs
-from tests.unit.dwctl.conftest import Node
 
 
 def _with(verb: str, words: list[str], parameter: Any, value: str) -> list[str]:

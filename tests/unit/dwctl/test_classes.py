@@ -7,7 +7,7 @@ from pathlib import Path
 
 from dwd.pb.admin.v1 import classes_pb2 as pb
 from dwd.pb.admin.v1 import compliance_pb2
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 CHARTS = pb.BucketClasses(

@@ -23,8 +23,8 @@ from dwctl.tables import list_row_identifiers, table
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from tests.support.cli.lines import lines
 from tests.support.cli.samples import SampleNode
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.cli.stage import examples, has, play, root, staged, verbs
-from tests.unit.dwctl.conftest import Node, Ran
 from tools.man import man_pages
 
 Dwctl = Callable[..., Ran]

@@ -17,7 +17,7 @@ from dwd.base import errors
 from dwd.base.errors import DwError
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 

@@ -18,8 +18,8 @@ from dwctl.commands.completion import SCRIPTS, Shell
 from dwctl.context import read_cluster
 from dwctl.main import command_tree
 from tests.support.cli.samples import SampleNode
+from tests.support.cli.scripted_node import Ran
 from tests.support.cli.stage import staged, verbs
-from tests.unit.dwctl.conftest import Ran
 
 Dwctl = Callable[..., Ran]
 

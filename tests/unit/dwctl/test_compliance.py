@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import compliance_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 TLS = pb.CheckStanding(framework="hipaa", bucket="phi", check="transit.tls", state="enforced", proof="it was refused")

@@ -8,7 +8,7 @@ import pytest
 from google.protobuf.message_factory import GetMessageClass
 
 from dwd.pb.admin.v1 import conflicts_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import console_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 LINK = pb.SignInLink(origin="https://n1:7490", path="/ui/sign-in#code", seconds=120, role="auditor")

@@ -11,7 +11,7 @@ import pytest
 
 from dwctl import context
 from dwd.base.errors import InvalidArgument, NotFound
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 Dwctl = Callable[..., Ran]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 
 @pytest.mark.parametrize(("selected", "warns"), [("lab", False), ("other", True), ("missing", True)])

@@ -31,7 +31,7 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, NotFound, Unavailabl
 from dwd.node.config.load import load
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import layout_pb2
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 Dwctl = Callable[..., Ran]
 PATIENT = "import signal, sys; print('up', flush=True); signal.pause()"

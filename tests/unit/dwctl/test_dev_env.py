@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 Dwctl = Callable[..., Ran]
 S3 = {"endpoint": "http://127.0.0.1:9000", "region": "eu", "access_key": "AK", "secret_key": "it's $HOME"}

@@ -17,8 +17,8 @@ from dwctl.dev.layout import DevFolder, load_plan, make_plan
 from dwctl.dev.selection import select_daemons
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.runtime.clock import SystemClock
+from tests.support.cli.scripted_node import Ran
 from tests.support.fakes.waiting import PATIENCE_SECONDS
-from tests.unit.dwctl.conftest import Ran
 
 Dwctl = Callable[..., Ran]
 Link = Callable[..., Any]

@@ -9,7 +9,7 @@ import pytest
 from dwd.base.errors import NotFound, SafetyRefused
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import devices_pb2, jobs_pb2
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 

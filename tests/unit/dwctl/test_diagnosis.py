@@ -17,10 +17,10 @@ from dwctl.main import command_tree
 from dwd.base.errors import DeadlineExceeded, PermissionDenied, Unavailable
 from dwd.pb.admin.v1 import admin_pb2
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.fakes.doctor import examine
 from tests.support.fakes.secrets import planted_secrets
 from tests.support.features.diagnosis import FIRING
-from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 PLANTED = planted_secrets()

@@ -14,7 +14,7 @@ from dwd.base.formats.signed_reports import FORMS
 from dwd.features.drills.core.report import Check, Event, Figure, Report, with_verdict
 from dwd.features.drills.reports.sheet import render_signed_report
 from dwd.pb.admin.v1 import drills_pb2, jobs_pb2
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 KEY = Ed25519PrivateKey.from_private_bytes(bytes(32))

@@ -13,7 +13,7 @@ from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import events_pb2 as pb
 from dwd.pb.admin.v1 import jobs_pb2
 from tests.support.cli.replies import answer_in_turn
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 WHEN = "2026-03-01 12:00:00Z"

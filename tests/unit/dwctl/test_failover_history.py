@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from dwd.pb.admin.v1.failover_pb2 import FailoverInfo, ListFailoversReply
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 
 def test_only_what_is_given_and_confirmed_is_changed(dwctl: Callable[..., Ran], node: Node) -> None:

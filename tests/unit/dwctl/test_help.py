@@ -16,7 +16,7 @@ from dwctl import main, manual
 from dwd.base.manual import help_command
 from dwd.features.alerting.rules.table import all_rules
 from dwd.node import cli
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 ROOT = Path(__file__).parents[3]
 Dwctl = Callable[..., Ran]

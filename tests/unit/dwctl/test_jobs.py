@@ -13,7 +13,7 @@ from dwctl.jobs import JobOptions, run_job
 from dwctl.output import Output
 from dwd.base.errors import Conflict, DwError, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.pb.admin.v1 import jobs_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 

@@ -10,7 +10,7 @@ import pytest
 from dwctl.views.layout_page import devices_table as device_table
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.pb.admin.v1 import layout_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 HASH = "5f0c1d2e3b4a5968" * 4

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import lifecycle_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 RULE = pb.LifecycleRule(id="logs", enabled=True, words="keys under 'logs/': expire after 30 days")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from dwd.pb.admin.v1 import browsing_pb2
 from dwd.pb.admin.v1 import placement_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 
 def test_locate_marks_fragments_that_are_away_and_names_the_next_page(node: Node, dwctl: Callable[..., Ran]) -> None:

@@ -23,10 +23,10 @@ from dwd.base.units import MIB
 from dwd.objects.transfer.own_bucket import OwnBucket
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.pb.admin.v1 import bulk_pb2, jobs_pb2
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import object_node
 from tests.support.fakes.two_sides import fill, held, put_in_parts
-from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 LARGE = bytes(range(256)) * (11 * MIB // 256)

@@ -22,7 +22,7 @@ from dwd.net.pki.authority import Authority, create_authority
 from dwd.pb.admin.v1 import operators_pb2 as pb
 from dwd.runtime.clock import SystemClock
 from tests.support.cli.credentials import Moved, write
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 CLOCK = SystemClock()

@@ -29,7 +29,7 @@ from dwd.net.pki.credentials import generate_key_and_csr
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
 from dwd.runtime.clock import SystemClock
 from tests.support.cli.credentials import Moved, write
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 HERE = ClusterId("ab" * 16)
 ELSEWHERE = ClusterId("cd" * 16)

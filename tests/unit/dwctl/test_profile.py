@@ -11,7 +11,7 @@ from dwctl.commands.objects import bucket
 from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, heal_pb2, lifecycle_pb2, profiles_pb2
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 FITS = profiles_pb2.ProfileView(

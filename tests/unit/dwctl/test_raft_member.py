@@ -11,7 +11,7 @@ from dwctl.commands.raft import raft_member
 from dwd.base.errors import SafetyRefused
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from tests.support.cli.replies import group, member, status
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 VERB = pb.ChangeMembersRequest.Verb

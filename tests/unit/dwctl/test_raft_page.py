@@ -11,7 +11,7 @@ from rich.console import Console
 from dwctl.views import raft_page
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from tests.support.cli.replies import group, member, status
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 

@@ -10,7 +10,7 @@ import pytest
 
 from dwctl.runbooks import follower
 from dwd.pb.admin.v1 import runbooks_pb2 as pb
-from tests.unit.dwctl.conftest import Ran
+from tests.support.cli.scripted_node import Ran
 
 
 def test_lint_needs_no_cluster(dwctl: Callable[..., Ran], tmp_path: Path) -> None:

@@ -16,8 +16,8 @@ from dwctl.credentials import now_unix_ms
 from dwd.base.units import DAY_MS
 from dwd.features.vulnerabilities.core.matcher import to_utc_date
 from dwd.pb.admin.v1 import advisories_pb2 as pb
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.fakes.advisory_sources import HIGH, LOW, PUBLIC_KEY, cve, osv, serving, write_database
-from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 LOCKED = ("security", "scan", "--no-installed", "--lock", "app.lock")

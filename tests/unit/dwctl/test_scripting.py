@@ -13,7 +13,7 @@ from dwctl.releases import describe_release_mismatch, unsupported_method_error
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, Unavailable
 from dwd.base.version import VERSION
 from dwd.pb.admin.v1 import jobs_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 DRAIN = ("node", "drain", "n4")

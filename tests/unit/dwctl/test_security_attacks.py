@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dwd.pb.admin.v1 import monitor_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 BLOCK = pb.Lockout(place="203.0.113.7", answer="lock", detector="spraying", until_unix_ms=1_801_000, strikes=1)

@@ -8,7 +8,7 @@ import pytest
 
 from dwd.base.errors import Conflict
 from dwd.pb.admin.v1 import settings_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 MOVE = pb.SettingMove(name="scrub.period", before="7", after="1", before_source="default", after_source="tier")

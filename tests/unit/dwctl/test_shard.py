@@ -10,7 +10,7 @@ import pytest
 from dwd.api.admin.rpc.shards import criteria_table
 from dwd.pb.admin.v1 import jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import shards_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 DESIGN = Path(__file__).parents[3] / "docs" / "design" / "shards.md"

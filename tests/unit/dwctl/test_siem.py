@@ -7,7 +7,7 @@ from pathlib import Path
 
 from dwd.pb.admin.v1 import settings_pb2
 from dwd.pb.admin.v1 import siem_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 SIEM = ("security", "siem")

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from dwd.pb.admin.v1 import slos_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 AVAILABILITY = pb.Objective(name="availability", target=0.999, unit="requests", promise="It works.", source="applied")
 NEARLY = pb.ObjectiveStanding(

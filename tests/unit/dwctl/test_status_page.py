@@ -14,7 +14,7 @@ from dwctl.views import heal_page
 from dwctl.views.status_page import render_status_page
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import heal_pb2
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 IDS = [f"{number:016x}" for number in range(0xA0, 0xAC)]
 

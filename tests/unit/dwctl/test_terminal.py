@@ -22,8 +22,8 @@ from dwctl.live_view import show
 from dwctl.output import Output
 from dwctl.tables import Column, lay_out_table, table
 from dwd.base.terminal import display_width
+from tests.support.cli.scripted_node import Node, Ran
 from tests.support.sampling import examples
-from tests.unit.dwctl.conftest import Node, Ran
 
 Dwctl = Callable[..., Ran]
 DWCTL = [sys.executable, "-m", "dwctl.main"]

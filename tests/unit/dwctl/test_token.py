@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from dwd.pb.admin.v1 import tokens_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 MADE = pb.Token(

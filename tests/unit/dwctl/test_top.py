@@ -15,7 +15,7 @@ from dwctl.top.screen import decode_keys
 from dwctl.top.view import View
 from dwd.base.errors import Unavailable
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 BOUNDS = (0.001, 0.01, 0.1)
 

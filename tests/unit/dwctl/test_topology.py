@@ -11,7 +11,7 @@ from dwctl.commands.cluster.topology import _format_node_notes, _render_tree_lab
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import topology_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 SAFE = pb.LossCost(fragments_spare=1, votes_spare=0)

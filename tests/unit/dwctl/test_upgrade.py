@@ -22,7 +22,7 @@ from dwd.features.upgrade.core.values import Method, OnFailure, Stage, UpgradeSp
 from dwd.features.upgrade.preflight import RELEASE_SECONDS, SOURCE_SECONDS
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2
 from dwd.pb.admin.v1 import upgrades_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 PLAN = jobs_pb2.JobPlanInfo(steps=["canary"], lines=["n2 goes first"], hash="ab" * 32)

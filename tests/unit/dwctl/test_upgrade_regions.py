@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dwd.features.upgrade.regions.core.spec import parse_rollout_spec
 from dwd.pb.admin.v1 import jobs_pb2
 from dwd.pb.admin.v1 import region_upgrades_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 APPROVAL = pb.WeightApproval(percent=5, by="ann")

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from dwd.pb.admin.v1 import validation_pb2 as pb
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 NAME = pb.Field(

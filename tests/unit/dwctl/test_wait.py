@@ -15,7 +15,7 @@ from dwd.pb.admin.v1.geo_pb2 import GeoLagFigures, GeoLink, GeoStatusReply
 from dwd.pb.admin.v1.heal_pb2 import HealStatusReply
 from dwd.pb.admin.v1.jobs_pb2 import JobInfo
 from dwd.pb.admin.v1.layout_pb2 import LayoutDeviceView, LayoutView
-from tests.unit.dwctl.conftest import Node, Ran
+from tests.support.cli.scripted_node import Node, Ran
 
 Dwctl = Callable[..., Ran]
 ANSWERS = {

@@ -24,10 +24,11 @@ from dwd.meta.core.control.rows import AtRest
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.pb.admin.v1.keys_pb2 import SetNamedKeyRequest
 from dwd.runtime.private_files import write_private
+from tests.support.cli.scripted_node import Ran
 from tests.support.fakes.features import FakeContext
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import USER
-from tests.unit.dwctl.conftest import Ran, dwctl
+from tests.unit.dwctl.conftest import dwctl
 from tests.unit.features.backup.maintenance.conftest import BUCKET, Keep, flip
 
 __all__ = ["dwctl"]
