@@ -15,8 +15,14 @@ import pytest
 import structlog
 
 import dwd.node.features  # noqa: F401 - it registers services, jobs and settings
-from tests.support.daemons.forked import forking
-from tests.support.daemons.harness import ANY_MACHINE_SQL, Cluster, running
+
+# This must precede the import of these packages.
+pytest.register_assert_rewrite(
+    *(f"tests.support.{area}" for area in ("blocks", "daemons", "features", "meta", "node", "objects", "regions", "s3"))
+)
+
+from tests.support.daemons.forked import forking  # noqa: E402
+from tests.support.daemons.harness import ANY_MACHINE_SQL, Cluster, running  # noqa: E402
 
 SIX = pytest.StashKey[ExitStack]()
 """Closing it stops the shared cluster."""
@@ -29,9 +35,6 @@ pytest_plugins = [
     "tests.support.sampling",
     "tests.support.scheduling",
 ]
-pytest.register_assert_rewrite(
-    *(f"tests.support.{area}" for area in ("blocks", "daemons", "features", "meta", "node", "objects", "regions", "s3"))
-)
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
 
