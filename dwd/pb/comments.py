@@ -478,7 +478,7 @@ COMMENTS = {
     'dwd.admin.v1.DataClasses.SetClassRetention': 'Sets the retention period of a data class. Errors: NotFound (no data has the class), SafetyRefused (the change shortens the retention).',
     'dwd.admin.v1.DeadNodeInfo.due_unix_ms': "When the node's grace period ends.",
     'dwd.admin.v1.DeadNodeInfo.waits_for': 'What the removal is waiting for. Empty if the node is about to be removed.',
-    'dwd.admin.v1.DecideClassProposalRequest.accept': 'If false, the proposal is dismissed and is not proposed again.',
+    'dwd.admin.v1.DecideClassProposalRequest.accept': 'If false, the proposal is dismissed. The last 500 dismissed are not proposed again.',
     'dwd.admin.v1.DeleteListedObjectRequest.seen_etag': 'The ETag in the listing. Empty for a delete marker.',
     'dwd.admin.v1.DeleteListedObjectRequest.version': 'Empty means the current object. A versioned bucket then gets a delete marker.',
     'dwd.admin.v1.DeliveryInfo': 'One notification for one channel.',

@@ -265,7 +265,7 @@ class AdminMethods(ABC):
         return self._call('sql_views', 'SqlViews', 'CreateView', {'name': name, 'pattern': pattern, 'format': format, 'comment': comment, 'replace': replace, 'options': options}, changing=True)
 
     def decide_class_proposal(self, *, name: str | None = None, accept: bool | None = None) -> classes_pb2.ClassChanges:
-        'Accepts or dismisses a proposal. Accepting assigns the class, and can fail with the errors of Classify.\n\naccept: If false, the proposal is dismissed and is not proposed again.'
+        'Accepts or dismisses a proposal. Accepting assigns the class, and can fail with the errors of Classify.\n\naccept: If false, the proposal is dismissed. The last 500 dismissed are not proposed again.'
         return self._call('classes', 'DataClasses', 'DecideClassProposal', {'name': name, 'accept': accept}, changing=True)
 
     def delete_access_key(self, *, id: str | None = None) -> admin_pb2.DeleteAccessKeyReply:

@@ -192,7 +192,7 @@ def accept(
 
 @proposal_app.command(epilog="Example: dwctl compliance proposal dismiss p5f0c81d2e4")
 def dismiss(client: Client, sink: Output, name: ProposalArgument) -> None:
-    """Dismiss a proposal. It will not be proposed again."""
+    """Dismiss a proposal. The last 500 dismissed are not proposed again."""
     client.change(client.classes.DecideClassProposal, client.classes_pb.DecideClassProposalRequest(name=name))
     sink.print_result({"name": name, "dismissed": True}, f"dismissed {name}")
 

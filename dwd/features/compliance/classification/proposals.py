@@ -6,7 +6,6 @@ A proposal is made when a detector finds sensitive data in a written object. It 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
 from dataclasses import replace
 
 from dwd.base.card_numbers import mask_card_numbers
@@ -14,16 +13,15 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.formats.classification import DataClass
 from dwd.base.frozen import frozen
-from dwd.base.json_form import from_json
 from dwd.meta.client import MetaClient
-from dwd.meta.core.control.records.commands import ABSENT, RecordRow
+from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.records import Records
 
 KIND = "class.proposal"
 KEPT_MAX = 500
-"""The limit on open and dismissed proposals together."""
+"""The limit on open proposals, and separately on dismissed ones. The earliest dismissal is forgotten first."""
 FULL_RETRY_SECONDS = 5.0
-"""The pause after finding nothing to evict. Without it, every sampled write could decode all proposals."""
+"""The pause after finding KEPT_MAX open proposals. Without it, every sampled write could read all proposals."""
 PREFIX_CHARACTERS_MAX = 64
 KEY_CHARACTERS_MAX = 128
 
@@ -75,7 +73,7 @@ class Proposals:
         if f"{KIND}/{proposal.name}" in {row.path for row in rows}:
             return
         try:
-            if len(rows) < KEPT_MAX or await self._evict_one(rows):
+            if len(rows) < KEPT_MAX or await self._make_room():
                 await self._records.put(proposal.name, proposal, expected=ABSENT)
         except Conflict as error:
             if error.code != "meta.record_changed":
@@ -94,20 +92,27 @@ class Proposals:
         return record.value
 
     async def close(self, proposal: Proposal, *, dismissed_by: str = "") -> None:
-        """Removes an accepted proposal, or marks a dismissed one. Also removes the proposals of deleted buckets."""
+        """Removes an accepted proposal, or marks a dismissed one. Also removes outdated proposals."""
         if dismissed_by:
             await self._records.put(proposal.name, replace(proposal, dismissed_by=dismissed_by))
         else:
             await self._records.remove(proposal.name)
-        await self._records.trim(0, spare=lambda stored: self._view.bucket(stored.bucket) is not None)
+        await self._trim_deleted_buckets()
+        dismissed = [
+            (record.revision, record.name) async for record in self._records.each() if record.value.dismissed_by
+        ]
+        for _, name in sorted(dismissed)[:-KEPT_MAX]:
+            await self._records.remove(name)
 
-    async def _evict_one(self, rows: Sequence[RecordRow]) -> bool:
-        """Removes a proposal of a deleted bucket, or else the oldest dismissed one. Returns whether it did."""
+    async def _make_room(self) -> bool:
+        """Removes the proposals of deleted buckets, and returns whether fewer than KEPT_MAX are open."""
         if self._clock.monotonic() < self._full_until:
             return False
-        stored = [from_json(Proposal, row.body) for row in rows]
-        orphaned = [proposal for proposal in stored if self._view.bucket(proposal.bucket) is None]
-        if candidates := orphaned or [proposal for proposal in stored if proposal.dismissed_by]:
-            return await self._records.remove(min(candidates, key=lambda proposal: proposal.seen_unix_ms).name)
+        await self._trim_deleted_buckets()
+        if sum(not proposal.dismissed_by for proposal in await self.all()) < KEPT_MAX:
+            return True
         self._full_until = self._clock.monotonic() + FULL_RETRY_SECONDS
         return False
+
+    async def _trim_deleted_buckets(self) -> None:
+        await self._records.trim(0, spare=lambda stored: self._view.bucket(stored.bucket) is not None)

@@ -463,7 +463,7 @@ class DecideClassProposalRequest(_message.Message):
     ACCEPT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     accept: _builtins.bool
-    """If false, the proposal is dismissed and is not proposed again."""
+    """If false, the proposal is dismissed. The last 500 dismissed are not proposed again."""
     def __init__(
         self,
         *,

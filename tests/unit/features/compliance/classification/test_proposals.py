@@ -21,11 +21,9 @@ def dismissed(proposal):
 @pytest.mark.parametrize(
     ("stored", "expected"),
     [
-        pytest.param([dismissed(OLDER), replace(NEWER, bucket="deleted")], ["older/", "next/"], id="deleted bucket"),
-        pytest.param([dismissed(NEWER), dismissed(OLDER)], ["newer/", "next/"], id="oldest dismissed"),
-        pytest.param([OLDER, dismissed(NEWER)], ["older/", "next/"], id="dismissed before open"),
+        pytest.param([OLDER, replace(NEWER, bucket="deleted")], ["older/", "next/"], id="deleted bucket"),
+        pytest.param([dismissed(OLDER), dismissed(NEWER)], ["older/", "newer/", "next/"], id="dismissed"),
         pytest.param([OLDER, NEWER], ["older/", "newer/"], id="all open"),
-        pytest.param([dismissed(OLDER), NEXT], ["older/", "next/"], id="already known"),
     ],
 )
 async def test_only_open_proposals_keep_a_new_one_out_when_the_limit_is_reached(node, monkeypatch, stored, expected):
@@ -34,7 +32,7 @@ async def test_only_open_proposals_keep_a_new_one_out_when_the_limit_is_reached(
     for proposal in (*stored, NEXT):
         await proposals.add_if_new(proposal)
     assert [proposal.prefix for proposal in await proposals.all()] == expected
-    assert len(node.meta.view.records(f"{KIND}/")) == 2
+    assert len(node.meta.view.records(f"{KIND}/")) == len(expected)
 
 
 async def test_proposals_resume_when_one_of_a_full_list_is_dismissed(node, monkeypatch):
@@ -45,4 +43,15 @@ async def test_proposals_resume_when_one_of_a_full_list_is_dismissed(node, monke
     await proposals.add_if_new(NEXT)
     await proposals.close(OLDER, dismissed_by="operator/ann")
     await proposals.add_if_new(NEXT)
-    assert await proposals.all() == [NEXT]
+    assert await proposals.all() == [dismissed(OLDER), NEXT]
+
+
+async def test_only_the_earliest_dismissal_is_undone_when_there_are_too_many(node, monkeypatch):
+    monkeypatch.setattr("dwd.features.compliance.classification.proposals.KEPT_MAX", 2)
+    proposals = Proposals(node.meta, CLOCK)
+    for proposal in (NEWER, OLDER, NEXT):
+        await proposals.add_if_new(proposal)
+        await proposals.close(proposal, dismissed_by="operator/ann")
+    for proposal in (NEWER, OLDER, NEXT):
+        await proposals.add_if_new(proposal)
+    assert await proposals.all() == [dismissed(OLDER), NEWER, dismissed(NEXT)]
