@@ -89,6 +89,12 @@ class ReadinessMonitor:
         self._meta, self._links, self._read_matrix, self._clock = meta, links, read_matrix, clock
         self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
         self._warnings: dict[str, int] = {}
+        self._checks_started = self._check_in_gauge = 0
+        self._check_stored: dict[str, int] = {}
+        """The number of the check that last stored each region's inventory.
+
+        Checks can overlap. They are numbered so that a slow one does not replace the results of a later one.
+        """
         self.collect: Callable[[], Awaitable[Inventory]] | None = None
         """The callback that collects this region's configuration.
 
@@ -118,17 +124,19 @@ class ReadinessMonitor:
         if not directions:
             problem = "there is no second region that stores objects"
             return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
+        number = self._checks_started = self._checks_started + 1
         responses = await self._fetch_inventories(matrix, directions, seconds)
         if not any(response.error_code for response in responses.values()):
             matrix = await self._wait_for_backlogs(matrix, directions, seconds / 2)
         report = self._compare(matrix, directions, responses)
-        if not source and not target:
+        if not source and not target and number > self._check_in_gauge:
+            self._check_in_gauge = number
             counts = Counter(finding.target for finding in report.findings if finding.is_warning)
             self._warnings = {region.name: counts[region.name] for region in responses}
         for region, response in responses.items():
             if region != own and response.inventory and not response.error_code:
                 with suppress(DwError):  # the findings hold without the copy, and the next check stores it
-                    await self._store_inventory(region, response.inventory)
+                    await self._store_inventory(region, response.inventory, number)
         return report
 
     async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
@@ -204,10 +212,13 @@ class ReadinessMonitor:
             raise Unavailable("failover.starting", "this node is still starting")
         return EncodedInventory(document=to_json(limit_size(await self.collect())))
 
-    async def _store_inventory(self, region: Region, inventory: Inventory) -> None:
+    async def _store_inventory(self, region: Region, inventory: Inventory, check_number: int) -> None:
         """Stores the configuration if it changed. Capacity and health are omitted to avoid constant writes."""
         configuration = replace(inventory, total_bytes=None, free_bytes=0, is_unavailable=False)
         record = await self._stored.find(region.name)
+        if check_number < self._check_stored.get(region.name, 0):
+            return
+        self._check_stored[region.name] = check_number
         if record is None or record.value != configuration:
             await self._stored.put(region.name, configuration)
 

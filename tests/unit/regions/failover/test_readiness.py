@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -173,3 +174,27 @@ async def test_the_plan_for_a_lost_region_uses_its_last_inventory(tmp_path: Path
         assert not (await us.check("us", "eu")).is_ready
         plan = await FenceKind(survivor.parts.failover).plan({"region": "eu"}, force=False)
         assert "not ready: us has no alert channel" in "\n".join(plan.estimates)
+
+
+@pytest.mark.usefixtures("backlog")
+async def test_slow_check_does_not_replace_the_results_of_a_later_one(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = (site.parts.failover.readiness for site in world.sites)
+        has_read, may_answer = asyncio.Event(), asyncio.Event()
+
+        async def collect_slowly() -> Inventory:
+            has_read.set()
+            await may_answer.wait()
+            return build()
+
+        eu.collect, us.collect = collect_slowly, AsyncMock(return_value=build())
+        async with asyncio.TaskGroup() as tasks:
+            slow = tasks.create_task(us.check())
+            await has_read.wait()
+            eu.collect = AsyncMock(return_value=build(alert_channels={"pager": "1"}))
+            assert not (await us.check()).is_ready
+            may_answer.set()
+        assert slow.result().is_ready
+        assert us._read_gauge() == [(0, {"region": "eu"}), (1, {"region": "us"})]
+        (stored,) = world.sites[1].meta.view.records("region-inventory/")
+        assert b"pager" in stored.body
