@@ -13,6 +13,7 @@ import pytest
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwd.net.pki import identity
+from dwd.regions.replication import send_window
 from tests.support.daemons.clients import Load, content
 from tests.support.daemons.federation import Federation, federation
 from tests.support.daemons.harness import clock, dwd, until
@@ -21,8 +22,10 @@ from tests.support.testing_daemon import faulty_daemon
 pytestmark = pytest.mark.campaign
 MIB = 1024 * 1024
 BUCKET = "shared"
-LARGE_MIB = int(os.environ.get("LARGE_OBJECT_MIB", "320"))
+LARGE_MIB = int(os.environ.get("LARGE_OBJECT_MIB", "640"))
 """The size of the object that is interrupted. It needs three times as much room on disk."""
+RESENT_BYTES_MAX = (1 + send_window.BLOCK_TIME_GAIN) * send_window.BYTES_MIN
+"""The size of the send window on a full link. An interruption can lose all blocks in it."""
 
 
 @pytest.fixture
@@ -75,6 +78,7 @@ def test_nothing_is_lost_when_the_link_flaps(world: Federation) -> None:
 
 def test_a_large_object_goes_on_where_it_was_when_interrupted_ten_times(world: Federation) -> None:
     size, path = LARGE_MIB * MIB, world.root / "large"
+    assert size // 14 > 1.5 * RESENT_BYTES_MAX, "with so small an object, starting over would pass too"
     with path.open("wb") as stream:
         stream.writelines(content(str(number), MIB) for number in range(LARGE_MIB))
     world.dev("link", "rate", "eu", "us", f"{min(size // 40, 32 * MIB) // 1024}KiB")
@@ -88,7 +92,7 @@ def test_a_large_object_goes_on_where_it_was_when_interrupted_ten_times(world: F
     until("it has arrived", lambda: world.s3["us"].list_objects_v2(Bucket=BUCKET)["KeyCount"], seconds=1_800)
     pieces = world.s3["us"].get_object(Bucket=BUCKET, Key="large")["Body"].iter_chunks(MIB)
     assert [piece == content(str(number), MIB) for number, piece in enumerate(pieces)] == [True] * LARGE_MIB
-    assert world.carried("eu", "us") < size * 1.01 + 10 * 12 * MIB
+    assert world.carried("eu", "us") < size * 1.01 + 10 * RESENT_BYTES_MAX
 
 
 def test_regions_trust_each_other_when_their_authorities_were_rotated(world: Federation) -> None:
