@@ -9,7 +9,7 @@ import pytest
 
 from perf.upgrade.lab import DWD, SHELF
 from perf.upgrade.wheels import CRASHING, THIS
-from tests.support.daemons.upgrading import QUICKLY, require_no_failure, serving
+from tests.support.daemons.upgrading import QUICKLY, SPARSE_RATE, require_no_failure, serving
 
 pytestmark = pytest.mark.campaign
 
@@ -21,7 +21,7 @@ def test_hook_switches_every_node_there_and_back(tmp_path: Path, monkeypatch: py
     hook.write_text(f'#!/bin/sh\necho "$1 $2" >> "{calls}"\n{activate} >> "{tmp_path}/hook.log" 2>&1 &\n')
     hook.chmod(0o700)
     monkeypatch.setenv("DWD_UPGRADE_HOOK", str(hook))
-    with serving(tmp_path, THIS, CRASHING) as (lab, traffic):
+    with serving(tmp_path, THIS, CRASHING, rate=SPARSE_RATE) as (lab, traffic):
         lab.ask("upgrade", "start", CRASHING, "--soak", "30s", *QUICKLY)
         assert set(lab.releases().values()) == {CRASHING}
         assert "showed no problems" in str(lab.upgrade())

@@ -23,6 +23,7 @@ from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
     QUICKLY,
+    SPARSE_RATE,
     TAGGED_VERSION,
     THIS_VERSION,
     await_release,
@@ -181,7 +182,7 @@ def test_canary_goes_back_when_its_worker_has_the_fault(
 
 
 def test_one_of_two_operators_upgrades_and_the_other_resumes_what_was_left(tmp_path: Path) -> None:
-    with serving(tmp_path, THIS, NEXT) as (lab, traffic):
+    with serving(tmp_path, THIS, NEXT, rate=SPARSE_RATE) as (lab, traffic):
         operators = {name: tmp_path / name for name in ("ada", "bob")}
         for name, folder in operators.items():
             lab.ask("operator", "add", name, "--role", "admin", "--out", str(folder))

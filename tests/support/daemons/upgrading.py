@@ -21,20 +21,22 @@ T = TypeVar("T")
 PATIENCE_SECONDS = 600.0
 RATE = float(os.environ.get("UPGRADE_RATE", "15"))
 """Requests a second."""
+SPARSE_RATE = 3.0
+"""Too few requests for a short soak to compare latencies, which depend on the machine's other load."""
 QUICKLY = ("--waive", "backups", "--drain", "1s", "--yes")
 AT_ONCE = ("--soak", "0s", *QUICKLY)
 TAGGED_VERSION, THIS_VERSION, NEXT_VERSION = PREVIOUS_SERIES.version, THIS_SERIES.version, THIS_SERIES.version + 1
 
 
 @contextmanager
-def serving(root: Path, release: str, *later: str, nodes: int = 3) -> Iterator[tuple[Lab, Traffic]]:
+def serving(root: Path, release: str, *later: str, nodes: int = 3, rate: float = RATE) -> Iterator[tuple[Lab, Traffic]]:
     """Founds a cluster with `release`, and has clients work on it. In the end every promise to them has to hold."""
     for past in wheels.COMMITS.keys() & {release, *later}:
         require_tag(past)
     shown = Cluster(root / "lab", nodes)
     running.append(shown)
     with founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
-        with lab.traffic(RATE) as traffic:
+        with lab.traffic(rate) as traffic:
             await_requests(traffic)
             yield lab, traffic
             await_requests(traffic)
