@@ -71,7 +71,6 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends strace
       - run: make setup && sudo make ageing SEED=${{ github.run_number }}
 
   others:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 import sqlite3
-import subprocess
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -16,6 +15,7 @@ from dwd.base.ids import AUDIT_GROUP
 from dwd.base.units import KIB
 from dwd.blocks.placement.core.profiles import parse_scheme
 from tests.ageing.client import BUCKET
+from tests.ageing.file_calls import record_file_calls
 from tests.ageing.store import HEAL_SECONDS, Store
 from tests.support.daemons.harness import until
 
@@ -116,18 +116,13 @@ def _trace_idle_day(store: Store) -> Counter[str]:
 
 @contextmanager
 def _tracing(store: Store) -> Iterator[list[str]]:
-    """Fills the list with entries such as "write index.sqlite". The kernel's own counters do not tell files apart."""
-    pids, trace, calls = [pid for host in store.hosts for pid in host.list_processes()], store.root / "trace", []
-    command = ["strace", "-f", "-y", "-qq", "-s0", "-e", "trace=/^p?(read|write)(v|v2|64)?$", "-o", trace]
-    with subprocess.Popen([*command, *(f"-p{pid}" for pid in pids)]) as strace:
-        try:
-            until("strace is attached", lambda: all(_read_status(pid, "TracerPid") for pid in pids))
-            yield calls
-        finally:
-            strace.terminate()
-    for verb, path in re.findall(rf"(read|write)\w*\(\d+<{re.escape(str(store.root))}/([^>]+)>", trace.read_text()):
-        if not EXCLUDED.search(path):
-            calls.append(f"{verb} {re.sub('[0-9a-f]{8,}', 'N', Path(path).name)}")
+    """Fills the list with entries such as "write index.sqlite"."""
+    pids, calls = {pid for host in store.hosts for pid in host.list_processes()}, []
+    with record_file_calls(store.root, pids) as recorded:
+        yield calls
+    for verb, path in recorded:
+        if not EXCLUDED.search(str(path)):
+            calls.append(f"{verb} {re.sub('[0-9a-f]{8,}', 'N', path.name)}")
 
 
 def _read_status(pid: int, field: str) -> int:

@@ -1,6 +1,6 @@
 """Ages real daemons on loop devices, with accidents, under a client that checks every answer.
 
-It needs root, a C compiler, e2fsprogs, iproute2, procps, strace and util-linux, and about 6 GiB of memory.
+It needs root, a C compiler, e2fsprogs, iproute2, procps and util-linux, and about 6 GiB of memory.
 Each store has its own mount and network namespaces. The logs of a failed run are kept.
 """
 
@@ -22,11 +22,12 @@ from tests.ageing.accidents import ACCIDENTS
 from tests.ageing.client import WrongAnswer
 from tests.ageing.clock import ENV_CALENDAR, create_calendar
 from tests.ageing.disks import execute
+from tests.ageing.file_calls import add_recorder
 from tests.ageing.scenario import BASELINE_DAY, age_store
 from tests.ageing.store import Store
 from tests.support.daemons.harness import clock
 
-PROGRAMS = ("cc", "filefrag", "fsfreeze", "ip", "losetup", "mkfs.ext4", "ps", "strace", "unshare")
+PROGRAMS = ("cc", "filefrag", "fsfreeze", "ip", "losetup", "mkfs.ext4", "ps", "unshare")
 
 
 def find_missing() -> list[str]:
@@ -58,7 +59,9 @@ def _run_in_namespaces(nodes: int) -> int:
     arguments = ["-m", __spec__.name, *sys.argv[1:], "--nodes", str(nodes)]
     env = {name: value for name, value in os.environ.items() if not name.startswith(("DWD_", "TESTS_"))}
     command = ["unshare", "--mount", "--net", sys.executable, *arguments]
-    with subprocess.Popen(command, env=env | create_calendar(root), start_new_session=True) as process:
+    with subprocess.Popen(
+        command, env=add_recorder(root, env | create_calendar(root)), start_new_session=True
+    ) as process:
         try:
             process.wait()
         finally:
