@@ -171,10 +171,13 @@ def test_risky_job_and_rebalancing_wait_for_a_budget_whose_alert_fires(
 
 
 @pytest.fixture
-def lone(tmp_path: Path) -> Iterator[Faulty]:
+def lone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Faulty]:
+    """One node, with an operator certificate that outlasts any month. The default lifetime is 30 days."""
+    monkeypatch.setenv("DWD_IDENTITY_OPERATOR_CERTIFICATE_MINUTES", str(timedelta(days=60) // timedelta(minutes=1)))
     running.append(made := Faulty(tmp_path / "lone", 1))
     try:
-        yield made.up()
+        made.up().dwctl("operator", "renew").good()
+        yield made
     finally:
         made.down()
         running.remove(made)
