@@ -11,9 +11,12 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
+import apsw
+
 from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 from dwd.meta.store import database
+from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.database import PAGE_BYTES, translate_db_errors
 from dwd.meta.store.generations import MIRROR
 from dwd.meta.store.machine import SqliteMachine
@@ -70,12 +73,29 @@ def vacuum_in_place(machine: SqliteMachine, *, urgent: bool, spare_bytes: int) -
             return VacuumResult(reusable_bytes=free)
         if connection.pragma("auto_vacuum"):
             pages = min(PAGES_A_STEP, 1 + SEARCHED_PAGES_A_STEP * PAGE_BYTES // free)
-            connection.pragma("incremental_vacuum", pages)
-            checkpointer.run(truncate=True)
+            _release_pages(connection, checkpointer, pages)
             return VacuumResult(reusable_bytes=free, has_more=True)
     if size - free > min(free, spare_bytes, size if urgent else REWRITE_BYTES_MAX):
         return VacuumResult(reusable_bytes=free)
     return None
+
+
+def _release_pages(connection: apsw.Connection, checkpointer: Checkpointer, pages: int) -> None:
+    """Shrinks the database by `pages`, or by fewer if the disk has no room for them in the WAL.
+
+    Hazard: a failed attempt leaves its pages in the WAL. They would hold the disk's last space, and stop all groups.
+    """
+    while True:
+        try:
+            connection.pragma("incremental_vacuum", pages)
+        except apsw.FullError:
+            checkpointer.run(truncate=True)
+            pages //= 4
+            if not pages:
+                raise
+        else:
+            checkpointer.run(truncate=True)
+            return
 
 
 def _rewrite(machine: SqliteMachine, vfs: str) -> None:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from dwd.base.errors import NoSpace
 from dwd.base.units import GIB, KIB, MIB
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.disk.vacuum_worker import VacuumWorker
 from dwd.meta.store import database, vacuum
 from dwd.runtime.worker import Progress
+from dwd.testing.full_vfs import FullVfs
 from tests.support.fakes.meta_group import SHARD, Group
 
 
@@ -60,3 +64,26 @@ async def test_large_database_is_not_rewritten_when_it_leads_others(
     step = Mock(return_value=vacuum.VacuumResult())
     await make_worker(Mock(vacuum=step), leads=leads, voters=voters).work()
     assert (step.call_args.kwargs["spare_bytes"] > GIB) == is_allowed
+
+
+@pytest.mark.parametrize(("room_bytes", "can_shrink"), [(200 * KIB, True), (KIB, False)])
+def test_step_leaves_the_wal_empty_when_the_disk_has_little_room(tmp_path: Path, room_bytes, can_shrink) -> None:
+    wal, body = None, bytes(200 * KIB)
+    vfs = FullVfs(lambda: wal is not None and wal.stat().st_size >= room_bytes, name=tmp_path.name)
+    with closing(Group(tmp_path, vfs=tmp_path.name)) as shard:
+        for key in "abcdefghijklmnop":
+            shard.send(PutObject(bucket="b", key=key, bucket_epoch=1, size=len(body), etag="e", inline=body))
+        for key in "abcdefgh":  # the pages of the other objects must then be moved
+            shard.send(DeleteObject(bucket="b", key=key, bucket_epoch=1))
+        with shard.machine.borrow_connection("testing") as (_, checkpointer):
+            checkpointer.run(truncate=True)
+        path = shard.machine.live.path
+        size, wal = path.stat().st_size, Path(f"{path}-wal")
+        if can_shrink:
+            assert vacuum.vacuum(shard.machine, urgent=True, spare_bytes=0).has_more
+        else:
+            with pytest.raises(NoSpace):
+                vacuum.vacuum(shard.machine, urgent=True, spare_bytes=0)
+        assert (path.stat().st_size < size, wal.stat().st_size) == (can_shrink, 0)
+        wal = None
+    vfs.unregister()
