@@ -90,6 +90,7 @@ class ReadinessMonitor:
         self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
         self._warnings: dict[str, int] = {}
         self._checks_started = self._check_in_gauge = 0
+        self._storing = asyncio.Lock()
         self._check_stored: dict[str, int] = {}
         """The number of the check that last stored each region's inventory.
 
@@ -215,12 +216,13 @@ class ReadinessMonitor:
     async def _store_inventory(self, region: Region, inventory: Inventory, check_number: int) -> None:
         """Stores the configuration if it changed. Capacity and health are omitted to avoid constant writes."""
         configuration = replace(inventory, total_bytes=None, free_bytes=0, is_unavailable=False)
-        record = await self._stored.find(region.name)
-        if check_number < self._check_stored.get(region.name, 0):
-            return
-        self._check_stored[region.name] = check_number
-        if record is None or record.value != configuration:
-            await self._stored.put(region.name, configuration)
+        async with self._storing:
+            record = await self._stored.find(region.name)
+            if check_number < self._check_stored.get(region.name, 0):
+                return
+            self._check_stored[region.name] = check_number
+            if record is None or record.value != configuration:
+                await self._stored.put(region.name, configuration)
 
     def _compare(self, matrix: Matrix, directions: list[Direction], responses: Mapping[Region, _Response]) -> Readiness:
         findings = (
