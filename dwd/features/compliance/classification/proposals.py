@@ -73,7 +73,7 @@ class Proposals:
         if f"{KIND}/{proposal.name}" in {row.path for row in rows}:
             return
         try:
-            if len(rows) < KEPT_MAX or await self._make_room():
+            if len(rows) < KEPT_MAX or await self._make_room(proposal):
                 await self._records.put(proposal.name, proposal, expected=ABSENT)
         except Conflict as error:
             if error.code != "meta.record_changed":
@@ -104,9 +104,10 @@ class Proposals:
         for _, name in sorted(dismissed)[:-KEPT_MAX]:
             await self._records.remove(name)
 
-    async def _make_room(self) -> bool:
-        """Removes the proposals of deleted buckets, and returns whether fewer than KEPT_MAX are open."""
-        if self._clock.monotonic() < self._full_until:
+    async def _make_room(self, new: Proposal) -> bool:
+        """Removes the proposals of deleted buckets, and returns whether `new` is absent and has room."""
+        # The view returns one page, so with long keys it can miss a stored proposal.
+        if self._clock.monotonic() < self._full_until or await self._records.find(new.name):
             return False
         await self._trim_deleted_buckets()
         if sum(not proposal.dismissed_by for proposal in await self.all()) < KEPT_MAX:
