@@ -56,8 +56,12 @@ class Checkpointer:
         """
         if (self._wal_pages - self._pages_at_last_attempt) * PAGE_BYTES > self._wal_bytes_max():
             self._pages_at_last_attempt = self._wal_pages
-            with suppress(NoSpace, Busy):
-                self.run(truncate=True)
+            self.try_empty_wal()
+
+    def try_empty_wal(self) -> None:
+        """Empties the WAL, unless a reader or a full disk prevents it. Raises Corrupt or StorageFailed."""
+        with suppress(NoSpace, Busy):
+            self.run(truncate=True)
 
     def record_failure(self, error: StorageFailed) -> None:
         """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""

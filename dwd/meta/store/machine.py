@@ -163,8 +163,10 @@ class SqliteMachine:
                 try:
                     position, outcomes = self._apply_all(entries)
                     self._connection.execute("COMMIT")
-                except BaseException:
+                except BaseException as error:
                     self._roll_back()
+                    if isinstance(error, apsw.FullError) and self._damaged is None:
+                        self._open.checkpointer.try_empty_wal()  # the batch's pages would hold the last free space
                     raise
         except Corrupt as error:
             self._damaged = error
