@@ -79,7 +79,7 @@ class DelegatingMachine(SqliteMachine):
         lost = sum(entry.index <= self._position.index for entry in entries) if self._has_lost_reply else 0
         self._has_lost_reply = lost > 0
         results = super().apply(entries[lost:]) if entries[lost:] else ()
-        self._has_lost_reply = False
+        self._has_lost_reply = entries[-1].index < self._position.index  # a retried batch can be shorter
         self._update_stopped_time(entries)
         return [*[b""] * lost, *results]
 

@@ -79,6 +79,8 @@ class Applier:
         self._open_machines = open_machines
         open_machines.mark_used(self)
         self._entries_max = entries_max
+        self._batch_limit = entries_max
+        """The most entries in the next batch. It shrinks when the disk lacks space for a batch, and then recovers."""
         self._bytes_max = bytes_max
         self._clock = clock
         self._on_applied = on_applied
@@ -178,7 +180,7 @@ class Applier:
 
     def _pop_batch(self) -> list[Entry]:
         queue, batch, size = self._queue, list[Entry](), 0
-        while queue and len(batch) < self._entries_max and size < self._bytes_max:
+        while queue and len(batch) < self._batch_limit and size < self._bytes_max:
             entry = queue.popleft()
             size += len(entry.payload)
             batch.append(entry)
@@ -204,6 +206,7 @@ class Applier:
             self._on_failed(error)
             return
         self.refusal = None
+        self._batch_limit = min(self._entries_max, 2 * self._batch_limit)
         APPLY_BATCH.record(len(batch), group=self._group)
         COMMITS.add(len(batch), group=self._group)
         self.applied = max(self.applied, batch[-1].index)
@@ -227,6 +230,8 @@ class Applier:
                 error=error.message,
             )
         self.refusal = error
+        if isinstance(error, NoSpace):
+            self._batch_limit = max(1, len(batch) // 4)
         self._queue.extendleft(reversed(batch))
         self._pausing = True
         _ = self._loop.call_later(SPACE_RETRY_SECONDS, self._on_retry_due)

@@ -134,6 +134,23 @@ def test_longer_batch_skips_what_a_dead_process_committed(shard: Shard, monkeypa
     assert (lost, receipt.index) == (b"", entries[1].index)
 
 
+def test_shorter_batches_skip_what_a_dead_process_committed(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
+    def refuse(*_: object, **__: object) -> None:
+        raise NoSpace("test.disk", "the disk is full")
+
+    entries = [shard.entry(put(f"k{number}"), after=number, sequence=2 + number) for number in range(3)]
+    shard.process.dies = "after"
+    monkeypatch.setattr(database, "connect", refuse)
+    with pytest.raises(NoSpace):
+        shard.machine.apply(entries[:2])
+    monkeypatch.undo()
+    shard.process.dies = ""
+    assert shard.machine.apply(entries[:1]) == [b""]
+    lost, receipt = shard.machine.apply(entries[1:])
+    assert (lost, receipt.index) == (b"", entries[2].index)
+    assert shard.machine.checkpoint() == entries[2].index
+
+
 def test_space_can_be_freed_when_the_disk_is_full_after_a_death(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*_: object) -> None:
         raise NoSpace("test.disk", "the disk is full")

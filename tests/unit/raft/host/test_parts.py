@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 import pytest
 
-from dwd.base.errors import Busy, Corrupt, DwError, OutcomeUnknown, Unavailable
+from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, OutcomeUnknown, Unavailable
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
 from dwd.base.units import MIB
 from dwd.net.rpc.wire_versions import WIRE
@@ -379,6 +379,21 @@ class TestApplier:
         applier.close()
         await applier.wait_closed()
         await lanes.close()
+
+    async def test_batches_shrink_while_the_disk_lacks_space(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        apply, applied = DictMachine.apply, list[int]()
+
+        def apply_if_it_fits(machine: DictMachine, entries: Sequence[Entry]) -> Sequence[object]:
+            if len(entries) > 1 and not applied:
+                raise NoSpace("test.full", "the disk is full")
+            return apply(machine, entries)
+
+        monkeypatch.setattr(DictMachine, "apply", apply_if_it_fits)
+        monkeypatch.setattr("dwd.raft.host.applier.SPACE_RETRY_SECONDS", 0.001)
+        async with _applying(ManualClock(), applied) as applier:
+            applier.add([entry(index, 1, b"a=1") for index in range(1, 16)])
+            await until(lambda: applier.applied == 15, "all entries to be applied")
+        assert applied == [1, 3, 7, 15]
 
     async def test_batches_gather_when_nobody_waits(self) -> None:
         clock, applied = ManualClock(), list[int]()
