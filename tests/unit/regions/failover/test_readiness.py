@@ -198,3 +198,26 @@ async def test_slow_check_does_not_replace_the_results_of_a_later_one(tmp_path: 
         assert us._read_gauge() == [(0, {"region": "eu"}), (1, {"region": "us"})]
         (stored,) = world.sites[1].meta.view.records("region-inventory/")
         assert b"pager" in stored.body
+
+
+@pytest.mark.usefixtures("backlog")
+async def test_slow_write_does_not_replace_the_inventory_of_a_later_check(tmp_path: Path, monkeypatch) -> None:
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = (site.parts.failover.readiness for site in world.sites)
+        usual, changed = build(), build(alert_channels={"pager": "1"})
+        eu.collect, us.collect = AsyncMock(side_effect=[usual, changed, usual]), AsyncMock(return_value=usual)
+        await us.check()
+        put, is_writing, may_write = us._stored.put, asyncio.Event(), asyncio.Event()
+
+        async def put_slowly(name: str, inventory: Inventory) -> int:
+            is_writing.set()
+            await may_write.wait()
+            return await put(name, inventory)
+
+        monkeypatch.setattr(us._stored, "put", put_slowly)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(us.check())
+            await is_writing.wait()
+            await asyncio.wait([tasks.create_task(us.check())], timeout=0.3)  # it should wait for the write
+            may_write.set()
+        assert "pager" not in repr((await us._stored.find("eu")).value)

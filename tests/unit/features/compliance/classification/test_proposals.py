@@ -1,6 +1,7 @@
 """Proposals that need no decision do not keep new ones out."""
 
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
@@ -55,3 +56,15 @@ async def test_only_the_earliest_dismissal_is_undone_when_there_are_too_many(nod
     for proposal in (NEWER, OLDER, NEXT):
         await proposals.add_if_new(proposal)
     assert await proposals.all() == [dismissed(OLDER), NEWER, dismissed(NEXT)]
+
+
+async def test_stored_proposal_beyond_the_first_page_causes_no_scan(node, monkeypatch):
+    proposals = Proposals(node.meta, CLOCK)
+    for proposal in (OLDER, NEWER):
+        await proposals.add_if_new(proposal)
+    monkeypatch.setattr("dwd.features.compliance.classification.proposals.KEPT_MAX", 1)
+    monkeypatch.setattr("dwd.meta.core.control.records.table.PAGE_MAX", 1)
+    monkeypatch.setattr(proposals._records, "each", scan := Mock(wraps=proposals._records.each))
+    for proposal in (OLDER, NEWER):
+        await proposals.add_if_new(proposal)
+    scan.assert_not_called()
