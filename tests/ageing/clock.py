@@ -3,7 +3,10 @@
 The calendar is a file with an offset in seconds, which each process maps. The offset is added to the wall clock of dwd,
 dwctl and TLS, and to dwd's monotonic clock. Timers keep real time, so a step also ends the rests of background workers.
 
-Hazard: a worker runs once or a few times in a stepped day, however often it would run in a real one.
+Hazards:
+* a worker runs once or a few times in a stepped day, however often it would run in a real one;
+* to Raft, a step is a paused process. A leader steps down unless a majority replies within two heartbeats, which can
+  fail under load, or when all nodes reconnect with renewed certificates.
 """
 
 from __future__ import annotations
