@@ -44,8 +44,8 @@ class StateMachine(Protocol):
     `apply` must be deterministic. Its outcome may depend only on the entry, the database, and the command version that
     `version` returns.
 
-    Hazard: programs outside dwd implement this protocol, and a new method or parameter would break them. It therefore
-    never gains one (docs/compatibility.md).
+    Hazard: programs outside dwd implement this protocol, and a new method or parameter would break them. Never add
+    either (docs/compatibility.md).
     """
 
     def position(self) -> SnapshotMeta:
@@ -68,7 +68,7 @@ class StateMachine(Protocol):
         ...
 
     def copy_snapshot(self, target: Path) -> SnapshotMeta:
-        """Writes a complete, consistent copy of the database to `target`, and returns its position.
+        """Writes a complete, consistent copy of the database to `target`, and returns the copy's log position.
 
         It runs unthrottled and concurrently with other calls. The copy need not be durable. Raises NoSpace,
         StorageFailed or Corrupt.

@@ -23,7 +23,7 @@ class Absence(IntEnum):
     """The reason why a node cannot deliver a message to the addressed replica."""
 
     UNKNOWN = 0
-    """The node has no such replica. It lost its log, was dropped, or was never created."""
+    """The node has no such replica. The replica lost its log, was dropped, or was never created."""
     QUARANTINED = 1
     """The replica is here and broken (corrupt log or state); it takes no part until it is replaced."""
 
@@ -193,7 +193,7 @@ class Transport(Protocol):
     def send(self, node: NodeId, group: GroupId, parcels: Sequence[Parcel]) -> None:
         """Queues messages for `node`, or drops them if the queue is full.
 
-        Order is preserved among appends and among urgent messages, but not between the two.
+        Order is preserved among `Append` messages and among all other messages, but not between the two kinds.
         """
         ...
 

@@ -33,7 +33,7 @@ class PeerStatus:
     reluctant: bool
     """The peer reported that it prefers not to lead."""
     relayed: bool = False
-    """Whether the peer gets the log from a learner (a relay). These values then come from the relay's reports."""
+    """Whether the peer gets the log from a learner (a relay). If so, this status is what the relay reported."""
 
 
 @frozen

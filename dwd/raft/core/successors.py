@@ -27,7 +27,7 @@ def may_lead(state: State, member: Member) -> bool:
 def iter_successors(state: State, *, reluctant: bool = False) -> Iterator[tuple[Member, Progress]]:
     """Yields the voters that may lead, are responsive, and need no snapshot to catch up.
 
-    Voters that reported that they should not lead for now are included only if `reluctant` is true.
+    Voters that currently prefer not to lead are included only if `reluctant` is true.
     """
     for member in state.configuration.members:
         progress = state.progress.get(member.replica)

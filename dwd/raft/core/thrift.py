@@ -29,8 +29,8 @@ def mark_delayed_voters(state: State) -> None:
     """Marks the voters that the latest commit did not need, so their appends can be delayed.
 
     Learners are never delayed, since they must catch up. Voters with a higher priority than the leader are not delayed
-    either, since they should take over. A witness is a voter without a state machine. If the group has witnesses, only
-    they are delayed. Any other voter can then replace a dead leader without needing entries from a witness.
+    either, since they should take over. A witness is a voter without a state machine. If the group has witnesses, no
+    other voter is delayed, so the other voters can replace a dead leader without needing entries from a witness.
 
     No peer is delayed if one of the up-to-date voters would not campaign. If the leader died, that voter would refuse
     its vote to the delayed voters, whose logs are shorter.
@@ -69,7 +69,7 @@ def may_delay_append(state: State, progress: Progress) -> bool:
 
 
 def tick(state: State) -> None:
-    """Schedules the whole current log for sending to the delayed voters."""
+    """Schedules the sending of all entries that have been delayed so far."""
     if state.options.thrifty_appends and state.owed != state.log.last_index:
         state.owed = state.log.last_index
         state.feed = True

@@ -1,6 +1,6 @@
 """Arranges a large group's learners in a tree, in which each learner forwards the log to its children.
 
-It also tracks the progress of the learners below one replica.
+A learner that forwards the log is called a relay. `Tree` tracks the progress of the learners below one replica.
 
 Learners are sorted by replica ID, and laid out like a heap in an array. The leader replicates to the first `fan_out`
 learners. The children of position p start at position (p + 1) * fan_out. Voters are not in the tree, so elections do
@@ -26,7 +26,7 @@ class Distant:
 
     level: int
     named: int
-    """The tick at which it was last reported, or added to this subtree."""
+    """The tick at which a relay last reported this learner, or at which the learner joined this subtree."""
     match: LogIndex | None = None
     """Its last reported match index, or None before the first report."""
 

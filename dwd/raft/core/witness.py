@@ -31,7 +31,7 @@ from dwd.raft.core.types import MemberRole
 
 
 def is_interim_leader(state: State) -> bool:
-    """Returns whether this replica leads only temporarily, because it is a witness or has priority 0."""
+    """Returns whether this replica may lead only temporarily, because it is a witness or has priority 0."""
     if state.witness:
         return True
     member = state.configuration.find(state.replica)

@@ -70,9 +70,12 @@ class Applier:
         self.applied = applied
         self.refusal: NoSpace | Busy | None = None
         self.refused_at = float("-inf")
-        """When applying first failed with the error in `refusal`, in monotonic seconds."""
+        """When the current series of failed attempts began (see `refusal`), in monotonic seconds."""
         self._halted = machine.quarantined() is not None
-        """Whether applying is suspended. In quarantine, entries stay queued until a snapshot replaces the state."""
+        """Whether applying is suspended.
+
+        If the state is quarantined (no longer trusted), entries stay queued until a snapshot replaces it.
+        """
         self._is_costly = machine.expects_costly_entries if isinstance(machine, CostlyEntries) else None
         self._group = group
         self._lane = lane
@@ -126,7 +129,7 @@ class Applier:
         self.resume()
 
     def halt(self) -> None:
-        """Stops applying after the current batch, until `resume` or an install."""
+        """Stops applying after the current batch, until `resume` is called or a snapshot is installed."""
         self._halted = True
 
     def resume(self) -> None:

@@ -99,7 +99,7 @@ class ClockProbe:
     def _list_peers(self) -> list[NodeId]:
         """Returns the nodes whose clocks to poll, which are normally the other voters of this node's groups.
 
-        In a large group, a learner uses a few members with the next IDs instead, so that the voters are not overloaded.
+        In a large group, a learner instead polls a few members whose IDs follow its own, to keep load off the voters.
         """
         nodes: set[NodeId] = set()
         for replica in self._engine.replicas.values():

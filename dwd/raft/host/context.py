@@ -35,7 +35,7 @@ class RejectionLog:
 
     A peer that sends invalid or forged messages may send many. They must not flood the log or its disk.
 
-    Each host has one. The reasons are a small fixed set, so its memory is bounded.
+    Each host has one instance. Memory use is bounded, because the rejection reasons are a small fixed set.
     """
 
     def __init__(self, clock: Clock) -> None:

@@ -42,7 +42,7 @@ from dwd.runtime.pacing import TokenBucket
 from dwd.runtime.serial import Lanes
 
 MakeCopy = Callable[[Path], SnapshotMeta]
-"""Writes a complete, consistent copy of the state machine and returns its position. It blocks."""
+"""Writes a complete, consistent copy of the state machine and returns the copy's log position. It blocks."""
 
 IDLE_SECONDS = 60.0
 TOKEN_BITS = 62
@@ -100,7 +100,7 @@ class Copies:
     async def serve(self, request: SnapshotRequest, make: MakeCopy) -> AsyncGenerator[SnapshotItem, None]:
         """Yields a header, then the requested chunks. Calls `make` if no existing copy is recent enough.
 
-        Raises NotFound (the copy named is gone), Corrupt (no such range), Busy, NoSpace, StorageFailed.
+        Raises NotFound (the copy to resume from is gone), Corrupt (no such range), Busy, NoSpace, StorageFailed.
         """
         copy = await self._acquire_copy(request, make)
         try:
@@ -178,7 +178,7 @@ class Copies:
 
     async def _acquire_copy(self, request: SnapshotRequest, make: MakeCopy) -> Copy:
         if request.token:
-            return self._add_reader(self._find_resumable(request))
+            return self._add_reader(self._require_resumable_copy(request))
         async with self._copy_locks.setdefault(request.group, asyncio.Lock()):
             copies = [c for c in self._copies.values() if c.group == request.group]
             usable = next((c for c in copies if c.meta.index >= request.index_min), None)
@@ -187,7 +187,7 @@ class Copies:
             self._make_room()
             return self._add_reader(await self._create_copy(request.group, make))
 
-    def _find_resumable(self, request: SnapshotRequest) -> Copy:
+    def _require_resumable_copy(self, request: SnapshotRequest) -> Copy:
         copy = self._copies.get(request.token)
         if copy is None or copy.group != request.group or request.offset > copy.bytes_total:
             raise NotFound(

@@ -23,7 +23,7 @@ HEARD_SECONDS = 5.0
 LOOKS_TO_SLOW = 5
 LOOKS_TO_SOUND = 30
 PEERS_FACTOR = 5.0
-"""How many times slower than its peers' median a disk must be to count as slow, even below the latency limit."""
+"""A disk whose latency is this many times its peers' median counts as slow, even below the latency limit."""
 PEERS_FLOOR_SECONDS = 0.1
 """The minimum write latency at which a disk can count as slow because of `PEERS_FACTOR`."""
 BETTER_FACTOR = 2.0

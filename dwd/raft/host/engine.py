@@ -111,7 +111,7 @@ class Engine:
             return
         self._inbox_size += len(parcels)
         self._inbox.append((node, group, parcels))
-        if group == NODES and any(self._is_idle_heartbeat(node, parcel) for parcel in parcels):
+        if group == NODES and any(self._is_pulse_from_control_leader(node, parcel) for parcel in parcels):
             self.pulse.fire()  # before the loop runs, so the woken tasks' messages share a frame with the reply
         self._wake.set()
 
@@ -227,7 +227,7 @@ class Engine:
         self.pulse.fire()
         self._wake.set()
 
-    def _is_idle_heartbeat(self, node: NodeId, parcel: Parcel) -> bool:
+    def _is_pulse_from_control_leader(self, node: NodeId, parcel: Parcel) -> bool:
         control = self.replicas.get(CONTROL_GROUP)
         is_quiet = isinstance(parcel, Beat) and parcel.activity is Activity.QUIET
         return is_quiet and control is not None and control.leadership.node == node

@@ -15,7 +15,7 @@ from dwd.raft.transport import Parcel, SnapshotHeader, SnapshotItem, SnapshotReq
 
 
 class PeerHandler:
-    """Implements `TransportHandler`."""
+    """Routes incoming messages and requests to this node's replicas. It implements `TransportHandler`."""
 
     def __init__(self, engine: Engine, copies: Copies, lifecycle: Lifecycle) -> None:
         self._engine = engine

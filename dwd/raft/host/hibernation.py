@@ -170,7 +170,7 @@ class Hibernation:
             self._wake_where(lambda rest: rest.leader == node)
 
     def report_unreachable(self, node: NodeId) -> None:
-        """Wakes the groups that `node` leads. Its stream broke, so its process has probably died."""
+        """Wakes the groups that `node` leads. The stream to that node broke, so its process has probably died."""
         self._wake_where(lambda rest: rest.leader == node)
 
     def receive_request(self, replica: Replica, node: NodeId, nap: Nap) -> None:
@@ -196,7 +196,7 @@ class Hibernation:
             self._hibernate_leader(replica, request)
 
     def wake(self, replica: Replica, *, silent_ticks: int = 0) -> None:
-        """Wakes a replica and notifies its remote leader. It does nothing if the replica is already awake."""
+        """Wakes a replica, unless it is already awake. A woken follower notifies its leader."""
         rest = self._untrack_group(replica.group)
         if rest is None and not replica.dormant:
             return

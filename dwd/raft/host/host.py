@@ -288,7 +288,7 @@ class Host(HostView):
         return await future
 
     async def quarantine(self, group: GroupId, reason: str) -> None:
-        """Marks the local state as untrusted, and starts replacing it with the leader's snapshot. Until then, even
+        """Marks the local state as untrusted, and starts replacing it with the leader's snapshot. Meanwhile, even
         across restarts, the replica votes but does not lead, serve or apply. Transfer leadership first. It is
         idempotent. Raises SafetyRefused for the only voter, NotFound or StorageFailed.
         """

@@ -87,7 +87,7 @@ class HostView:
 
     @property
     def pulse(self) -> Pulse:
-        """The signal that tells periodic tasks whether the cluster is idle. While it is, they all wake together."""
+        """The signal that tells periodic tasks whether the cluster is idle. In an idle cluster, they wake together."""
         return self._engine.pulse
 
     def leader_node(self, group: GroupId) -> NodeId:
@@ -163,7 +163,7 @@ class HostView:
         return self._engine.pace.status(self._clock.monotonic())
 
     def register_gauges(self) -> ExitStack:
-        """Registers gauges for all local replicas until the result is closed. Reading them wakes no group."""
+        """Registers gauges for all local replicas. Closing the result removes them. Reading them wakes no group."""
         replicas = self._engine.replicas
 
         def count_roles() -> Reading:

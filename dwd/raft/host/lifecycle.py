@@ -134,7 +134,7 @@ class Lifecycle:
             await self._create_replica(group, replica, EMPTY_HARD_STATE, (), witness=witness)
 
     async def drop(self, group: GroupId, replica: ReplicaId | None = None) -> None:
-        """Deletes the group's local replica. If `replica` is given, its ID must match."""
+        """Deletes the group's local replica. Does nothing if `replica` is given and is not that replica's ID."""
         async with self._get_lock(group):
             present = self._engine.replicas.get(group)
             broken = self._engine.broken.get(group)
@@ -188,7 +188,7 @@ class Lifecycle:
 
     async def _require_no_data(self, group: GroupId) -> None:
         """Raises Conflict if a database exists without its log. A new group must not reuse an old replica's data."""
-        position = await self._lanes.run(partial(self._read_position, group))
+        position = await self._lanes.run(partial(self._read_machine_position, group))
         if position.index > 0:
             raise Conflict(
                 "raft.log_missing",
@@ -197,7 +197,7 @@ class Lifecycle:
                 group=group,
             )
 
-    def _read_position(self, group: GroupId) -> SnapshotMeta:
+    def _read_machine_position(self, group: GroupId) -> SnapshotMeta:
         machine = self._machines(group)
         try:
             return machine.position()

@@ -115,7 +115,7 @@ class Persister:
         return False
 
     def flush(self) -> None:
-        """Submits pending batches while the store has capacity. The loop calls it on every iteration."""
+        """Submits pending batches while the log has capacity. The host's main loop calls this on every iteration."""
         while self._pending and self._has_room() and self._clock.monotonic() >= self._retry_at:
             batch = self._pending.popleft()
             self._in_flight.append(batch)

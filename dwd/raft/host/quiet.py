@@ -11,8 +11,8 @@ exchange is called a pulse, and replaces many ticks.
       │◄── Beat(ACTIVE) ─────────────│  a request, a fault or a missed pulse: everybody ticks again
 
 The control leader notices if any node fails, so the other nodes need not send Beats to each other. A cluster never
-becomes quiet while a node is down, or while learners forward the log through a relay tree. Nor does it while a node
-runs a release before 1.3, which always reports ACTIVE.
+becomes quiet while a node is down, or while learners forward the log through a relay tree. A node that runs a release
+before 1.3 always reports ACTIVE, so it also keeps the cluster from becoming quiet.
 
 Invariants:
 
@@ -51,7 +51,7 @@ This applies to a pulse, to the reply to a pulse, and to a read of the control g
 class QuietMode:
     """Switches a node between regular ticks and pulses, the infrequent heartbeats of an idle cluster.
 
-    The engine reports events to this object. While ticks are stopped, it calls `check_pulse_or_resume` on each
+    The engine reports events to this object. While ticks are stopped, the engine calls `check_pulse_or_resume` on each
     iteration and at `deadline`. Times are monotonic.
     """
 

@@ -33,7 +33,7 @@ def reconcile(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, L
             group=log.group,
         )
     if machine.index > last or machine.term > _term_at(log, machine.index):
-        return _reset(log, machine)
+        return _plan_log_reset(log, machine)
     if machine.term < _term_at(log, machine.index):
         raise Corrupt(
             "raft.machine_diverged",
@@ -69,7 +69,7 @@ def position_at(known: Sequence[tuple[LogIndex, Configuration]], entry: Entry) -
     )
 
 
-def _reset(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, LogWrite]:
+def _plan_log_reset(log: RecoveredLog, machine: SnapshotMeta) -> tuple[RecoveredLog, LogWrite]:
     hard = log.hard_state
     if hard.term < machine.term:
         hard = HardState(term=machine.term, vote=NO_REPLICA, commit=machine.index)

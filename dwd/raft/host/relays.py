@@ -1,7 +1,7 @@
-"""Helps the host with large groups, whose learners forward the log through a tree (`dwd.raft.core.relay`).
+"""Finds the live nodes of a large Raft group, and chooses the nodes to compare clocks and disk latency with.
 
-In such a group, most nodes never talk to each other directly. This module finds out from forwarded messages which nodes
-are alive. It also chooses the few nodes with which this node compares its clock and its disk latency.
+The learners of a large group forward the log through a tree (`dwd.raft.core.relay`), so most nodes never talk to each
+other directly. The forwarded messages show which nodes are alive.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dwd.raft.transport import Parcel
 NEIGHBOURS = 4
 """How many members a learner in a large group compares its clock and disk latency with.
 
-A voter in a group of five voters has the same number of peers to compare with.
+The value matches the number of peers that each voter has in a group of five.
 """
 
 

@@ -73,7 +73,7 @@ class Replica:
         """The reason that the local state is untrusted, or None (`dwd.raft.host.quarantine`)."""
         self.alarm: str | None = None
         self.absent: dict[ReplicaId, Absence] = {}
-        """The peers that their nodes reported as missing or broken. Each stays listed until it sends a message."""
+        """The peer replicas that were reported as missing or broken. Each stays listed until it sends a message."""
         self.began = context.clock.monotonic()
         self.heard_leader = float("-inf")
         self.led_at = float("-inf")
@@ -86,7 +86,9 @@ class Replica:
         self._routes = Routes(group, context.transport)
         self._context = context
         self.log_work = LogWork(group, replica, core, self._routes, context)
-        self.installs = Installs(group, applier, context, installed=self._on_installed, replaced=self._on_replaced)
+        self.installs = Installs(
+            group, applier, context, installed=self._on_installed, replaced=self._on_quarantined_state_replaced
+        )
         self.witness = core.status().witness
         self._nodes: dict[ReplicaId, NodeId] = {}
         """Each member's node in the current configuration."""
@@ -163,7 +165,7 @@ class Replica:
             self._perform_effects(self.core.take_effects())
 
     def _begin_reads(self) -> None:
-        """Starts a round for the local reads, unless one is already in flight."""
+        """Requests one read index for all queued local reads, unless such a request is already in flight."""
         read = self.reads.begin_round(self._context.clock.monotonic())
         if read is not None:
             self.core.read_index(read)
@@ -236,7 +238,7 @@ class Replica:
         _log.info("snapshot installed", **self.names(), index=snapshot.index)
         self._context.stir(self.group)
 
-    def _on_replaced(self, snapshot: SnapshotMeta) -> None:
+    def _on_quarantined_state_replaced(self, snapshot: SnapshotMeta) -> None:
         if self.closed:
             return
         self.configurations += self.core.report_machine_replaced(snapshot)
@@ -325,7 +327,7 @@ class Replica:
                 configuration = decode_configuration(entry.payload)
                 self.configurations.append((entry.index, configuration))
                 results = [*results[:offset], configuration, *results[offset + 1 :]]
-                self._forget_non_members(configuration)
+                self._forget_absent_non_members(configuration)
                 self.joint_waits.applied(configuration)
         self.proposals.applied(entries, results)
         self.reads.applied(self.applier.applied)
@@ -387,7 +389,7 @@ class Replica:
         self._routes.add_members(configuration)
         self._publish_leader()
 
-    def _forget_non_members(self, configuration: Configuration) -> None:
+    def _forget_absent_non_members(self, configuration: Configuration) -> None:
         members = {member.replica for member in configuration.members}
         self.absent = {replica: reason for replica, reason in self.absent.items() if replica in members}
 

@@ -24,7 +24,7 @@ from dwd.raft.transport import NODES, Pace, Transport
 
 TRANSFER_SECONDS = 2.0
 AGAIN_SECONDS = 10.0
-"""The delay before retrying a failed leadership transfer."""
+"""How long a node with a slow disk waits before it retries a leadership transfer."""
 POOR_LINKS_SECONDS = 20.0
 
 _log = structlog.get_logger("dwd.raft")
@@ -65,7 +65,10 @@ class SlowDisk:
         return self._clock.monotonic() < self._poor_links_until
 
     def check_latency(self, now: float) -> None:
-        """Shares the local latency with peers, and transfers leaderships if it is too high. Call it once a second."""
+        """Sends the disk's latency to peers, and transfers leaderships if the disk is slow or the links are poor.
+
+        Call this once a second.
+        """
         seconds = self._pace.sync_seconds(now)
         if seconds is not None:
             for node in self._list_peers():

@@ -176,7 +176,7 @@ class Transfers:
                 del self._running[replica.group]
 
     async def _fetch_whole(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path] | None:
-        """Downloads the snapshot with retries. Returns its position and path, or None after giving up."""
+        """Downloads the snapshot with retries. Returns its log position and file path, or None after giving up."""
         failures = 0
         while failures < BREAKS_MAX and not replica.closed:
             start_offset = transfer.offset

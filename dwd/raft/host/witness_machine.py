@@ -19,7 +19,7 @@ from dwd.raft.ports import Scan, StateHash
 
 
 class WitnessMachine:
-    """Implements `StateMachine`."""
+    """A `StateMachine` that ignores commands and tracks only its log position."""
 
     def __init__(self, position: SnapshotMeta) -> None:
         self._position = position

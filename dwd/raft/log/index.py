@@ -22,7 +22,7 @@ class Run:
 
 
 class GroupIndex:
-    """The disk locations of one group's durable entries, which start at `first`, after the compacted position.
+    """The disk locations of one group's durable, uncompacted entries. `first` is the oldest entry's log index.
 
     Invariant: segment numbers never decrease, so the first entry is in the oldest segment that the group needs.
     """
@@ -54,7 +54,7 @@ class GroupIndex:
         return self.first + bisect_right(self._segments, segment) - 1
 
     def append(self, index: int, segment: int, offset: int, lengths: Sequence[int]) -> None:
-        """Records adjacent entries starting at `index` and `offset`, replacing any entries from `index` onward."""
+        """Records entries stored contiguously from byte `offset`, replacing any from log index `index` onward."""
         if index > self.last + 1:
             if self._offsets:
                 raise InvariantViolation(f"log entry {index} does not follow {self.last}")
@@ -80,7 +80,7 @@ class GroupIndex:
         self.first = max(self.first, position.index + 1)
 
     def reset(self, position: SnapshotMeta) -> None:
-        """Clears the index. The next entry follows `position`."""
+        """Forgets all entry locations. The next entry follows `position`."""
         self._truncate(0)
         self.compacted = position
         self.first = position.index + 1

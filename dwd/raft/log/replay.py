@@ -152,8 +152,9 @@ class Replay:
                 group.held.clear()
 
     def mark_tails_unverified(self) -> None:
-        """Marks every group's log as possibly lacking its newest entries. Use it if the journal may be an outdated
-        copy.
+        """Marks every group's log as possibly lacking its newest entries.
+
+        Call this if the journal may be an outdated copy.
         """
         for group in self._groups.values():
             if group.bounds.doubt is Doubt.NONE:

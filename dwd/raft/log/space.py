@@ -65,8 +65,8 @@ class LogSpace:
     def find_last_excess_segment(self, segments: Sequence[int]) -> int:
         """Returns the newest segment that should be deleted because of its age or the log's byte budget, or 0.
 
-        For a log over its budget, enough old segments are selected to shrink it to half of the budget. It keeps that
-        half because a follower that lacks deleted entries needs a snapshot, which also takes disk space.
+        For a log over its budget, enough old segments are selected to shrink it to half of the budget. The rest is
+        kept because a follower that lacks deleted entries needs a snapshot, which also takes disk space.
         """
         size, budget = self._policy.allocate_bytes, self._budget_bytes
         if size < self._policy.segment_bytes:

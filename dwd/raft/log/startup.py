@@ -70,7 +70,7 @@ def open_log(
     paths = {n: directory / name for name in files.list(directory) if (n := parse_segment_name(name)) is not None}
     if paths:
         reload_last_segment(files, paths[max(paths)])
-    identity = _read_identity(files, directory)
+    identity = _read_journal_id(files, directory)
     recovery = Recovery(files, paths, journal=identity)
     replay = Replay()
     replay.run(recovery)
@@ -78,7 +78,7 @@ def open_log(
         replay.mark_tails_unverified()
     journal = recovery.journal or rng.token_bytes(JOURNAL_ID_BYTES)
     if identity is None:
-        _write_identity(files, directory, journal)
+        _write_journal_id(files, directory, journal)
     for path in recovery.unfinished:
         remove_durably(files, path)
     policy = LogSegments(directory, replay.bounds(), segment_bytes=segment_bytes)
@@ -123,7 +123,7 @@ def _read_size(files: Files, path: Path) -> int:
         return file.size()
 
 
-def _read_identity(files: Files, directory: Path) -> bytes | None:
+def _read_journal_id(files: Files, directory: Path) -> bytes | None:
     path = directory / IDENTITY_NAME
     content = files.read(path) if files.exists(path) else b""
     journal, crc = content[:JOURNAL_ID_BYTES], content[JOURNAL_ID_BYTES:]
@@ -132,5 +132,5 @@ def _read_identity(files: Files, directory: Path) -> bytes | None:
     return None
 
 
-def _write_identity(files: Files, directory: Path, journal: bytes) -> None:
+def _write_journal_id(files: Files, directory: Path, journal: bytes) -> None:
     files.write_durably(directory / IDENTITY_NAME, journal + crc32c(journal).to_bytes(4, "big"))

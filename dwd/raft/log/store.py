@@ -56,7 +56,7 @@ DEFAULT_OPTIONS = RaftLogOptions()
 
 
 class RaftLog:
-    """Implements `LogStore`. Create it with `open`, and call it only on the event loop's thread."""
+    """The on-disk log (`LogStore`) of all local groups. Create it with `open`, and use it only on the event loop."""
 
     def __init__(
         self,
@@ -132,7 +132,7 @@ class RaftLog:
         return cls(files=files, opened=opened, options=options, on_fatal=on_fatal, start_worker=start_worker)
 
     def recovered(self) -> Mapping[GroupId, RecoveredLog]:
-        """Returns the recovered logs. Each is kept until its group's first compaction, reset or removal."""
+        """Returns the recovered logs. A group's compaction, reset or removal drops it from the result."""
         return self._recovered
 
     def release_recovered(self) -> None:
@@ -250,7 +250,7 @@ class RaftLog:
         return future
 
     def _resolve_indexes(self, writes: Sequence[LogWrite]) -> list[GroupIndex]:
-        """Returns each write's group index, creating any new ones. Raises InvariantViolation on a gap."""
+        """Returns each write's `GroupIndex`, creating it if needed. Raises InvariantViolation on a gap in a log."""
         staged: dict[GroupId, tuple[GroupIndex | None, int | None]] = {}
         indexes: list[GroupIndex] = []
         for write in writes:
@@ -328,7 +328,7 @@ class RaftLog:
             self._remove_unneeded_segments()
 
     def _read_runs(self, runs: Sequence[Run], first: int) -> list[Entry]:
-        """Reads and verifies the entries in `runs`, which start at `first`. It runs on a worker thread."""
+        """Reads and verifies the entries in `runs`, which start at log index `first`. It runs on a worker thread."""
         entries: list[Entry] = []
         for run in runs:
             content = memoryview(self._reader.read_range(run.segment, run.offset, run.length))

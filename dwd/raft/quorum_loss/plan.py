@@ -156,7 +156,9 @@ def _is_alive(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> bool:
         return False
     if any(report.leads for _, report in replicas):
         return True
-    halves = _get_voter_sets(_find_newest(replicas))  # a replica that failed to open, or is empty, knows no voters
+    halves = _get_voter_sets(
+        _find_most_up_to_date(replicas)
+    )  # a replica that failed to open, or is empty, knows no voters
     working = {report.replica: report for _, report in replicas if not _is_broken(report)}
     return bool(halves) and all(_could_elect(half, working) for half in halves)
 
@@ -182,7 +184,7 @@ BROKEN = "broken"
 """The prefix of `unfit` for a replica that cannot even vote."""
 
 
-def _find_newest(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> ReplicaReport:
+def _find_most_up_to_date(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> ReplicaReport:
     return max((report for _, report in replicas), key=lambda r: (r.last_term, r.last_index, r.commit))
 
 
@@ -203,7 +205,7 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
     voters: tuple[GroupMember, ...] = ()
     halves: list[set[ReplicaId]] = []
     if replicas:
-        newest = _find_newest(replicas)
+        newest = _find_most_up_to_date(replicas)
         halves = _get_voter_sets(newest)
         voters = tuple(member for member in newest.members if member.votes or member.replica in newest.outgoing)
     eligible = [s for s in survivors if not s.unfit and s.last_index > 0]

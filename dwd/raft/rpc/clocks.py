@@ -16,7 +16,7 @@ from dwd.pb.raft.v1 import raft_pb2_grpc as wire
 
 
 class GrpcClocks:
-    """Implements `PeerClocks`. `register` also serves this node's clock to its peers."""
+    """Reads other nodes' clocks (`PeerClocks`). `register` also serves this node's clock to its peers."""
 
     def __init__(self, channels: Channels, clock: Clock) -> None:
         self._channels = channels

@@ -90,7 +90,8 @@ class Gaps:
 
     gRPC delivers one message per stream every few event loop iterations, and buffers the rest without backpressure.
     With long iterations, as under large uploads, frames would queue without bound and every reply would be late. Each
-    frame therefore states how long its sender takes to read one, and peers batch their messages for that long.
+    frame therefore carries a gap: the time that its sender needs to read one frame. Peers batch their messages to that
+    sender for that long.
 
     `own_ms` is the gap that this node requests.
     """

@@ -57,7 +57,10 @@ if LIMITS.bundle_bytes + APPEND_BYTES_MAX > MESSAGE_BYTES_MAX:
 
 
 class GrpcTransport:
-    """Implements `Transport`. Call `register` before the gRPC server starts. Incoming calls fail until `start`."""
+    """Exchanges Raft messages and snapshots with other nodes over gRPC (`Transport`).
+
+    Call `register` before the gRPC server starts. Incoming calls fail until `start` is called.
+    """
 
     def __init__(
         self,

@@ -52,7 +52,7 @@ class Extent:
 
 
 def hash_pages(content: bytes | memoryview) -> bytes:
-    """Returns HASH_BYTES for each page of `content`, which must start at a page boundary."""
+    """Returns the concatenated page hashes of `content`, which must start at a page boundary."""
     view, sha256 = memoryview(content), hashlib.sha256
     return b"".join(
         [sha256(view[start : start + PAGE_BYTES]).digest()[:HASH_BYTES] for start in range(0, len(view), PAGE_BYTES)]
@@ -101,7 +101,7 @@ def read_hashes(hashes: Path, extent: Extent) -> bytes:
 def find_differing_extents(extent: Extent, own: bytes, others: bytes) -> Iterator[Extent]:
     """Yields the parts of `extent` whose page hashes differ, in order and at most CHUNK_BYTES each.
 
-    `others` may be shorter than `own`. Its missing pages count as different.
+    `own` and `others` are the sender's and the receiver's page hashes. Pages missing from `others` count as different.
     """
     run_start = None
     for position in range(0, len(own), HASH_BYTES):

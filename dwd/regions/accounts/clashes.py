@@ -55,7 +55,9 @@ def plan_requested_merge(view: ControlView, federation: Federation, other: Accou
 
     Raises Conflict if that would remove a protection, or if the bucket uses strong consistency.
     """
-    if lost := [name for name in list_differing_settings(view, other) if _loses_protection(view, other, name)]:
+    if lost := [
+        name for name in list_differing_settings(view, other) if _merge_would_lose_protection(view, other, name)
+    ]:
         raise Conflict(
             "geo.protected_clash",
             f"the other bucket named {other.name} has different object protections: {', '.join(lost)}",
@@ -88,7 +90,7 @@ def owner_of(account: Account) -> str:
     return account.notes.values(OWNER)[-1]
 
 
-def _loses_protection(view: ControlView, other: Account, setting: str) -> bool:
+def _merge_would_lose_protection(view: ControlView, other: Account, setting: str) -> bool:
     notes = other.notes
     if setting == CLASSIFICATION:  # from version 19 on, both buckets have the protections of their name
         own = merge_classifications(view.classification(other.name))

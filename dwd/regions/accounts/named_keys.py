@@ -35,9 +35,9 @@ async def read_key_states(meta: MetaClient, *, deadline: float) -> KeyStates:
 
 
 async def deliver_key(meta: MetaClient, links: Links, name: str, *, deadline: float) -> list[str]:
-    """Sends the key to all regions that store objects.
+    """Sends the state of the encryption key `name` to all other regions that store objects.
 
-    Returns a warning for each region that does not confirm that its key has the same state.
+    Returns a warning for each region that does not confirm the same state for its own key of that name.
     """
     federation = meta.view.federation()
     if federation is None or federation.own.witness or not federation.peers():

@@ -61,9 +61,9 @@ class AccountReceiver:
     Any node serves `OfferAccounts`. On the leader of the control Raft group, this is also the `Worker` that creates and
     deletes local buckets.
 
-    The callback `require_confirmed` raises if this region may have restarted on outdated disks. It is called before a
-    bucket is deleted, because a bucket that still has objects here is revived instead. Objects that exist only on
-    outdated disks must not cause that.
+    The callback `require_confirmed` raises if this region may have restarted on rolled-back disks. It is called before
+    a bucket is deleted, because a bucket that still has objects here is revived instead. Objects that a rollback
+    brought back must not revive a bucket.
     """
 
     name = "accounts.settle"
@@ -90,7 +90,11 @@ class AccountReceiver:
         links.serve(OfferAccounts, self._handle_offer)
 
     async def work(self) -> Progress:
-        """Applies pending protections and named keys, and reconciles unsettled buckets, on the control leader."""
+        """Creates, merges and deletes local buckets to match their replicated state.
+
+        It first applies the bucket protections and named encryption keys that waited for a cluster upgrade. Only the
+        control group's leader does this work.
+        """
         federation = self._meta.view.federation()
         if federation is None or not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
@@ -126,7 +130,9 @@ class AccountReceiver:
             (await self._meta.read(SumAccounts(), deadline=self._new_deadline())).unsettled,
         )
         own = (bucket for bucket in unsettled if bucket.identity == view.shared_bucket_id(bucket.name))
-        ending = {bucket.name for bucket in own if self._can_merge() or not bucket.notes.values(MERGED_INTO)}
+        ending = {
+            bucket.name for bucket in own if self._supports_bucket_merges() or not bucket.notes.values(MERGED_INTO)
+        }
         return {bucket.name for bucket in unsettled if clashes.is_clash(view, bucket)} - ending
 
     async def _reapply_protections(self) -> None:
@@ -158,7 +164,7 @@ class AccountReceiver:
         view = self._meta.view
         local = view.shared_bucket_id(bucket.name)
         if clashes.is_clash(view, bucket):
-            if self._can_merge() and (command := clashes.plan_automatic_merge(view, federation, bucket)):
+            if self._supports_bucket_merges() and (command := clashes.plan_automatic_merge(view, federation, bucket)):
                 await self._meta.control(command, deadline=self._new_deadline())
                 _log.warning("merged two buckets with the same name created in different regions", bucket=bucket.name)
         elif bucket.notes.values(LIVE):
@@ -221,7 +227,7 @@ class AccountReceiver:
         except InvalidArgument as error:
             _log.error("rejected an account from another region", error=str(error))
 
-    def _can_merge(self) -> bool:
+    def _supports_bucket_merges(self) -> bool:
         return self._meta.version(CONTROL_GROUP) >= MERGE_BUCKETS_VERSION
 
     def _new_deadline(self) -> float:

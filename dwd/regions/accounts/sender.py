@@ -2,7 +2,7 @@
 
 The sender remembers only in memory how far it has sent to each region. That is safe because regions also compare
 digests of all their accounts. After a leader change, the new leader resends nothing to a region whose digest is equal.
-The sender resends everything if the digests keep differing, for example after a region restarts on outdated disks.
+The sender resends everything if the digests keep differing, for example after a region restarts on rolled-back disks.
 """
 
 from __future__ import annotations

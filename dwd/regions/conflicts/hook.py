@@ -88,7 +88,7 @@ async def merge_with_hook(
 def _reject_proxy_response(webhook: Webhook, answer: bytes, sides: Sequence[bytes]) -> None:
     """Raises Conflict if the hook's response looks like a proxy's login page or a compressed response.
 
-    Such a response must not replace the object. The format is accepted if one of the conflicting versions has it too.
+    Such a response must not replace the object. HTML or gzip is accepted if a conflicting version has that format.
     """
     for form, start in _PROXY_FORMS.items():
         if start.match(answer) and not any(map(start.match, sides)):

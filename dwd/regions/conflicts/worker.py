@@ -34,7 +34,7 @@ Pausing limits the load on a busy shard.
 """
 RETRY_MS_MIN, RETRY_MS_MAX = 2_000, 3_600_000
 FAILED_MAX = 10_000
-"""The maximum number of failed records whose backoff is tracked."""
+"""The maximum number of conflicts for which a retry backoff is tracked after a failed resolution."""
 _STALE_RECORD_CODES = frozenset({"geo.conflict_changed", "geo.no_such_conflict"})
 
 OPEN = gauge(
@@ -45,7 +45,7 @@ OPEN = gauge(
 class Resolver:
     """The worker that resolves conflicts. `open_records` is the number of open conflicts in its last round.
 
-    The callback `require_confirmed` raises if this region may have restarted on outdated disks. Such disks may list
+    The callback `require_confirmed` raises if this region may have restarted on rolled-back disks. Such disks may list
     conflicts that have already been resolved.
     """
 
@@ -62,7 +62,7 @@ class Resolver:
         self._positions: dict[GroupId, LogIndex] = {}
         self._due_unix_ms = self._rested_unix_ms = 0.0
         self._failed: dict[tuple[str, str, Stamp], tuple[int, int]] = {}
-        """For each failed record, the next retry time (Unix ms) and the current backoff (ms)."""
+        """For each conflict whose resolution failed, the next retry time (Unix ms) and the current backoff (ms)."""
         self._last_error: DwError | None = None
 
     def on_control_changed(self) -> None:

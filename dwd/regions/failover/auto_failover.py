@@ -36,7 +36,7 @@ class AutoFailover:
         self._marks: dict[tuple[RegionId, RegionId], int] = {}
         """For each (source, target) pair of regions, the timestamp up to which all changes must be replicated.
 
-        This region reopens only after all pairs reach their timestamps. They are reset if it is fenced again.
+        This region reopens only after all pairs reach their timestamps. Fencing it again resets the timestamps.
         """
         self._proofs: dict[RegionId, SyncCheck] = {}
 
@@ -70,7 +70,7 @@ class AutoFailover:
     async def _readmit_if_synced(self, federation: Federation) -> None:
         """Reopens this fenced region once the replication backlogs are empty and its Merkle trees match the others'.
 
-        Empty backlogs are not enough, because they do not show data that a region lost by restarting on outdated disks.
+        Empty backlogs are not enough, because they do not show data that a region lost in a disk rollback.
         The region also stays closed while another region rejects its changes, unless an operator waives this condition.
         """
         parts, own = self._parts, federation.own

@@ -125,7 +125,7 @@ def format_changes(count: int, size: int) -> str:
 
 
 def build_catch_up_hint(region: Region) -> str:
-    """Returns the hint for a region that restarted on outdated disks."""
+    """Returns the hint for a region that restarted on rolled-back disks."""
     return f"wait for the event `region.caught_up` (`dwctl events` in {region.name})"
 
 

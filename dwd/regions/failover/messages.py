@@ -68,18 +68,19 @@ class AskStanding(Ask[RegionStanding]):
     without_parked: bool = False
     """Whether to leave out the changes that need an operator.
 
-    These are dead letters (rejected changes), and changes to buckets whose name means another bucket in another region.
+    These are dead letters (rejected changes), and changes to a bucket that shares its name with a different bucket in
+    another region.
     """
     without_accounts: bool = False
-    """Whether to skip comparing users, keys and buckets.
+    """Whether to skip comparing users, access keys and buckets.
 
     The comparison needs a call in the reverse direction, which can fail briefly after a region joins.
     """
     check_disks: bool = False
-    """Whether to fail with geo.old_disks if the responding region has restarted on outdated disks.
+    """Whether to fail with geo.old_disks if the responding region has restarted on rolled-back disks.
 
-    The request fails until that region has caught up. The regions in `towards` are asked whether its disks are
-    outdated.
+    The request fails until that region has caught up. The regions in `towards` are asked whether the responding
+    region's disks were rolled back.
     """
     bucket: str = ""
     """Limits the backlog to this bucket. Release 1.1 ignores it and counts all buckets."""

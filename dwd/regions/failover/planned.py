@@ -56,7 +56,7 @@ class PlannedKind:
             raise SafetyRefused("failover.unreachable", error.message, hint=hint) from error
         if behind:
             raise SafetyRefused("failover.old_disks", behind, hint=job_spec.build_catch_up_hint(target))
-        _refuse_clashes(status)
+        _require_no_bucket_name_clashes(status)
         if status.arrears.parked:
             message = f"{source.name} cannot replicate {job_spec.describe_unreplicated(status)}"
             raise SafetyRefused(
@@ -129,7 +129,7 @@ class PlannedKind:
         while True:
             config = await self._parts.read_config()
             status = await self._fetch_status(config, record, mark)
-            _refuse_clashes(status)
+            _require_no_bucket_name_clashes(status)
             behind = await self._explain_staleness(config, record)
             if status.arrears.age_ms <= CLOSE_BEHIND_MS and not status.accounts_differ and not behind:
                 return
@@ -179,7 +179,7 @@ class PlannedKind:
         return _AFTERWARDS[self._manner].format(source=source.name, target=target.name)
 
 
-def _refuse_clashes(status: RegionStanding) -> None:
+def _require_no_bucket_name_clashes(status: RegionStanding) -> None:
     """Raises SafetyRefused if two regions have different buckets of the same name.
 
     Such buckets do not replicate, so the replication lag would never reach zero.

@@ -92,7 +92,7 @@ class ReadinessMonitor:
         self._checks_started = self._check_in_gauge = 0
         self._storing = asyncio.Lock()
         self._check_stored: dict[str, int] = {}
-        """The number of the check that last stored each region's inventory.
+        """For each region, the sequence number of the readiness check that last stored the region's inventory.
 
         Checks can overlap. They are numbered so that a slow one does not replace the results of a later one.
         """
@@ -230,7 +230,7 @@ class ReadinessMonitor:
         )
         inventories = (response.inventory for response in responses.values() if response.inventory)
         not_compared = dict.fromkeys(title for inventory in inventories for title in inventory.not_compared)
-        return Readiness(findings=_condense(findings), not_compared=tuple(not_compared))
+        return Readiness(findings=_condense_findings(findings), not_compared=tuple(not_compared))
 
     def _check_direction(
         self, matrix: Matrix, direction: Direction, responses: Mapping[Region, _Response]
@@ -253,13 +253,13 @@ class ReadinessMonitor:
                 yield direction.report("state", f"{direction.target.name} cannot serve all data", "dwctl why cluster")
             yield from obstacles.find_capacity_obstacles(direction, source, target, backlog)
         if source and target:
-            is_shared = partial(self._is_shared, direction)
+            is_shared = partial(self._is_bucket_in_both_regions, direction)
             yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))
         if unheld := list(self._list_unreplicated_buckets(direction)):
             problem = f"{direction.target.name} does not store all objects of {join_first_few(unheld)}"
             yield direction.report("buckets", problem, f"dwctl geo bucket {unheld[0]} --regions REGIONS", warn=False)
 
-    def _is_shared(self, direction: Direction, bucket: str) -> bool:
+    def _is_bucket_in_both_regions(self, direction: Direction, bucket: str) -> bool:
         view = self._meta.view
         settings = try_get_replication(view, bucket) if view.bucket(bucket) else None
         return (
@@ -311,8 +311,8 @@ def _report_missing_response(direction: Direction, region: Region, response: _Re
     return direction.report("comparison", problem, "dwctl region health", warn=was_asked, run_in=own.name)
 
 
-def _condense(findings: Iterable[Finding]) -> tuple[Finding, ...]:
-    """Puts warnings first, drops repetitions, and keeps a few findings of each check for each region."""
+def _condense_findings(findings: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Puts warnings first, drops duplicates, and limits the number of findings of each kind per target region."""
     unique: dict[tuple[str, str], Finding] = {}
     for finding in findings:
         if (identity := (finding.problem, finding.command)) not in unique or finding.run_in == finding.target:

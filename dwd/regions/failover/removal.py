@@ -116,7 +116,7 @@ class RegionRemoveKind:
     async def _wait_until_caught_up(self, charter: FederationConfig, region: Region, standing: RegionStanding) -> bool:
         """Waits briefly for the region's backlog to drain, and returns whether it did.
 
-        The region forwards the changes of other regions, so it always has a small backlog while they write.
+        The region forwards the changes of other regions, so it always has a small backlog while they take writes.
         """
         deadline, successors = self._parts.clock.monotonic() + SETTLE_SECONDS, job_spec.successors_of(charter, region)
         while not standing.is_caught_up and self._parts.clock.monotonic() < deadline:

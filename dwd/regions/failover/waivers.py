@@ -1,7 +1,7 @@
 """Stores waivers, with which an operator lets a region reopen after a failover although it is not fully in sync.
 
-An unplanned failover fences a region, which closes it to writes. It normally stays closed while other regions reject
-some of its changes. However, some rejections end only when the object is deleted, and a closed region allows no
+An unplanned failover fences a region, which closes it to writes. The region normally stays closed while other regions
+reject some of its changes. However, some rejections end only when the object is deleted, and a closed region allows no
 deletes. A waiver breaks this deadlock. It expires when the region is fenced again.
 """
 

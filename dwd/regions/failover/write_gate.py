@@ -96,7 +96,7 @@ class WriteGate:
         return await self._request_status(region, request)
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
-        """Checks whether `region` lacks changes from `source` because it restarted with stale disks.
+        """Checks whether `region` lacks changes from `source` because it restarted on rolled-back disks.
 
         Returns a description of the problem, or an empty string. The source's backlog does not show such changes,
         because the region acknowledged them before it lost them. Raises whatever `Links.ask` raises.

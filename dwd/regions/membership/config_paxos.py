@@ -10,7 +10,7 @@ Invariants:
   witness reports a change to the list of those *data regions*, the change is never learned, accepted or proposed.
 * The list of data regions never reverts to an older revision.
 
-Hazard: a region that restarts on outdated disks has forgotten its latest votes. This can break agreement only on a
+Hazard: a region that restarts on rolled-back disks has forgotten its latest votes. This can break agreement only on a
 revision that was still undecided at that time.
 Source: Lamport 2001, "Paxos made simple"; docs/adr/0041-federation-configuration-by-paxos.md.
 """
@@ -278,6 +278,6 @@ def _hash_data_region_lists(*encoded: bytes) -> list[str]:
 
 
 def _is_granted(votes: list[CharterRow], base: FederationConfig, ballot: Ballot) -> bool:
-    """Returns whether every voter promised the ballot or, in phase two, accepted its proposal."""
+    """Returns whether every voter in `votes` promised the ballot or, in phase two, accepted the ballot's proposal."""
     granted = {(vote.revision, vote.accepted if ballot.proposal else vote.promised) for vote in votes}
     return granted == {(base.revision, ballot.ballot)}

@@ -29,7 +29,7 @@ from dwd.regions.membership.rpc.links import send_join_request
 
 @frozen
 class Enrolment:
-    """Implements joining for both the new region and the inviting one. Every step is idempotent."""
+    """Creates a federation, joins one, or admits an invited cluster. Every step is idempotent."""
 
     cluster: ClusterId
     meta: MetaClient

@@ -61,5 +61,5 @@ class Links(Protocol):
         ...
 
     def serve(self, kind: type[R], handler: Callable[[Region, R], Awaitable[object]]) -> None:
-        """Registers the handler for a request type. It receives the calling region, authenticated by certificate."""
+        """Registers a request type's handler, which is passed the calling region, as authenticated by certificate."""
         ...

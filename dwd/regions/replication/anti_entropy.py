@@ -1,7 +1,7 @@
 """Compares all buckets with the other regions: on request, on schedule, and after a link recovers.
 
 Normal replication assumes that acknowledged data stays stored. The comparison finds data that a region lost after
-acknowledging it, for example by restarting with stale disks.
+acknowledging it, for example by restarting on rolled-back disks.
 
 The leader of the control Raft group runs the scheduled comparisons, and keeps the schedule only in memory. A comparison
 therefore runs soon after that group gets a new leader, or the region is restored.
@@ -79,7 +79,7 @@ class SyncCheck:
     since_unix_ms: int
     at: Bookmark = Bookmark()  # noqa: RUF009 - immutable
     flaw: str = ""
-    """Why the latest pass failed."""
+    """Why the latest attempt of this check failed."""
     left: int = 0
     holds: bool = False
     due: float = 0.0
@@ -110,7 +110,7 @@ class AntiEntropy:
         """Compares the buckets that both regions store, or only `bucket`, for a few seconds.
 
         Returns the results and the position to resume from, or None when done. Errors are recorded in the results. An
-        error that affects more than one bucket ends the pass.
+        error that affects more than one bucket ends the comparison.
         """
         view, pause_at = self._meta.view, self._clock.monotonic() + SLICE_SECONDS
         results: list[BucketDiff] = []

@@ -121,7 +121,7 @@ class Comparison:
     _oldest_there: dict[str, int] = field(default_factory=dict)
 
     async def run(self, first_leaf: int, *, pause_at: float) -> int:
-        """Compares until `pause_at`, and returns the next leaf, or LEAVES when done.
+        """Compares until the monotonic time `pause_at`, and returns the leaf to resume from, or LEAVES when done.
 
         Raises whatever `Trees` and `Links` raise.
         """
@@ -215,8 +215,8 @@ def _select_expected_entries(
     """Returns the sender's entries that the receiver should have.
 
     An entry that the bucket's rules leave out is expected only if the receiver has that version, or an older version of
-    the key. `oldest` maps each key to the sort key of the receiver's oldest version. It is updated in place for the
-    next page.
+    the object. `oldest` maps each object key to the `version_sort_key` of the receiver's oldest version. That map is
+    updated in place for the next page.
     """
     for key in oldest.keys() - {slot.key for slot in (*sender, *receiver)}:
         del oldest[key]
@@ -267,7 +267,7 @@ def _find_differing_nodes(mine: Sequence[TreeNode], theirs: Sequence[TreeNode], 
 
 
 def _batch_leaves(versions_by_leaf: dict[int, int]) -> Iterator[tuple[int, ...]]:
-    """Yields the leaves in groups that fill about a page."""
+    """Yields the Merkle leaves in batches whose versions fill about one page of entries."""
     batch: list[int] = []
     rows = 0
     for leaf, versions in versions_by_leaf.items():

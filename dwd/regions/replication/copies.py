@@ -96,7 +96,7 @@ class CopiesAnswer:
 class AskAboutCopies(Ask[CopiesAnswer]):
     """Asks which versions a region stores. Fails with Conflict geo.not_whole or geo.bucket_gone.
 
-    With `leaving`, it also fails while the region still replicates the bucket to the caller.
+    With `leaving`, the request also fails while the asked region still replicates the bucket to the caller.
     """
 
     bulk: ClassVar[bool] = True
@@ -140,12 +140,13 @@ class CopyCheck:
                     vector=register.vector,
                     edits=register.notes.seen,
                     horizon=horizon,
-                    has_replacement=register.replacement is not None and await self._is_retained(ask.bucket, entry),
+                    has_replacement=register.replacement is not None
+                    and await self._is_tombstone_retained(ask.bucket, entry),
                 )
         await self._require_full_copy(asker, ask.bucket, ask.identity)  # the copy must stay complete during the read
         return CopiesAnswer(held=tuple(states[slot] for slot in ask.slots))
 
-    async def _is_retained(self, bucket: str, tombstone: SharedEntry) -> bool:
+    async def _is_tombstone_retained(self, bucket: str, tombstone: SharedEntry) -> bool:
         """Returns whether the tombstone will remain for another day, or has yet to reach some region."""
         if stamp_ms(tombstone.changed) > self._clock.unix_ms() - TOMBSTONE_MS_MIN + DAY_MS:
             return True

@@ -1,7 +1,7 @@
 """Lets a metadata shard's leader delegate block transfers to other nodes, which use their own connections.
 
 The blocks go to another region. The leader still limits the bytes in flight, and records all progress. If another node
-fails to send a block, the leader sends it itself.
+fails to send a block, the leader sends that block itself.
 """
 
 from __future__ import annotations

@@ -49,8 +49,8 @@ class UnknownCopies:
     """Records that this region has an object version that the bucket's current regions know nothing about.
 
     Those regions will eventually garbage-collect tombstones that are newer than the version. A later job could then
-    assume that they deleted the version and collected its tombstone, and would drop the only copy. This record forbids
-    that assumption. It stays until the bucket's local copies are dropped.
+    assume that the version was deleted there and its tombstone collected, and would drop the only copy. This record
+    forbids that assumption. It stays until the bucket's local copies are dropped.
     """
 
 

@@ -47,13 +47,13 @@ OUTLIVED_BUCKET = error_to_ack(
 )
 """The rejection for a version that was written before its bucket was deleted.
 
-The sender produces it. The receiver cannot detect this case, because its tombstones were deleted with the bucket.
+The sender detects this case. The receiver cannot, because its tombstones were deleted with the bucket.
 """
 
 
 @frozen
 class Doubt:
-    """An old version to check, and the last time that its sender knew it to exist."""
+    """An old object version to check (`slot`), and when its sender last knew that it existed (`vouched`)."""
 
     slot: Slot
     vouched: Stamp

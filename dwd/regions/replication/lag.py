@@ -31,7 +31,7 @@ class Lag:
 
 
 def lag_of(found: Sequence[Backlog], now_unix_ms: int) -> Lag:
-    """Returns the sum of the backlogs. `seconds` is zero only if there are none."""
+    """Returns the sum of the backlogs. `seconds` is zero only if `found` is empty."""
     return Lag(
         seconds=max((max(now_unix_ms - stamp_ms(backlog.oldest), 1) for backlog in found), default=0) / 1000,
         operations=sum(backlog.operations for backlog in found),

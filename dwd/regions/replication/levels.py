@@ -37,7 +37,7 @@ _GUARDED = counter(
 
 
 class Levels:
-    """Implements `OtherRegions`: runs quorum requests, and slows or rejects writes when replication lags."""
+    """Runs quorum requests, and slows or rejects writes when replication lags. It implements `OtherRegions`."""
 
     def __init__(self, *, context: Context, links: Links, sender: Sender, lag: LagWatch) -> None:
         self._context = context

@@ -26,7 +26,7 @@ PIPELINING_VERSION = 20
 
 @frozen
 class Piece:
-    """A block, or the inline bytes of a version.
+    """Object data in transit: one block, or the bytes of a small version that is stored in its metadata row.
 
     `length`, `crc32c`, `plain` and `packing` match the sender's `StoredBlock`. `wire_packing` says how `data` was
     compressed for the transfer.
@@ -55,7 +55,7 @@ class Offered:
     inline: Piece | None = None
     block: Piece | None = None
     left_out: bool = False
-    """Whether replication rules exclude the version for the receiver. It then has no content."""
+    """Whether replication rules exclude the version for the receiver. If so, it is offered without content."""
     without_replacement: bool = False
     """Whether the receiver will never get the replacement version of the conflict that this tombstone resolves.
 

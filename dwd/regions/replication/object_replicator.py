@@ -143,7 +143,7 @@ class ObjectReplicator:
         return answers
 
     async def send_version(self, slot: Slot, *, forced: bool = False) -> Acknowledgement:
-        """Sends the object version that `slot` identifies, with its bytes. If it returns WANTED, call it again.
+        """Sends the object version that `slot` identifies, with its bytes. Call again if the result is WANTED.
 
         `forced` makes the region accept the version even if the region may have deleted it long ago.
         """

@@ -59,7 +59,7 @@ PAGES_MAX = 64
 ROOM_BYTES = 16 * BLOCK_BYTES
 """The memory limit for bytes that were read from other regions and are not yet sent to clients."""
 CHARGE_BYTES_MIN = ROOM_BYTES // 256
-"""The minimum share of ROOM_BYTES that each read reserves. It limits the number of concurrent small reads."""
+"""Each read reserves at least this many bytes of ROOM_BYTES, which limits the number of concurrent small reads."""
 BLOCK_ENDS_MAX = 256
 
 _REMOTE_READS = counter(

@@ -68,7 +68,7 @@ class ReadThroughPins:
         """The expiry timers, least recently used first."""
 
     def renew(self, name: Hashable) -> bool:
-        """Extends the version's pin. Returns whether the pin exists and its block list is newer than SHARE_SECONDS."""
+        """Extends the version's pin. Returns whether the pin exists and was created less than SHARE_SECONDS ago."""
         if (version := self._versions.get(name)) is None:
             return False
         if timer := self._timers.pop(name, None):
@@ -113,7 +113,7 @@ class ReadThroughPins:
             self._release(oldest)
 
     async def find_block(self, name: Hashable, offset: int, deadline: float) -> PlacedBlock | None:
-        """Returns the block at `offset` of a replaced version, or None if the version is not pinned here."""
+        """Returns the block at byte `offset` of an overwritten or deleted version, or None if no pin here lists it."""
         if (version := self._versions.get(name)) is None or offset >= version.row.size:
             return None
         _ = self.renew(name)

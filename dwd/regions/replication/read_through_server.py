@@ -34,7 +34,7 @@ from dwd.regions.replication.tree import queue_retries
 
 @frozen
 class LendVersion(Ask[Offered]):
-    """Asks a region for the content of a version. `dot` is the ID of the write that must have created it."""
+    """Asks a region for the content of a version. Fails unless the write with the ID `dot` created that version."""
 
     bucket: str
     identity: int

@@ -155,7 +155,7 @@ class Receiver:
         """Stages a block once the previous block of its version is staged.
 
         A block that is already staged counts as accepted. Two regions may send the same version at once. If duplicate
-        blocks were rejected, each could cause the other's transfer to fail.
+        blocks were rejected, each sender could cause the other's transfer to fail.
         """
         is_next = False
         try:

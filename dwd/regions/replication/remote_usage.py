@@ -121,7 +121,7 @@ class RemoteUsage:
 
 
 def _subtract_local(local: Usage, reports: Sequence[Usage]) -> Usage | None:
-    """Returns the largest reported usage minus the local one. It is negative if this region has stale copies."""
+    """Returns the largest reported usage minus the local usage. Stale local copies can make the result negative."""
     if not reports:
         return None
     objects, size = max(report.objects for report in reports), max(report.bytes for report in reports)

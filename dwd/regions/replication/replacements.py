@@ -5,8 +5,9 @@ its content in a new write, called the replacement. If a region applied the tomb
 would lose that content.
 
 A receiver that lacks the replacement therefore answers WANTED to the tombstone, which stays in the sender's retry
-queue. It does so even if it has no such record. It may still create the record later, and it would forward the
-tombstone to other regions. Only the sender can end the wait, by declaring that the replacement will never come.
+queue. The receiver waits even if it does not have the conflict record, because it may create that record later, and
+would forward the tombstone to other regions. Only the sender can end the wait early, by declaring that the replacement
+will never come.
 
 The receiver may have a later write that overwrote the replacement, but that is not always enough. The replacement may
 itself have become a conflict record, by losing a conflict or through another resolution. The later write's version

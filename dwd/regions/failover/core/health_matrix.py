@@ -23,7 +23,7 @@ class Health(StrEnum):
     DEGRADED = "degraded"
     """A probe of the region failed, the region lags, or it has not been verified as in sync since it was cut off."""
     UNHEALTHY = "unhealthy"
-    """No reporting region can reach it."""
+    """No reporting region can reach this region."""
     UNKNOWN = "unknown"
     """No other region has reported on this region."""
 

@@ -1,4 +1,4 @@
-"""Estimates how likely a silent region has failed, based on the intervals between its earlier responses.
+"""Estimates how likely it is that a silent region has failed, from the intervals between its earlier responses.
 
 Source: Hayashibara et al. 2004, "The phi accrual failure detector".
 """
@@ -9,7 +9,7 @@ import math
 from collections import deque
 
 PHI_SUSPECT = 8.0
-"""The phi at which a region counts as unreachable. A live region answers this late only once in 10^8 probes."""
+"""The suspicion level at which a region counts as unreachable. A live region reaches it once in 10^8 probes."""
 PHI_MAX = 99.0
 WINDOW = 100
 DEVIATION_SHARE_MIN = 0.35

@@ -54,7 +54,7 @@ def check_endpoints(endpoints: tuple[str, ...]) -> None:
 
 
 def with_region(charter: FederationConfig, region: Region) -> FederationConfig:
-    """Returns the config with this region replacing the one of the same number. Raises InvalidArgument."""
+    """Returns the config with `region` added, replacing any region of the same number. Raises InvalidArgument."""
     REGION_NAME.check(region.name)
     if region.s3_url:
         S3_URL.check(region.s3_url)

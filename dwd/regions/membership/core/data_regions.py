@@ -1,7 +1,7 @@
 """Detects changes to the data-region list, the part of the federation config that says which regions receive data.
 
-Data means objects and accounts. A witness region only votes and stores no objects, so it is not allowed to change this
-list.
+Data means objects and accounts (users, access keys and buckets). A witness region only votes and stores no objects, so
+it is not allowed to change this list.
 
 Source: docs/design/regions.md.
 """
@@ -65,7 +65,7 @@ def witness_only_error(witness: Region, known: FederationConfig, told: Federatio
 def _normalize_strong_configs(charter: FederationConfig) -> list[Pact]:
     """Returns the strongly consistent buckets' configs, with `state` normalized so that it cannot affect comparisons.
 
-    These configs decide which regions get a bucket's objects and which get only its keys.
+    These configs decide which regions get a bucket's objects and which get only the object keys.
     """
     return [replace(pact, state=PactState.ACTIVE) for pact in charter.pacts]
 

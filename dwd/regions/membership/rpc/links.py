@@ -77,10 +77,10 @@ class _ChannelKey(NamedTuple):
 
 
 class GrpcLinks:
-    """Implements `Links` over gRPC. Register handlers before `start`.
+    """Sends and serves requests between regions over gRPC (`Links`). Register handlers before `start`.
 
     Without a `listen` address, the node only sends requests. `proxies` maps region names to addresses to dial instead
-    of their endpoints. `count_nodes` returns the size of this region.
+    of their endpoints. `count_nodes` returns the number of nodes in this region.
     """
 
     def __init__(
@@ -152,7 +152,7 @@ class GrpcLinks:
         self._add_unary_method(kind.__name__, handle_request)
 
     def serve_stream(self, name: str, handler: Callable[[Region, Carrier[bytes]], Awaitable[None]]) -> None:
-        """Registers the handler for streams with this name. It receives the region that opened the stream."""
+        """Registers the handler for streams with this name. The handler is passed the region that opened the stream."""
 
         async def handle_stream(_requests: object, context: grpc.aio.ServicerContext[Any, Any]) -> None:
             await handler(self._authorize_caller(context, Audience.MEMBERS), GrpcServed(context))
@@ -187,7 +187,7 @@ class GrpcLinks:
         raise _make_unreachable_error(region, first_failure)
 
     def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
-        """Registers the handler for join requests. It receives the ID of the caller's join token."""
+        """Registers the handler for join requests. The handler is passed the ID of the caller's join token."""
 
         async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(await handler(peer_of(context).name, decode_value(Application, request)))

@@ -1,1 +1,1 @@
-"""Detects that this region was rolled back to stale disks, and catches it up. See docs/design/regions.md."""
+"""Detects that this region's disks were rolled back, and catches the region up. See docs/design/regions.md."""

@@ -1,4 +1,4 @@
-"""Blocks requests to and from other regions while this region may be running on outdated disks."""
+"""Blocks requests to and from other regions while this region may be running on rolled-back disks."""
 
 from __future__ import annotations
 
