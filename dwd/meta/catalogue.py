@@ -64,7 +64,7 @@ class BlockCatalogue(Protocol):
     ) -> None:
         """Replaces a block's row if it still equals `old`.
 
-        Raises NotFound meta.no_such_block if it was deleted, or Conflict meta.block_changed or meta.repair_too_old.
+        Raises NotFound meta.no_such_block if the row is gone, or Conflict meta.block_changed or meta.repair_too_old.
         """
         ...
 

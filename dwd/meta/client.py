@@ -169,7 +169,7 @@ class MetaClient:
         return await self._proposer.propose(AUDIT_GROUP, command, deadline=deadline)
 
     async def propose_encoded(self, group: GroupId, payload: bytes, *, deadline: float) -> tuple[Outcome, bool]:
-        """Proposes commands that another process of this node has encoded under its own session."""
+        """Proposes commands that another process of this node has encoded, with that process's client session."""
         return await self._router.propose(group, payload, deadline=deadline)
 
     async def checkpoint(self, group: GroupId, *, deadline: float) -> Receipt:
@@ -281,7 +281,7 @@ class MetaClient:
                 await self._send_notification_rules(name, deadline)
 
     async def set_bucket_at_rest(self, name: str, at_rest: AtRest, *, epoch: int = 0, deadline: float) -> None:
-        """Sets how the bucket stores new objects, and waits for every shard. Raises NotFound or Conflict."""
+        """Sets how the bucket stores new objects, and waits until its shards know. Raises NotFound or Conflict."""
         command = SetBucketAtRest(name=name, at_rest=at_rest, epoch=epoch)
         await bucket_settings.apply_settings_change(self, command, deadline=deadline)
 

@@ -27,13 +27,13 @@ PREFIX = "absence."
 VERSION = 15
 """The first control group version in which every node honors absences and survival goals."""
 FAILOVER_JOBS = "failover."
-"""The name prefix of the job kinds that fail over within a region."""
+"""The name prefix of the job kinds that perform a failover within a region."""
 REASON_CHARACTERS_MAX = 100
 
 
 class AbsenceKind(StrEnum):
     MAINTENANCE = "maintenance"
-    """The node's data is not rebuilt while it is down."""
+    """While the node is down, its data is not rebuilt."""
     FAILOVER = "failover"
     """The node leads no group and serves no clients."""
     RELIEF = "relief"
@@ -106,7 +106,7 @@ def find_nodes_barred_from_leading(topology: Topology, now_ms: int) -> frozenset
 
 
 def check_reason(reason: str) -> str:
-    """Validates a reason and returns its stored form. Raises InvalidArgument."""
+    """Validates the operator's reason for an absence, and returns its stored form. Raises InvalidArgument."""
     return sanitize_remark(reason, "node.bad_reason", most=REASON_CHARACTERS_MAX)
 
 

@@ -175,7 +175,7 @@ class ShardCommands:
         fences.check(self.shard, fence)
 
     def keep_fence(self, fence: Fence) -> None:
-        """Stores the job's lease epoch, so that the shard rejects the job's earlier runners."""
+        """Stores the job's lease epoch, so that the shard rejects commands sent under the job's earlier leases."""
         fences.store_fence(self.shard, fence)
 
     def flush(self) -> None:
@@ -189,7 +189,8 @@ class ShardCommands:
 class AuditCommands:
     """Applies the audit log's commands.
 
-    No job sends them, so there is no job lease to check. Each writes its changes at once, so there is nothing to flush.
+    No job sends them, so there is no job lease to check. Each command writes its changes immediately, so there is
+    nothing to flush.
     """
 
     def __init__(self, tx: Tx) -> None:
@@ -245,7 +246,7 @@ class Engine:
             return error
         if remembered is not None:
             return decode_outcome(remembered)
-        outcome = self._execute_once(envelope, at)
+        outcome = self._execute_idempotently(envelope, at)
         self._sessions.store_outcome(envelope.session, envelope.sequence, encode_outcome(outcome))
         return outcome
 
@@ -264,7 +265,7 @@ class Engine:
             return None
         return version_needed_error(type(envelope.command).__name__, needed)
 
-    def _execute_once(self, envelope: Envelope, at: At) -> Outcome:
+    def _execute_idempotently(self, envelope: Envelope, at: At) -> Outcome:
         once = envelope.once
         if once is None or self.version < answers.VERSION:
             return self._execute(envelope, at)

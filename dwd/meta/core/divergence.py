@@ -65,7 +65,7 @@ class StateComparison:
     wrong: tuple[DivergedReplica, ...]
     disputed: str
     complete: bool
-    """Whether every member that can report has done so. If true, asking again would add nothing."""
+    """Whether every member has reported a state hash or is quarantined. If true, asking again would add nothing."""
 
 
 def compare_states(members: Sequence[MemberReport], index: int) -> StateComparison:
@@ -91,7 +91,7 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
 
 
 def _describe_fault(report: StateReport, majority_digest: bytes, index: int) -> str:
-    """Returns why a replica is wrong, or an empty string if it is correct or already handled."""
+    """Returns why a replica is wrong, or an empty string if it is correct, has no hash yet or is quarantined."""
     if report.quarantined:
         return ""
     if report.rot:

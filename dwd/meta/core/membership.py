@@ -257,7 +257,7 @@ def _plan_replacement(members: Mapping[NodeId, Member], seen: LeaderView) -> Ste
 
 
 def _plan_leader_transfer(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
-    """Plans a leadership transfer if the leader is to lose its role and a remaining voter can lead."""
+    """Plans a leadership transfer if the leader is not a desired voter, and a desired voter can take over."""
     if wanted.role_of(seen.leader) is MemberRole.VOTER:
         return None
     fit = [n for n in wanted.voters if _has_role(members, n, MemberRole.VOTER) and n in seen.reachable]

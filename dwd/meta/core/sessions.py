@@ -25,7 +25,7 @@ from dwd.meta.core.tx import Row, Tx
 
 SESSIONS_MAX = 4_096
 SESSION_IDLE_ENTRIES = 10_000_000
-"""The number of log entries after which an idle session expires. It is evicted when another session registers."""
+"""The number of log entries after which an idle session expires. The next registration then evicts it."""
 WINDOW_MAX = 4_096
 """The most unacknowledged commands in a session. The proposer's own limit is lower."""
 

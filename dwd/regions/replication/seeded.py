@@ -35,7 +35,7 @@ class SeededAnswer:
     """The progress of seeding one bucket.
 
     `sent` means that the caller has all changes up to the timestamp `mark`, except those that it rejected. `whole`
-    means that the responder has a complete copy.
+    means that the responder has a complete copy of the bucket.
     """
 
     mark: int

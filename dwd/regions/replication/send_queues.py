@@ -103,7 +103,7 @@ async def _send_page(
     previous: asyncio.Event | None,
     own: asyncio.Event,
 ) -> None:
-    """Offers a page of changes at once, but advances the feed's cursor only after the previous page has done so.
+    """Offers a page of changes immediately, but advances the feed's cursor only after the previous page has done so.
 
     `previous` signals that the previous page has advanced the cursor. This call sets `own` to signal the same.
     """

@@ -106,7 +106,7 @@ class SendWindow:
         return self._bytes_by_flow.total()
 
     async def reserve(self, size: int, flow: Hashable) -> Reservation:
-        """Waits for room. The caller must call `release` exactly once."""
+        """Waits for `size` bytes of window space and reserves them. The caller must call `release` exactly once."""
         self._reset_if_idle()
         reservation = Reservation(size=size, flow=flow, admitted=asyncio.Event())
         self._waiting.setdefault(flow, deque()).append(reservation)
@@ -123,7 +123,7 @@ class SendWindow:
         return reservation
 
     def release(self, reservation: Reservation) -> None:
-        """Frees the room of a request that was answered, has failed or was cancelled."""
+        """Frees the window space reserved for a request that was answered, has failed or was cancelled."""
         self._bytes_by_flow[reservation.flow] -= reservation.size
         self._requests -= 1
         self._released_at = _now()

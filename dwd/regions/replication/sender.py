@@ -159,14 +159,14 @@ class Sender:
             identity=identity,
             window=self._windows[region.number],
             delegates=self.delegates,
-            is_worker_paused=self._has_pause_begun,
+            is_worker_paused=self._is_paused_by_operator,
         )
 
     async def send_for_leader(self, order: SendBlock) -> Acknowledgement:
         """Sends a block for another node. Raises DwError, after which that node sends the block itself.
 
-        It never waits for memory, because later blocks of the same version may hold all of it while they wait for this
-        block.
+        This call never waits for memory. Later blocks of the same version may hold the whole memory budget while they
+        wait for this block.
         """
         view = self._meta.view
         row, federation = view.bucket(order.bucket), view.federation()
@@ -200,12 +200,12 @@ class Sender:
         changed = await self._reconcile_shards()
         waiting = dict(self._iter_pending_routes())
         self._turns = {route: self._turns.get(route, _RouteState()) for route in waiting}
-        if federation.own.state not in HALTED and not await self._must_wait_for_rpo_count():
+        if federation.own.state not in HALTED and not await self._must_wait_for_unreplicated_count():
             self._start_send_tasks(federation, waiting)
         self._idle_state = (led, 0.0 if changed or waiting else self._clock.monotonic() + QUIET_SECONDS)
         return Progress.BUSY if changed else Progress.IDLE
 
-    async def _must_wait_for_rpo_count(self) -> bool:
+    async def _must_wait_for_unreplicated_count(self) -> bool:
         if (fence := awaited_count(self._meta.view)) is None:
             return False
         if self._fence[0] != fence.name:
@@ -344,7 +344,7 @@ class Sender:
         seconds = CONTENDED_TURN_SECONDS[route.lane] if (route.region, route.lane) in self._contended else TURN_SECONDS
         return self._clock.monotonic() < min(began + seconds, self._scheduled_at + PAUSED_SECONDS)
 
-    def _has_pause_begun(self) -> bool:
+    def _is_paused_by_operator(self) -> bool:
         """Returns whether an operator has paused the worker. A worker that is only slow keeps sending its blocks."""
         return self._clock.monotonic() >= self._scheduled_at + PAUSED_SECONDS and self._is_paused()
 

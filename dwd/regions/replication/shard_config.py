@@ -46,7 +46,7 @@ def try_get_replication(view: ControlView, bucket: str) -> Replication | None:
 
 
 def buckets_only_in(view: ControlView, region: Region, *, but_not: Sequence[Region]) -> list[str]:
-    """Returns the region's buckets that no region in `but_not` is known to store in full."""
+    """Returns the buckets stored in `region` that have no known full replica in any of the regions `but_not`."""
     settings = ((row.name, try_get_replication(view, row.name)) for row in view.buckets())
     return [
         name

@@ -1,8 +1,8 @@
 """Delays the commit of a block from another region until the earlier blocks of its version are committed.
 
 A large version arrives block by block, and its shard records (stages) the blocks only in order. However, any node may
-receive any block. A node therefore writes its block to the devices at once, and then polls the shard until that block
-is next. The shard checks the order again, so a mistake here only causes a block to be sent again.
+receive any block. A node therefore writes its block to the devices immediately, and then polls the shard until that
+block is next. The shard checks the order again, so a mistake here only causes a block to be sent again.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ class StagingOrder:
 
         Raises Busy or Unavailable.
         """
-        query = _make_query(offer)
+        query = _make_staged_offset_query(offer)
         offsets = self._waiting.setdefault(query, [])
         insort(offsets, offer.within)
         try:
-            return await self._watch_shard(offer, query, offsets)
+            return await self._poll_until_earlier_blocks_staged(offer, query, offsets)
         finally:
             offsets.remove(offer.within)
             if offsets:
@@ -57,7 +57,9 @@ class StagingOrder:
             else:
                 del self._waiting[query]
 
-    async def _watch_shard(self, offer: OfferPiece, query: GetArrived, waiting_offsets: list[int]) -> bool:
+    async def _poll_until_earlier_blocks_staged(
+        self, offer: OfferPiece, query: GetArrived, waiting_offsets: list[int]
+    ) -> bool:
         staged_before = 0
         began = progressed_at = self._clock.monotonic()
         wakeup = self._wakeups.setdefault((query, offer.within), asyncio.Event())
@@ -83,9 +85,9 @@ class StagingOrder:
     def wake_next(self, offer: OfferPiece) -> None:
         """Wakes the task for the block that follows the one just staged, if that task is waiting on this node."""
         end = offer.within + (offer.piece.plain or offer.piece.length)
-        if wakeup := self._wakeups.get((_make_query(offer), end)):
+        if wakeup := self._wakeups.get((_make_staged_offset_query(offer), end)):
             wakeup.set()
 
 
-def _make_query(offer: OfferPiece) -> GetArrived:
+def _make_staged_offset_query(offer: OfferPiece) -> GetArrived:
     return GetArrived(bucket=offer.bucket, slot=offer.slot, dot=offer.dot, list_sizes=(), only_part=offer.part)

@@ -33,7 +33,7 @@ _WAITED = counter(
 class Throttle:
     """One node's rate limiter for replication.
 
-    It sets no limit on waiting itself. Callers reserve memory first, which bounds the number of waiting requests. The
+    It has no queue limit or timeout. Callers reserve memory first, which bounds the number of waiting requests. The
     lowest configurable rate bounds how long they wait.
     """
 
@@ -50,7 +50,10 @@ class Throttle:
         )
 
     def share(self, region: RegionId) -> float:
-        """Returns this node's fraction of the limit. A node with no known backlog counts as one extra shard."""
+        """Returns this node's fraction of the limit, in proportion to the shards with a backlog that it leads.
+
+        A node that leads no shard with a known backlog is treated as the leader of one additional such shard.
+        """
         sending = [
             group
             for group, backlogs in self._lag.by_shard().items()

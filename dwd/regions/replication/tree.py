@@ -82,7 +82,7 @@ class SendAgain(Ask[Acknowledgement]):
 
 
 class Trees:
-    """Reads this region's Merkle trees, for comparisons started here or by the `other` region.
+    """Reads this region's Merkle trees, for comparisons started here or by another region (the `other` parameter).
 
     Methods raise Unavailable if the bucket is not replicated here, InvalidArgument, or whatever `MetaClient` raises.
     """

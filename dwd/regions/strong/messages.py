@@ -50,7 +50,8 @@ class AskToEnact(Ask[VoterReply]):
 class AskNews(Ask[NewsPage]):
     """Asks a region for a page of the keys whose latest changes the caller may lack, from all its shards.
 
-    `shown` lists changes that the caller has already applied. The region records that first, and so omits them.
+    `shown` lists changes that the caller has already applied. The region first marks them as applied, so the
+    page omits them.
     """
 
     query: ListNews

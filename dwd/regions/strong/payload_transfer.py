@@ -49,7 +49,7 @@ class PayloadTransfer:
         quorums, slot = self._quorums, Slot(key=key, name=draft_version_id(draft))
 
         async def send(region: Region) -> None:
-            await self._transfer_while_alive(
+            await self._transfer_while_region_responds(
                 pact, region, partial(self._sender.make_replicator(region, row).send_version, slot)
             )
 
@@ -72,7 +72,7 @@ class PayloadTransfer:
             )
 
     async def show(self, pact: Pact, chosen: EnactDecree, *, deadline: float) -> None:
-        """Applies a chosen value locally, fetching its data if needed, so that clients see it or a later one.
+        """Applies a chosen value locally, fetching its data if needed, so that clients see that value or a later one.
 
         Raises Unavailable geo.bytes_away. Its field `lost` means that none of the remaining regions has the data.
         """
@@ -84,7 +84,7 @@ class PayloadTransfer:
                 NULL_VERSION,
             ):  # in the order in which the bytes move there
                 request = AskToCarry(bucket=pact.bucket, identity=pact.identity, slot=Slot(key=chosen.key, name=name))
-                await self._transfer_while_alive(
+                await self._transfer_while_region_responds(
                     pact, region, partial(self._links.ask, region, request, deadline=deadline)
                 )
                 if await try_apply():
@@ -111,7 +111,7 @@ class PayloadTransfer:
                 lost=len(lacking) == len(others) < len(pact.holders) - 1,
             )
 
-    async def _transfer_while_alive(
+    async def _transfer_while_region_responds(
         self, pact: Pact, region: Region, turn: Callable[[], Awaitable[Acknowledgement]]
     ) -> None:
         async def watch() -> None:

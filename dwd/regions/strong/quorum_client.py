@@ -33,9 +33,9 @@ class QuorumClient:
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._view, self._links, self._clock = meta, meta.view, links, clock
         self._recounts: dict[int, int] = {}
-        """For each strong bucket, the log index of the last known request to discard the Paxos replies collected.
+        """For each strong bucket, the log index of the last known request to discard collected Paxos replies.
 
-        A voter makes that request when it may have forgotten its votes. The key is the ID of the bucket's config
+        A voter makes that request when it may have forgotten its votes. The dict is keyed by the bucket's config ID
         (`Pact.era`). A bucket has an entry only once this region has the objects from before the bucket became strong.
         """
         self._handlers: dict[type[Any], Callable[[Region, Any], Awaitable[Any]]] = {}
@@ -66,14 +66,15 @@ class QuorumClient:
         return answer
 
     def other_holders(self, pact: Pact) -> list[Region]:
-        """Returns the other regions that store the bucket, with the recently fastest first."""
+        """Returns the other regions that store the bucket, starting with the one that answered most recently."""
         others = [region for region in self.federation().other_regions() if region.number in pact.holders]
         return sorted(others, key=lambda region: -self._answered_at.get(region.number, 0.0))
 
     def first_shard(self, pact: Pact) -> GroupId:
         """Returns the bucket's first metadata shard, which stores this region's recovery markers (`PactMarks`).
 
-        The markers record, for example, that this region has the bucket's initial objects, or must recount Paxos votes.
+        The markers record, for example, that this region has the bucket's initial objects, or must discard the Paxos
+        replies that it has collected.
         """
         return self._view.group_of(pact.bucket, "")
 

@@ -1,4 +1,4 @@
-"""Applies the values that Paxos has chosen to this region, so that its shards can serve linearizable reads.
+"""Updates this region with the values that Paxos has chosen, so that its shards can serve linearizable reads.
 
 Invariant: a shard exposes only chosen values, and never replaces one with an older one. A request first applies the
 latest chosen value and then reads the shard. So what it reads was current at some moment during the request.
@@ -75,7 +75,7 @@ class StrongReader:
             query = replace(query, after=changes[-1].key)
 
     async def catch_up(self, pact: Pact, voter: Region, after: str, *, deadline: float) -> tuple[str, bool]:
-        """Applies a page of the voter's changed keys, and acknowledges them.
+        """Fetches a page of changed keys from the voter, applies their chosen values locally, and acknowledges them.
 
         Keys whose data is unreachable stay pending. Returns the next cursor (empty after the last page), and whether
         the voter now has no changes past `after`.

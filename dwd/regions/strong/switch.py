@@ -8,7 +8,7 @@ Invariants:
   writes must have reached all holders, and the holders' Merkle trees must be equal. So all holders start from the same
   objects.
 * Before activation, each region sends the holders a new watermark (progress counter). If the region later restarts on
-  older disks, which would accept plain writes, the holders detect it from that counter.
+  older disks, which would accept plain writes, the holders detect the rollback from that counter.
 * Strong consistency ends only after all voters refuse new writes, and every holder has applied all accepted writes.
 """
 
@@ -83,13 +83,13 @@ class Switch:
             pact = bucket_config.build_config(charter, bucket, identity, settings)
             if setting := find_incompatible_setting(charter, pact, self._meta.view.documents(bucket)):
                 raise strong_unsupported_error(bucket, setting)
-            await self._require_all_regions(charter, pact, deadline)
+            await self._require_all_regions_reachable(charter, pact, deadline)
         await self._paxos.change(amend, deadline=deadline)
 
     async def turn_off(self, pact: Pact, *, deadline: float) -> None:
         """Starts disabling strong consistency for a bucket. Raises Unavailable if a voter is unreachable."""
         if pact.state is PactState.ACTIVE:
-            await self._require_all_regions(self._quorums.federation().charter, pact, deadline)
+            await self._require_all_regions_reachable(self._quorums.federation().charter, pact, deadline)
         await self._paxos.change(
             partial(bucket_config.close_config, bucket=pact.bucket, identity=pact.identity), deadline=deadline
         )
@@ -149,8 +149,7 @@ class Switch:
         return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
     async def verify_initial_data(self, pact: Pact, *, deadline: float) -> None:
-        """Verifies this region's copy of the bucket, if its disks date from before the bucket became strongly
-        consistent.
+        """Verifies this region's copy of the bucket, if the region's disks predate the bucket's strong consistency.
 
         The region may serve the bucket again once its objects match those of the other regions.
         """
@@ -168,7 +167,7 @@ class Switch:
             await self._paxos.change(lambda charter: charter, deadline=quorums.new_deadline())
         await self._follow(encode_charter(quorums.federation().charter), peer)
 
-    async def _require_all_regions(self, charter: FederationConfig, pact: Pact, deadline: float) -> None:
+    async def _require_all_regions_reachable(self, charter: FederationConfig, pact: Pact, deadline: float) -> None:
         if why := await self._poll_readiness(charter, pact, 0, deadline):
             raise Unavailable(
                 "geo.no_quorum",

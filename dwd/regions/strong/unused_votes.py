@@ -35,7 +35,7 @@ class Counted:
 
 @dataclass(slots=True, kw_only=True)
 class _Pass:
-    """The progress of one count. `positions` holds the shards' log positions when it began."""
+    """The progress of one scan for deleted keys. `positions` holds the shards' log positions when the scan began."""
 
     positions: dict[GroupId, int]
     left: list[GroupId]

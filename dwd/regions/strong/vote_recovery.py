@@ -1,6 +1,6 @@
 """Keeps a region from voting while it may have lost Paxos votes, and recovers them from the other voters.
 
-Outdated disks look like current ones. So after a restart, a node cannot tell from its disks that no vote was lost.
+Rolled-back disks look like current ones. So after a restart, a node cannot tell from its disks whether votes were lost.
 
 Invariants:
 * After it starts, a node trusts the region's votes only once it has recovered them from the other voters.
@@ -129,7 +129,7 @@ class VoteRecovery:
         """Copies a page of votes from each other voter. Recovery ends after the last page. Raises Unavailable."""
         state = self._recalls[pact.era]
         if not state.sure:
-            await self._for_remaining_voters(pact, state, self._request_recount)
+            await self._for_remaining_voters(pact, state, self._request_round_restart)
             await self._for_remaining_voters(pact, state, self._copy_votes)
             state.trouble = ""
             if not self._list_remaining_voters(pact, state):
@@ -171,7 +171,7 @@ class VoteRecovery:
 
         await for_each_concurrent(remaining, run_step, at_once=len(remaining))
 
-    async def _request_recount(self, pact: Pact, state: _RecoveryState, region: Region) -> None:
+    async def _request_round_restart(self, pact: Pact, state: _RecoveryState, region: Region) -> None:
         if region.number in pact.holders and region.number not in state.recounting:
             # A region whose answers get lost must not be interrupted again and again.
             await self._quorums.ask(AskMemory(bucket=pact.bucket, era=pact.era), region)

@@ -81,7 +81,10 @@ class StrongWriter:
     async def resume(
         self, pact: Pact, row: BucketRow, key: str, name: int, condition: Precondition, *, deadline: float
     ) -> bool:
-        """Commits the pending write of an earlier attempt, and returns whether the object existed before."""
+        """Commits the pending write of an earlier attempt, and returns whether the object existed before.
+
+        `name` is the version ID of the pending write.
+        """
         if pact.state is not PactState.ACTIVE:
             raise strong_changing_error(row.name)
         motion = Motion(draft=draft_stamp(name), condition=condition)

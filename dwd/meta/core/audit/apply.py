@@ -1,7 +1,7 @@
 """Applies the commands of the Raft group `audit`, which stores the audit log as a hash chain of records.
 
-Consecutive records are stored together in one row, a chunk. Consecutive chunks share one entry in the search index, a
-span. Consecutive spans are covered by one Merkle root.
+Consecutive records that are stored in one row form a chunk. Consecutive chunks that share one entry in the search index
+form a span. Consecutive spans are covered by one Merkle root.
 
 Invariants:
 * each chunk is in one span, and each span is under one root, so deleting old records never splits a chunk or a span;

@@ -97,12 +97,15 @@ class TrailHead:
 
 @frozen
 class GetTrailHead(StaleQuery[TrailHead]):
-    """Reads the head of the audit log. Raises Corrupt if the newest records do not match its hash."""
+    """Reads the head of the audit log. Raises Corrupt if the newest records do not match the head's hash."""
 
 
 @frozen
 class Selection:
-    """A page of records, packed as in `dwd.meta.core.audit.chunks`. `cursor` is the next record, or 0 at the end."""
+    """A page of records, packed as in `dwd.meta.core.audit.chunks`.
+
+    `cursor` is the sequence number at which the next page starts, or 0 on the last page.
+    """
 
     records: bytes
     digest: bytes
@@ -138,7 +141,8 @@ class RootsAnswer:
 class ListRoots(StaleQuery[RootsAnswer]):
     """Asks for the Merkle roots numbered `first` to `last`.
 
-    If `covering` is set, only the root in that range that covers the record with that number is returned.
+    If `covering` is set, it is a record's sequence number. The answer then holds only the root that covers this record,
+    provided that the root is in the range.
     """
 
     first: int

@@ -27,7 +27,7 @@ LONG = (SelectRecords, ListRoots)
 """The slow queries, which run off the event loop."""
 SELECTED_MAX = 4_096
 SELECTED_BYTES = 2 * MIB
-"""The limits on the records and bytes that one query returns. The record that reaches a limit is the last one."""
+"""The limits on the records and bytes that one query returns. The record that reaches a limit is included."""
 RANGE_MAX = 1 << 24
 """The most records that one query searches."""
 SPANS_READ_MAX = 256

@@ -132,7 +132,7 @@ def disable_sso_provider(control: Control, provider: str) -> None:
 
 
 def find_api_token(reader: Reader, token: str) -> ApiTokenAnswer:
-    """Looks up a token. The answer holds None if it does not exist, or the group has no token table yet."""
+    """Looks up a token. The answer holds None if the token or the token table does not exist."""
     if not is_supported(reader):
         return ApiTokenAnswer(token=None)
     row = reader.row(f"SELECT {_COLUMNS} FROM api_tokens WHERE token = ?", (token,))

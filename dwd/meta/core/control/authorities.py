@@ -22,7 +22,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table
 
 BESIDE_MAX = 6
-"""The maximum number of CAs besides the signing one. The limit in `dwd.net.pki.trust` is higher by two."""
+"""The maximum number of CAs besides the signing one. A trust bundle (`dwd.net.pki.trust`) may hold two more."""
 _NAME = re.compile(r"[0-9a-f]{16}")
 
 

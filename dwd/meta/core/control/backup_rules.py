@@ -32,7 +32,7 @@ class Saved:
     bucket_stamp: str = ""
     """The field that holds a bucket's creation timestamp. A restore sets it to the restored bucket's timestamp."""
     merged: bool = False
-    """Whether writes are merged into the record. If so, it is restored even if it already exists."""
+    """Whether writes are merged into the record. Such a record is restored even if the cluster already has it."""
 
 
 @frozen(kw_only=False)

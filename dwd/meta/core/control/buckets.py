@@ -34,7 +34,7 @@ def create_bucket(control: Control, command: CreateBucket, at: At) -> Receipt:
     check_name(command.name, "a bucket's name")
     if "/" in command.name or len(command.profile) > PROFILE_CHARACTERS_MAX:
         raise InvalidArgument("meta.bucket_name", "not a bucket name or profile")
-    _check_at_rest(control, command.at_rest)
+    _check_compression_and_encryption(control, command.at_rest)
     if len(command.sealed_key) > SEALED_KEY_BYTES_MAX:
         raise InvalidArgument("meta.blob_length", "not a sealed key of a bucket")
     require_current_key(control, command.sealed_key)
@@ -93,7 +93,7 @@ def set_bucket_policy(control: Control, command: SetBucketPolicy, at: At) -> Rec
 
 
 def set_bucket_at_rest(control: Control, command: SetBucketAtRest, at: At) -> Receipt:
-    _check_at_rest(control, command.at_rest)
+    _check_compression_and_encryption(control, command.at_rest)
     row = control.tx.row(
         "SELECT state, epoch, compression, encryption, named_key FROM buckets WHERE name = ?", (command.name,)
     )
@@ -112,7 +112,7 @@ def set_bucket_at_rest(control: Control, command: SetBucketAtRest, at: At) -> Re
     return Receipt(index=at.index, stamp=at.stamp, existed=True, count=at.index)
 
 
-def _check_at_rest(control: Control, at_rest: AtRest) -> None:
+def _check_compression_and_encryption(control: Control, at_rest: AtRest) -> None:
     if not 0 <= at_rest.compression <= COMPRESSION_LEVEL_MAX:
         raise InvalidArgument("meta.compression", f"a compression level is between 0 and {COMPRESSION_LEVEL_MAX}")
     if (at_rest.encryption is Encryption.NAMED_KEY) != bool(at_rest.named_key):

@@ -56,7 +56,7 @@ class InitialiseCluster:
 
 @frozen
 class AddNode:
-    """Adds a node, or updates it if its ID and name already exist.
+    """Adds a node, or updates the existing node with the same ID and name.
 
     Refused: AlreadyExists if the name is taken; PermissionDenied meta.node_removed, since a removed node must rejoin
     with a new ID.
@@ -262,11 +262,10 @@ class SetBucketPolicy:
 
 @frozen
 class BeginDeleteBucket:
-    """Marks a bucket as DELETING under a new epoch (Receipt.bucket_epoch). The caller then uses that epoch to block
-    writes in the bucket's shards.
+    """Marks a bucket as DELETING under a new epoch (Receipt.bucket_epoch).
 
-    A bucket that is already DELETING keeps its epoch. Refused: NotFound; Conflict if `epoch` is given and the bucket is
-    not DELETING under it.
+    The caller then uses that epoch to block writes in the bucket's shards. A bucket that is already DELETING keeps its
+    epoch. Refused: NotFound; Conflict if `epoch` is given and the bucket is not DELETING under that epoch.
     """
 
     name: str
@@ -508,7 +507,7 @@ class RewrapBoxes:
 
 @frozen
 class RetireKeys:
-    """Replaces every node's keyring with one that lacks the versions before the current `version`.
+    """Replaces every node's keyring with one that has no key older than `version`, the current key version.
 
     Refused: Conflict meta.keyring_in_use while a secret uses an older version; meta.keyring_changed as for
     RotateKeyring.
@@ -541,10 +540,10 @@ class StageAuthority:
 
 @frozen
 class SwitchAuthority:
-    """Makes the staged CA `name` the signer. The previous signer stays trusted as `old`. It is idempotent.
+    """Makes the staged CA `name` the signer. The previous signer stays trusted under the name `old`.
 
-    `nodes` lists the nodes that trust the new CA, and must include every member. Refused: NotFound; Conflict
-    meta.authority_changed.
+    The command is idempotent. `nodes` lists the nodes that trust the new CA, and must include every member. Refused:
+    NotFound; Conflict meta.authority_changed.
     """
 
     name: str
@@ -652,9 +651,9 @@ ApiTokenCommand = CreateApiToken | RevokeApiToken
 
 @frozen
 class SetRemote:
-    """Adds or updates the address and credentials of a remote S3 server. Running jobs continue with the new keys.
+    """Adds or updates the address and credentials of a remote S3 server. Running jobs use the new credentials.
 
-    Receipt.existed says whether it existed. Refused: Busy if there are too many; Busy meta.keyring_stale;
+    Receipt.existed says whether the remote existed. Refused: Busy if there are too many; Busy meta.keyring_stale;
     InvalidArgument.
     """
 
@@ -672,7 +671,7 @@ class SetRemote:
 
 @frozen
 class RemoveRemote:
-    """Deletes a remote and its keys. Refused: NotFound; Conflict meta.remote_in_use while a live job uses it."""
+    """Deletes a remote and its credentials. Refused: NotFound; Conflict meta.remote_in_use if a live job uses it."""
 
     name: str
 
@@ -755,7 +754,7 @@ class CreateJob:
 
 @frozen
 class LeaseJob:
-    """Leases a job to `node` for `lease_ms` from this entry's timestamp. Receipt.lease_epoch is the lease's epoch.
+    """Leases a job to `node` for `lease_ms` from the log entry's timestamp. Receipt.lease_epoch is the lease epoch.
 
     A lease that has expired, or whose node is DOWN, is taken over. Refused: NotFound; Conflict job.leased if another
     node holds it, or job.not_leasable if the job is paused or finished.

@@ -69,7 +69,7 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
         raise NotFound("objects.no_such_bucket", f"there is no bucket {command.bucket}", bucket=command.bucket)
     if row[0] != BucketState.ACTIVE:
         raise Busy("meta.bucket_sealed", f"bucket {command.bucket} is being deleted")
-    _check_lock(control, command)
+    _check_object_lock_rules(control, command)
     key = (command.bucket, command.kind)
     old = control.tx.row("SELECT document FROM bucket_documents WHERE bucket = ? AND kind = ?", key)
     if (b"" if old is None else old[0]) == command.document:
@@ -93,7 +93,7 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=epoch)
 
 
-def _check_lock(control: Control, command: DocumentCommand) -> None:
+def _check_object_lock_rules(control: Control, command: DocumentCommand) -> None:
     """Checks that object lock is only enabled on a versioned bucket, and that neither is turned off afterward.
 
     Raises Conflict or InvalidArgument.

@@ -20,7 +20,7 @@ class JobState(IntEnum):
     """A node holds the lease. If that node stops responding, another takes over."""
     PAUSED = 2
     CANCELLING = 3
-    """A runner is undoing the job's partial work."""
+    """The job's partial work is being undone."""
     CANCELLED = 4
     DONE = 5
     FAILED = 6

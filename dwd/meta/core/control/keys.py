@@ -58,7 +58,7 @@ _PARTS = {
 
 
 def apply(control: Control, command: KeyCommand, at: At) -> Receipt:
-    """Applies a key command, or raises DwError before the first write."""
+    """Applies a command for named keys or keyring rotation, or raises DwError before the first write."""
     match command:
         case CreateNamedKey():
             return create_named_key(control, command, at)

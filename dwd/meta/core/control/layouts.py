@@ -45,7 +45,7 @@ def apply(control: Control, command: LayoutCommand, at: At) -> Receipt:
 
 def stage_layout(control: Control, command: StageLayout, at: At) -> Receipt:
     _check_size(command.layout)
-    _check_epoch(control, command.epoch)
+    _require_next_epoch(control, command.epoch)
     control.tx.run(
         "INSERT OR REPLACE INTO staged_layout VALUES (1, ?, ?, ?)", (command.epoch, command.layout, at.stamp)
     )
@@ -63,7 +63,7 @@ def drop_staged_layout(control: Control, at: At) -> Receipt:
 def apply_layout(control: Control, command: ApplyLayout, at: At) -> Receipt:
     layout = _read_staged_layout(control, command) if command.staged_hash else command.layout
     _check_size(layout)
-    _check_epoch(control, command.epoch)
+    _require_next_epoch(control, command.epoch)
     row = control.tx.row("SELECT count(*), coalesce(sum(length(layout)), 0) FROM layouts WHERE retired = 0")
     count, total_bytes = (0, 0) if row is None else row
     if count >= LAYOUTS_MAX or total_bytes + len(layout) > LAYOUTS_BYTES_MAX:
@@ -108,7 +108,7 @@ def _check_size(layout: bytes) -> None:
         raise InvalidArgument("meta.layout_length", f"a layout has 1 to {LAYOUT_BYTES_MAX} bytes, not {len(layout)}")
 
 
-def _check_epoch(control: Control, epoch: LayoutEpoch) -> None:
+def _require_next_epoch(control: Control, epoch: LayoutEpoch) -> None:
     row = control.tx.row("SELECT coalesce(max(epoch), 0) FROM layouts")
     newest = 0 if row is None else row[0]
     if epoch != newest + 1:

@@ -177,7 +177,7 @@ def list_operators(reader: Reader) -> OperatorsAnswer:
 
 
 def _require_another_admin(control: Control, old: OperatorRow, at: At) -> None:
-    """Raises SafetyRefused when `old` is the last admin who could still act."""
+    """Raises SafetyRefused if `old` is an admin, and no other admin is enabled with an unexpired certificate."""
     if old.role is not Role.ADMIN:
         return
     others = control.tx.row(
@@ -194,7 +194,7 @@ def _require_another_admin(control: Control, old: OperatorRow, at: At) -> None:
 
 
 def _prune_if_full(control: Control, at: At) -> None:
-    """Deletes operators that are revoked and expired if the table is full. Raises Busy if none can be deleted."""
+    """If the table is full, deletes the operators that are both revoked and expired. Raises Busy if there are none."""
     count = control.tx.row("SELECT count(*) FROM operators") or (0,)
     if count[0] < OPERATORS_MAX:
         return

@@ -129,7 +129,7 @@ class BucketsAnswer:
 
 @frozen
 class ListBuckets(Query[BucketsAnswer]):
-    """Lists buckets in name order, starting after `after`. A non-empty `owner` filters them."""
+    """Lists buckets in name order, starting after `after`. If `owner` is set, lists only that user's buckets."""
 
     owner: str = ""
     after: str = ""

@@ -23,7 +23,7 @@ _TABLES = {Holder.BUCKET: "buckets", Holder.USER: "users"}
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the table, in the control group only."""
+    """Creates the quota table in the control group. Does nothing in other groups."""
     if is_control(tx):
         tx.run(
             "CREATE TABLE quotas (holder INTEGER NOT NULL, name TEXT NOT NULL, bytes INTEGER NOT NULL,"

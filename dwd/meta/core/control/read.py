@@ -278,7 +278,7 @@ def users(reader: Reader, query: queries.ListUsers) -> queries.UsersAnswer:
 _KEY = "SELECT access_key, user, sealed_secret, standing, created FROM access_keys"
 
 
-def _decode_key(row: Row) -> AccessKeyRow:
+def _decode_access_key(row: Row) -> AccessKeyRow:
     return AccessKeyRow(
         access_key=row[0], user=row[1], sealed_secret=row[2], standing=Standing(row[3]), created=Stamp(row[4])
     )
@@ -288,12 +288,12 @@ def access_key(reader: Reader, key: str) -> queries.AccessKeyAnswer:
     row = reader.row(_KEY + " WHERE access_key = ?", (key,))
     if row is None:
         return queries.AccessKeyAnswer(key=None, user=None)
-    return queries.AccessKeyAnswer(key=_decode_key(row), user=user(reader, row[1]))
+    return queries.AccessKeyAnswer(key=_decode_access_key(row), user=user(reader, row[1]))
 
 
 def access_keys(reader: Reader, name: str) -> queries.AccessKeysAnswer:
     rows = reader.rows(_KEY + " WHERE user = ? ORDER BY created, access_key", (name,))
-    return queries.AccessKeysAnswer(keys=tuple(_decode_key(row) for row in rows))
+    return queries.AccessKeysAnswer(keys=tuple(_decode_access_key(row) for row in rows))
 
 
 def read_key_with_attributes(reader: Reader, name: str) -> tuple[queries.AccessKeyAnswer, Attributes, Attributes]:
@@ -304,11 +304,11 @@ def read_key_with_attributes(reader: Reader, name: str) -> tuple[queries.AccessK
 
 def oldest_access_key(reader: Reader) -> AccessKeyRow | None:
     row = reader.row(_KEY + " WHERE standing = ? AND user != ? ORDER BY created LIMIT 1", (Standing.ENABLED, STS_USER))
-    return None if row is None else _decode_key(row)
+    return None if row is None else _decode_access_key(row)
 
 
 def admin_keys(reader: Reader, limit: int) -> tuple[queries.AccessKeyAnswer, ...]:
-    """Returns the enabled keys of enabled administrators, those of the oldest users first."""
+    """Returns the enabled access keys of enabled administrators, those of the oldest users first."""
     rows = reader.rows(
         "SELECT access_key FROM users JOIN access_keys ON user = name WHERE admin AND users.standing = ?1"
         " AND access_keys.standing = ?1 ORDER BY users.created LIMIT ?2",

@@ -46,7 +46,7 @@ CREATE TABLE remotes (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the table, in the control group only."""
+    """Creates the table of remotes in the control group. Does nothing in other groups."""
     if is_control(tx):
         tx.run(_TABLE)
 

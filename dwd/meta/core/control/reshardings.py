@@ -42,7 +42,7 @@ CREATE TABLE reshardings (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the control group's tables; shards have none."""
+    """Creates the resharding tables in the control group. Does nothing in other groups."""
     if has_table(tx, "shard_map"):
         tx.run(_TABLE)
         tx.run("CREATE TABLE last_group (only INTEGER PRIMARY KEY CHECK (only = 1), group_id INTEGER NOT NULL) STRICT")

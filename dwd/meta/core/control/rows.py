@@ -38,7 +38,7 @@ class NodeStanding(IntEnum):
 
     ACTIVE = 0
     DRAINING = 1
-    """Its data and Raft votes are moving to other nodes, and it takes no new ones. Its gateway keeps serving."""
+    """The node's data and voting Raft replicas are moving away, and it gets no new ones. Its gateway keeps serving."""
     DRAINED = 2
     """The node stores nothing that is still needed, and may be removed."""
 
@@ -165,7 +165,7 @@ class LayoutRow:
     """One version of the map from blocks to devices. The control group does not interpret the bytes in `layout`.
 
     A layout is kept as long as any block may refer to it. After that it is marked `retired`, and only the newest
-    retired layouts are kept.
+    retired layout is kept.
     """
 
     epoch: LayoutEpoch
@@ -190,11 +190,11 @@ class BucketRow:
     profile: str
     state: BucketState
     epoch: int
-    """The log index of the bucket's last change that affects shards. Every shard command carries this number."""
+    """The log index of the bucket's last change that affects shards. Writes to the bucket carry this number."""
     created: Stamp
     at_rest: AtRest = PLAIN
     sealed_key: bytes = field(default=b"", repr=False)
-    """The bucket's key, encrypted with the cluster keyring (dwd.net.keys.data_keys)."""
+    """The bucket's encryption key, encrypted with the cluster keyring (dwd.net.keys.data_keys)."""
     tier: Tier = Tier.CLUSTER
     criticality: Criticality = Criticality.NORMAL
     allow_fallback: bool = False
@@ -389,7 +389,7 @@ class ScopeAccess(IntEnum):
 
 @frozen
 class TokenScope:
-    """The keys of one bucket that begin with `prefix`."""
+    """A set of objects that a token may access: those in `bucket` whose keys begin with `prefix`."""
 
     bucket: str
     prefix: str = ""

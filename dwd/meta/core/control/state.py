@@ -17,7 +17,7 @@ BLOB_BYTES_MAX = 512 * 1024
 
 
 class Part(StrEnum):
-    """Parts of the control group that readers cache, each with a version of its own."""
+    """The parts of the control group's data that readers cache. Changes are tracked separately for each part."""
 
     TOPOLOGY = "topology"
     BUCKETS = "buckets"
@@ -40,7 +40,7 @@ class Control:
         self.touched: set[Part] = set()
 
     def flush(self) -> None:
-        """Does nothing, because the control group's commands write at once."""
+        """Does nothing, because the control group's commands do not buffer their writes."""
 
 
 def check_name(name: str, what: str) -> None:

@@ -37,7 +37,7 @@ class _Batch:
     rows: int
     first: Row
     end: Row
-    """The key of the batch's last row. It is empty if the table ends before the batch is full."""
+    """The primary key of the batch's last row. It is empty if the table ends before the batch is full."""
     condition: LiteralString
     bindings: Row
 
@@ -148,7 +148,7 @@ def _join_key_columns(walk: Walk) -> LiteralString:
 
 
 def _encode_cursor(key: Row) -> str:
-    """Encodes a key as a JSON list. A blob becomes a nested list with one hex string."""
+    """Encodes a primary key as a JSON list. A blob becomes a nested list with one hex string."""
     return json.dumps([[part.hex()] if isinstance(part, bytes) else part for part in key], separators=(",", ":"))
 
 

@@ -76,7 +76,7 @@ MigrationCommand = LowerVersion | MigrateRows
 
 @frozen
 class LedgerRow:
-    """A migration that a group has applied, or has begun to."""
+    """A migration that a group has applied, or has started to apply."""
 
     number: int
     name: str
@@ -90,7 +90,7 @@ class LedgerRow:
     rows: int = 0
     """The number of rows backfilled in the current direction."""
     cursor: str = ""
-    """The key of the last row that was processed in the current stage."""
+    """The primary key of the last row that was processed in the current stage."""
 
     def is_done(self, *, backward: bool) -> bool:
         return self.stage is MigrationStage.DONE and self.backward == backward
@@ -111,7 +111,7 @@ class Ledger:
 
 @frozen
 class GetLedger(Query[Ledger]):
-    """Asks for the group's active version and its migrations, in their order."""
+    """Asks for the group's active version and its migration history, ordered by migration number."""
 
 
 @frozen

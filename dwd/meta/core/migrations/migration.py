@@ -57,7 +57,7 @@ class Migration:
     holds: LiteralString = "TRUE"
     """An SQL postcondition that verifies `forward`."""
     rewrites: tuple[LiteralString, ...] = ()
-    """The tables whose rows or columns the `forward` statements change. The group is blocked while they run."""
+    """The tables whose rows or columns the `forward` statements change. Those statements block the group."""
     walk: Walk | None = None
     walk_back: Walk | None = None
     """The reverse backfill, which restores the values that `walk` overwrote.

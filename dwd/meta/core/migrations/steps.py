@@ -32,7 +32,7 @@ BY_CHARACTERS_MAX = 256
 
 
 def upgrade_schema(tx: Tx, migrations: Sequence[Migration], version: int, *, by: str, at: At) -> None:
-    """Upgrades the group to `version`. `migrations` are all that the binary knows.
+    """Upgrades the group to `version`. `migrations` holds every migration that this binary knows.
 
     Raises Conflict UNFINISHED, FAILED or UNVERIFIED.
     """

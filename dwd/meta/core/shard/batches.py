@@ -14,8 +14,8 @@ V = TypeVar("V")
 def split_into_batches(versions: Iterable[V], size_of: Callable[[V], int]) -> Iterator[list[V]]:
     """Splits the versions to delete into batches, so that no command has to release too many blocks.
 
-    The number of blocks is estimated from each version's size, up to INLINE_BLOCKS_MAX. A larger object counts no more
-    than that, because later commands release its blocks in the background.
+    The number of blocks is estimated from each version's size, and capped at INLINE_BLOCKS_MAX. The blocks of a larger
+    object are released in the background by later commands.
     """
     batch: list[V] = []
     weight = 0

@@ -54,7 +54,7 @@ def decode_stored_block(row: Row) -> StoredBlock:
 
 
 def decode_unowned_block(row: Row) -> StoredBlock:
-    """Decodes a row of COLUMNS, which has no owner or wanted profile."""
+    """Decodes a row of COLUMNS, which has no owner or target profile."""
     block, profile, length, crc32c, epoch, handoffs, missing, plain, packing = row[:9]
     return StoredBlock(
         block=BlockId(block),
@@ -111,7 +111,7 @@ def check_new(shard: Shard, blocks: Sequence[StoredBlock], at: At) -> None:
 
 
 def _reject_retiring_layout(shard: Shard, epoch: LayoutEpoch) -> None:
-    """Raises Conflict if the layout (placement table) is being retired, because the block could not be found later."""
+    """Raises Conflict if the layout (placement table) is being retired. Blocks placed by it would become unreadable."""
     fence = shard.oldest_allowed_layout()
     if epoch < fence:
         raise Conflict("meta.layout_fenced", f"layout {epoch} is retiring; store it anew", fence=fence)  # stored text
@@ -242,7 +242,7 @@ def _find_owned_block(shard: Shard, block: BlockId) -> Row | None:
 
 def replace_block(shard: Shard, command: ReplaceBlock, at: At) -> Receipt:
     old, new = command.old, command.new
-    if _get_identity(old)[1:] != _get_identity(new)[1:] or old.block == new.block:
+    if _get_id_and_content_fields(old)[1:] != _get_id_and_content_fields(new)[1:] or old.block == new.block:
         raise InvalidArgument("meta.block_identity", "a block is replaced by the same bytes under another id")
     row = _find_owned_block(shard, old.block)
     if row is None:
@@ -267,7 +267,7 @@ def update_block(shard: Shard, command: UpdateBlock, at: At) -> Receipt:
     old, new = command.old, command.new
     validate_block_fields(new)
     _check_fragment_age(command.made, at)
-    if _get_identity(old) != _get_identity(new):
+    if _get_id_and_content_fields(old) != _get_id_and_content_fields(new):
         raise InvalidArgument("meta.block_identity", "repair changes where a block is, never what it is")
     row = _find_owned_block(shard, old.block)
     if row is None:
@@ -312,7 +312,7 @@ def update_blocks(shard: Shard, command: UpdateBlocks, at: At) -> Receipt:
     return Receipt(index=at.index, stamp=at.stamp, count=applied)
 
 
-def _get_identity(stored: StoredBlock) -> tuple[object, ...]:
+def _get_id_and_content_fields(stored: StoredBlock) -> tuple[object, ...]:
     return stored.block, stored.length, stored.crc32c, stored.plain, stored.packing
 
 

@@ -105,7 +105,7 @@ class PutObject:
     era: int = 0
     member: BundleMember | None = None
     bundle_key: str = ""
-    """The owner key recorded in the fragments of a bundle, a block that several small objects share.
+    """The object key recorded as the owner in the fragments of a bundle, a block that several small objects share.
 
     It applies if `member` is set, in which case `blocks` holds only that bundle. Such a put can fail with Conflict
     meta.bundle_closed.
@@ -192,7 +192,7 @@ class CopyInsideShard:
     checksum: str | None = None
     precondition: Precondition = Precondition()
     sealing: bytes = field(default=b"", repr=False)
-    """The source's key envelope, rewrapped for this key."""
+    """The source's encryption key envelope, rewrapped for the destination's object key."""
     source_sealing: bytes = field(default=b"", repr=False)
     """The source's encryption key envelope, as the proposer read it.
 
@@ -226,7 +226,7 @@ class CreateUpload:
     checksum: str = ""
     """The kind of checksum that the client requested. It is opaque here."""
     sealing: bytes = field(default=b"", repr=False)
-    """The key envelope of the resulting object."""
+    """The encryption key envelope of the resulting object."""
 
 
 @frozen
@@ -247,7 +247,7 @@ class PutPart:
     staged: int
     blocks: tuple[StoredBlock, ...] = ()
     salt: bytes = b""
-    """The salt for deriving the part's key from the upload's key. It is opaque, and at most SALT_BYTES_MAX long."""
+    """The salt for deriving the part's encryption key from the upload's. It is opaque, at most SALT_BYTES_MAX long."""
     storage_class: str = ""
     """The storage class of `blocks`. Empty means the standard class."""
 
@@ -421,8 +421,8 @@ REPLACES_VERSION = 19
 class DeleteVersion:
     """Permanently deletes a version. If it was the latest, the previous one takes its place.
 
-    The receipt says whether it `existed`, has its ID in `count`, and sets `more` for a delete marker. Fails with
-    PermissionDenied objects.locked, unless `bypass` overrides governance mode.
+    The receipt says whether the version `existed`, has its ID in `count`, and sets `more` for a delete marker. Fails
+    with PermissionDenied objects.locked, unless `bypass` overrides governance mode.
     """
 
     bucket: str
@@ -535,7 +535,7 @@ class SharePart:
     source_key: str
     source_version: int
     source_seen: LogIndex
-    """The source's ObjectRow.changed, as the proposer read it."""
+    """The log index of the source's last change (ObjectRow.changed), as the proposer read it."""
     offset: int
 
 
@@ -591,8 +591,8 @@ class ExpireVersions:
     """Expires up to EXPIRED_MAX versions. Receipt.count is the number expired.
 
     A current version expires like a client's delete: with versioning, it gets a delete marker. Noncurrent versions and
-    lone delete markers are deleted permanently. A version stays if it has changed, is locked, or has fewer newer
-    versions than before.
+    lone delete markers are deleted permanently. A version stays if it has changed or is locked. It also stays if the
+    number of newer versions has dropped below `Expired.newer`.
     """
 
     bucket: str
@@ -831,7 +831,7 @@ KeyedCommand = (
     | SharedKeyedCommand
     | StrongKeyedCommand
 )
-"""Commands that the router sends to the owner of their (bucket, key)."""
+"""Commands that the router sends to the shard that owns their (bucket, key)."""
 ShardCommand = (
     KeyedCommand
     | ExpireAbandoned

@@ -44,7 +44,7 @@ def record_completion(shard: Shard, row: CompletedRow) -> None:
 
 
 def find(reader: Reader, query: FindCompleted) -> CompletedAnswer:
-    """Looks up a completed upload. The result holds None if it was never completed, or has expired."""
+    """Looks up a completed upload. The result holds None if the upload never completed, or its record expired."""
     if not versions.supports_versioning(reader):
         return CompletedAnswer(completed=None)
     row = reader.row(

@@ -25,7 +25,7 @@ def schedule_retry(tx: Tx, bucket: str, key: bytes, version: int, at: At) -> Non
     It does nothing unless some deleted version still references its blocks.
     """
     held = "SELECT 1 FROM history INDEXED BY history_inline WHERE bucket IS NULL AND inline_id IS NULL LIMIT 1"
-    if has_version(tx, VERSION) and (tx.row(held) or _is_releasing(tx)):
+    if has_version(tx, VERSION) and (tx.row(held) or _has_pending_manifest_deletion(tx)):
         tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, version, -at.stamp))
 
 
@@ -36,9 +36,9 @@ def read_due_threshold(reader: Reader) -> int:
     """
     if not has_version(reader, VERSION):
         return -INTEGER_MAX
-    return 0 if _is_releasing(reader) else -int((reader.row(_OLDEST) or (0,))[0] or INTEGER_MAX)
+    return 0 if _has_pending_manifest_deletion(reader) else -int((reader.row(_OLDEST) or (0,))[0] or INTEGER_MAX)
 
 
-def _is_releasing(reader: Reader) -> bool:
+def _has_pending_manifest_deletion(reader: Reader) -> bool:
     """Returns whether a manifest (the part list of a large object) is queued for deletion and not yet freed."""
     return reader.row("SELECT 1 FROM drains WHERE kind = ? LIMIT 1", (DrainKind.MANIFEST,)) is not None

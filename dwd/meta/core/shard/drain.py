@@ -40,7 +40,7 @@ class DrainKind(IntEnum):
     CLAIM = 5
     """Removes a manifest or upload that a shard split gave to the other (sibling) shard.
 
-    Its blocks are first marked as used by the sibling, and then its rows are deleted.
+    The blocks of the manifest or upload are first marked as used by the sibling. Then its rows are deleted.
     """
 
 

@@ -30,7 +30,7 @@ def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
 
 
 def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -> bool:
-    """Expires one version if it still qualifies, and returns whether it did."""
+    """Expires one version if it still qualifies, and returns whether the version was expired."""
     bucket, key = command.bucket, candidate.key.encode()
     version = versions.find(shard.tx, bucket, key, candidate.version)
     if (

@@ -43,7 +43,7 @@ def check(shard: Shard, fence: Fence) -> None:
 
 
 def store_fence(shard: Shard, fence: Fence) -> None:
-    """Stores the fence. Call `check` first."""
+    """Stores the job's fencing token, unless a newer one is stored. Call `check` first."""
     shard.tx.run(
         "INSERT INTO fences VALUES (?1, ?2) ON CONFLICT DO UPDATE SET epoch = ?2 WHERE epoch < ?2",
         (fence.job, fence.epoch),

@@ -53,7 +53,10 @@ def find_temporary_list(shard: Shard, target: int, bucket: str, key: bytes) -> S
 
 
 def find_or_start_list(shard: Shard, target: int, bucket: str, key: bytes) -> Staged:
-    """Returns the leased list, or a new empty one if the ID is unused. Raises NotFound like `find_temporary_list`."""
+    """Returns the temporary block list with the ID `target`, or a new empty one if that ID is unused.
+
+    Raises NotFound like `find_temporary_list`.
+    """
     check_id(target)
     if shard.tx.row("SELECT 1 FROM lists WHERE list = ?", (target,)) is None:
         return Staged(list=target, bucket=bucket, key=key, blocks=0, length=0, new=True)

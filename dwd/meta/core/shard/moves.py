@@ -41,7 +41,9 @@ def _transition_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt
 def change_storage_class(
     shard: Shard, bucket: str, one: Moved, storage_class: str, at: At, *, shared: bool = False, again: bool = False
 ) -> bool:
-    """Updates a version's headers and the storage class of its blocks. Returns False if the version has changed.
+    """Updates a version's headers and the storage class of its blocks. Returns whether it did so.
+
+    It skips a delete marker, and a version that was changed or deleted since it was read.
 
     Blocks that other objects also reference are changed only if `shared` is set. `again` means that this call is
     already a retry, so no further retry is scheduled.
@@ -59,8 +61,8 @@ def change_storage_class(
 def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
     """Sets the storage class of an object's blocks, and returns whether all of them are known to have that class.
 
-    It returns False for a large object that has a manifest (a list of parts). Such an object's change is at most queued
-    for later commands.
+    It returns False for a large object that has a manifest (a list of parts). The change is then queued for later
+    commands. It is skipped instead if the manifest has other references and `shared` is not set.
     """
     if content.blocks is not None:
         return references.set_storage_class(

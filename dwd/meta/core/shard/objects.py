@@ -47,7 +47,7 @@ class Present:
 
 @frozen
 class NewObject:
-    """The row to be written. One of `inline`, `blocks` and `manifest` says where the bytes are."""
+    """An object row to be written. One of `inline`, `blocks` and `manifest` says where the bytes are."""
 
     size: int
     etag: str

@@ -76,7 +76,7 @@ class Purge:
             and pact.state is not PactState.OPENING
             and settings.is_stored_in(self.peer)
         ):
-            await self._with_voter(pact).withdraw_unvoted(pact)
+            await self._with_voting_peer(pact).withdraw_unvoted(pact)
         if not (settings.is_stored_in(self.own) and settings.is_full_replica(self.peer)):
             return
         try:
@@ -100,7 +100,7 @@ class Purge:
             return
         await trees.nodes(name, self.identity)  # raises until every version has its entry
         async for page in trees.iter_entry_pages(self.peer, name, self.identity):
-            if copies := await self._find_unvoted(page):
+            if copies := await self._find_writes_that_bypassed_vote(page):
                 if any(copy.lost_to for copy in copies):
                     text = (
                         f"Writes and deletions made on outdated disks in the strong bucket {name} were "
@@ -116,7 +116,7 @@ class Purge:
         query = GetPactMarks(bucket=pact.bucket, era=pact.era)
         return (await self.meta.read_key(pact.bucket, "", query, deadline=self._new_deadline())).founded > 0
 
-    def _with_voter(self, pact: Pact) -> Purge:
+    def _with_voting_peer(self, pact: Pact) -> Purge:
         """Returns a copy of this purge whose peer is one of the strong bucket's voting regions.
 
         A peer that joined the bucket later may lack objects. Voters that are fenced (closed by a forced failover) are
@@ -132,12 +132,12 @@ class Purge:
             self, peer=max(unfenced, key=lambda peer: peer.takes_writes, default=self.peer), heard=Watermark()
         )
 
-    async def _find_unvoted(self, page: Sequence[Sighting]) -> list[Copy]:
+    async def _find_writes_that_bypassed_vote(self, page: Sequence[Sighting]) -> list[Copy]:
         """Returns this region's unreplicated writes in the page that the peer has not seen.
 
         Such writes must have bypassed the Paxos vote. They cannot date from before the bucket became strongly
-        consistent, because the peer received all writes from that time. The peer either still knows such a write, or
-        has deleted it and collected its tombstone.
+        consistent, because the peer received all writes from that time. The peer either still knows such an earlier
+        write, or has deleted it and collected its tombstone.
         """
         lowest = lowest_dot(self.own.number)
         own = (
@@ -207,8 +207,8 @@ class Purge:
 
         A conflict record keeps a version that another write displaced. `overruled` holds the local versions that the
         peer has since replaced with a conflict resolution, each with that resolution's write ID. The peer cannot have
-        closed the version's record before that write. The ID thus shows whether it may have collected the record's
-        tombstone.
+        closed the version's record before the resolution. So that ID shows whether the peer may already have
+        garbage-collected the record's tombstone.
         """
         local = await find_entries(
             self.meta, self.row.name, (entry.slot for entry in overruled), deadline=self._new_deadline()

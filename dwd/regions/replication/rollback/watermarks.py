@@ -7,7 +7,7 @@ Invariant: a region increments its counter only after checking that the peer has
 disks cannot count past the peer's value and hide the rollback.
 Invariant: only one copy of a region runs at a time. A write made during a watermark's uptimes was therefore made on the
 disks that produced that watermark, not on another copy. So if the watermark says that the peer had acknowledged all
-writes up to that time, this includes that write.
+writes up to the time of such a write, the peer had acknowledged that write too.
 """
 
 from __future__ import annotations
@@ -61,7 +61,8 @@ class Uptime:
 class Watermark:
     """A counter that a region sends to a peer, so that the peer can later prove a rollback of the region's disks.
 
-    `uptimes` holds the most recent periods in which the region ran, oldest first.
+    `uptimes` holds the most recent periods in which the region ran, oldest first. The peer had acknowledged all changes
+    up to the timestamp `delivered`.
     """
 
     number: int = 0
@@ -161,7 +162,7 @@ class Watermarks:
         }
 
     async def require_purged(self, peer: Region, *, deadline: float) -> None:
-        """Raises Unavailable geo.old_disks while this region may hold what others have deleted."""
+        """Raises Unavailable geo.old_disks while this region may hold versions that its peers have deleted."""
         if peer.number not in self._checked and not peer.witness and self.find_peers_ahead().get(peer) != Behind():
             await self.check(peer, deadline=deadline)  # also after a failover of the peer has ended the purge early
         self._raise_if_behind(lambda state: not state.purged)
@@ -180,7 +181,7 @@ class Watermarks:
         If they are stale, it keeps raising until this region has removed the versions that its peers had deleted.
         """
         if self._is_unconfirmed():
-            await self._check_all()
+            await self._check_disks_with_all_peers()
         if self._is_unconfirmed():
             raise Unavailable("federation.unreachable", "no other region has responded since this node started")
         self._raise_if_behind(lambda state: not state.purged)
@@ -219,12 +220,12 @@ class Watermarks:
                 await asyncio.sleep(RETRY_SECONDS)
             else:
                 await self.record_stop_time()
-                await self._check_all()
+                await self._check_disks_with_all_peers()
                 done.set()
         self._started_alone = True
         while self._is_unconfirmed():
             await asyncio.sleep(CONFIRM_SECONDS)
-            await self._check_all()
+            await self._check_disks_with_all_peers()
         self._started_alone = False
 
     async def check(self, peer: Region, *, deadline: float) -> WatermarkAnswer | None:
@@ -305,7 +306,7 @@ class Watermarks:
         await self._meta.control(event, deadline=self._new_deadline())
         await self._behind.remove(peer.cluster)
 
-    async def _check_all(self) -> None:
+    async def _check_disks_with_all_peers(self) -> None:
         async def check(peer: Region) -> None:
             with suppress(DwError):
                 await self.check(peer, deadline=self._clock.monotonic() + ASK_SECONDS)

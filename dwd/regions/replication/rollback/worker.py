@@ -42,7 +42,10 @@ _log = structlog.get_logger("dwd.geo")
 
 @dataclass(slots=True, kw_only=True)
 class _PeerState:
-    """This leader's progress with one peer. `accounts` and `positions` are the values at the last check."""
+    """This leader's progress with one peer.
+
+    `accounts` is the revision of the shared accounts, and `positions` holds each shard's change counter, as last read.
+    """
 
     accounts: int = -1
     positions: tuple[int, ...] = ()
@@ -115,7 +118,7 @@ class RollbackWatch:
     async def _send_watermark(self, peer: Region, state: _PeerState) -> None:
         """Sends the peer a new watermark (progress counter) if users, keys, buckets or objects have changed.
 
-        If objects have changed but the peer does not answer, it still stores the period for which this region has been
+        If objects have changed but the peer does not answer, this region still stores the period for which it has been
         running.
         """
         accounts, written = self._meta.view.revision({Part.ACCOUNTS}), False

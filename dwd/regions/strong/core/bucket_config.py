@@ -65,7 +65,7 @@ def advance_config(charter: FederationConfig, *, pact: Pact) -> FederationConfig
 
 
 def voters(charter: FederationConfig, pact: Pact) -> list[Region]:
-    """Returns the voters that were not removed."""
+    """Returns the bucket's voting regions that are still members of the federation."""
     return [region for region in charter.members() if region.number in pact.voters]
 
 

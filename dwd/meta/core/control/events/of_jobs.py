@@ -22,7 +22,7 @@ from dwd.meta.core.tx import Reader
 
 DECISIONS = ("autopilot.decided", "shard.decided")
 DECISION_MS = 60_000
-"""How long after an automatic decision a job can start and still count as caused by it.
+"""An automatic decision is recorded as a job's cause if the job starts within this time of the decision.
 
 The job and the decision must concern the same resource.
 """

@@ -146,7 +146,7 @@ def _describe_device(reader: Reader, device: DeviceId, node: NodeId) -> tuple[st
 
 
 def absence_events(reader: Reader, command: SetSetting) -> Iterator[RecordEvent]:
-    """Yields the events for a setting that fails a node over, or makes it give up its leaderships.
+    """Yields the events for a setting that fails a node over, or makes the node stop leading Raft groups.
 
     A failover causes an event when it is set and when it is removed, but not when it is updated. Maintenance events are
     recorded elsewhere.

@@ -9,7 +9,7 @@ Invariants:
 * A cause comes before its effect.
 * An event's `rows_before` counts the rows that all earlier events added to both tables. In the oldest event, the column
   instead counts all rows deleted so far, including those of newer events that were deleted early. Subtracting that
-  from all rows ever added gives the number of stored rows, which ROWS_MAX limits.
+  count from all rows ever added gives the number of stored rows, which ROWS_MAX limits.
 * Old events are deleted only when a new one is written, so an idle cluster writes nothing.
 
 Hazard: one log timestamp far in the future would make every event look expired. So ages are measured with `elapsed_ms`,
@@ -112,7 +112,7 @@ def is_subject(subject: str) -> bool:
 
 
 def find_by_key(reader: Reader, key: str) -> int:
-    """Returns the number of the event with this key, or 0."""
+    """Returns the number of the event with this idempotency key, or 0."""
     row = reader.row("SELECT event FROM events WHERE key = ?", (_hash_key(key),)) if key else None
     return 0 if row is None else int(row[0])
 

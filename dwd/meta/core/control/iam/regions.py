@@ -73,7 +73,7 @@ def replicate_entity(control: Control, kind: Entity, name: str, at: At, only: It
 
 
 def start_replication(control: Control, at: At) -> None:
-    """Records the existing IAM entities for replication when a cluster becomes a region. Skips users and keys."""
+    """Starts replicating the IAM entities, except users and access keys, when a cluster becomes a region."""
     for kind in _PREFIXES:
         for name in table.list_names(control.tx, kind):
             replicate_entity(control, kind, name, at)

@@ -71,13 +71,13 @@ def read_attributes(reader: Reader, kind: Entity, name: str) -> dict[str, str]:
 
 
 def list_names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[str]:
-    """Returns the entities of a kind that have the attribute."""
+    """Returns the names of the entities of one kind that have the attribute."""
     statement = "SELECT name FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
     return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_supported(reader) else []
 
 
 def describe_entities(reader: Reader) -> list[str]:
-    """Returns the kind and name of everything that has attributes."""
+    """Returns the kind and name of every entity that has attributes."""
     rows = reader.rows("SELECT DISTINCT kind, name FROM iam ORDER BY 1, 2") if is_supported(reader) else ()
     return [f"{Entity(kind).label} {name}" for kind, name in rows]
 

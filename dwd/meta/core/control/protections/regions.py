@@ -189,12 +189,12 @@ def _diff_notes(
     """Returns the changes to the account's notes that turn `before` into `after`. A value of None removes a note.
 
     A bucket's copy of a cluster-wide hold gets no note, so that the copy ends with the original. A new hold or
-    retention rewrites the notes for the labels of its data class. Otherwise a concurrent label removal could leave it
-    protecting no objects.
+    retention rewrites the notes for the labels of its data class. Otherwise a concurrent label removal could leave the
+    hold or retention protecting no objects.
     """
     cluster = UNCLASSIFIED if name == ALL_BUCKETS else stored.read_cluster_wide(reader)
     old, new, noted = split_classification(before), split_classification(after), {note.name for note in notes.kept}
-    earlier = split_classification(_merge_readable(_find_unapplied_documents(reader, name)))
+    earlier = split_classification(_merge_readable_documents(_find_unapplied_documents(reader, name)))
     copies = split_classification(Classification(holds=cluster.holds))
     changes: dict[str, str | None] = dict.fromkeys(sorted((old.keys() - new.keys()) & noted))
     newly_protected = {hold.data_class for hold in after.holds if hold not in before.holds}
@@ -221,7 +221,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
     """Computes the classification of `name` from its accounts and the cluster-wide protections."""
     notes = read_protection_account(reader, name).notes
     noted = (note.value.encode() for note in notes.kept if note.name.startswith((LABEL, RETENTION, HOLD)))
-    own = _merge_readable((*noted, *_find_unapplied_documents(reader, name)))
+    own = _merge_readable_documents((*noted, *_find_unapplied_documents(reader, name)))
     cluster, classes = stored.read_cluster_wide(reader), own.possible_classes()
     retentions = tuple(
         retention
@@ -234,7 +234,7 @@ def _compute_classification(reader: Reader, name: str) -> Classification:
 
 
 def _find_unapplied_documents(reader: Reader, name: str) -> Iterator[bytes]:
-    """Yields the whole classification documents that must still be applied from the bucket's own account.
+    """Yields the classification documents in the bucket's own account that must still be applied.
 
     A document is skipped once its protections have also arrived as individual notes in the protection account.
     """
@@ -247,12 +247,15 @@ def _find_unapplied_documents(reader: Reader, name: str) -> Iterator[bytes]:
             yield note.value.encode(DOCUMENT_ENCODING)
 
 
-def _merge_readable(documents: Iterable[bytes]) -> Classification:
+def _merge_readable_documents(documents: Iterable[bytes]) -> Classification:
     return merge_classifications(*filter(None, map(stored.try_decode, documents)))
 
 
 def _find_bucket_account(reader: Reader, name: str) -> Account:
-    """Returns the bucket's own account. Its identity is 0 if the bucket does not exist or is not replicated."""
+    """Returns the account that replicates the bucket itself, not its protections.
+
+    The account's `identity` is 0 if the bucket does not exist or is not replicated.
+    """
     identity = accounts.identity_of(reader, name)
     return accounts.find(reader, AccountKind.BUCKET, name, identity)
 

@@ -57,7 +57,7 @@ def read(reader: Reader, name: str) -> Classification | None:
 
 
 def read_cluster_wide(reader: Reader) -> Classification:
-    """Returns the retentions and holds for all buckets."""
+    """Returns the cluster-wide retention periods and legal holds."""
     return try_decode(_read_record(reader, ALL_BUCKETS)) or UNCLASSIFIED
 
 

@@ -14,7 +14,7 @@ ABSENT = 0
 
 @frozen
 class RecordRow:
-    """One record. Its revision is the log index of its last change; `sealed` is its secret, if it has one."""
+    """One record. Its revision is the log index of its last change; `sealed` is its encrypted secret, if any."""
 
     path: str
     revision: int

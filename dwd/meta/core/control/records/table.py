@@ -37,7 +37,7 @@ CREATE TABLE records (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the control group's table; shards have none."""
+    """Creates the record table in the control group. Does nothing in other groups."""
     if has_table(tx, "jobs"):
         tx.run(_TABLE)
 
@@ -48,7 +48,7 @@ def is_supported(reader: Reader) -> bool:
 
 def set_record(control: Control, command: SetRecord, at: At) -> Receipt:
     """Stores or deletes one record. Any DwError is raised before the first write."""
-    (existed,) = _set_all(control, (command,), at)
+    (existed,) = _apply_record_changes(control, (command,), at)
     return Receipt(index=at.index, stamp=at.stamp, existed=existed)
 
 
@@ -58,7 +58,7 @@ def set_records(control: Control, command: SetRecords, at: At) -> Receipt:
         raise InvalidArgument("meta.record_twice", "one command changes a record once")
     for event in command.events:
         events.validate_event(event)
-    _ = _set_all(control, command.records, at)
+    _ = _apply_record_changes(control, command.records, at)
     for event in command.events:
         _ = record_event(control, event, at, None)
     return Receipt(index=at.index, stamp=at.stamp)
@@ -80,7 +80,7 @@ def list_records(reader: Reader, query: ListRecords) -> RecordsAnswer:
     return RecordsAnswer(records=tuple(records), more=False)
 
 
-def _set_all(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
+def _apply_record_changes(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
     """Validates all changes, then applies them. Returns for each whether its record existed."""
     tx, before = control.tx, [_validate_change(control, change) for change in changes]
     added = sum(bool(change.body) - (sealed is not None) for change, sealed in zip(changes, before, strict=True))

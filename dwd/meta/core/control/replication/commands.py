@@ -33,7 +33,7 @@ class LearnCharter:
     replaces: int = 0
     """The revision that must currently be stored for the command to apply, or 0 for no such condition.
 
-    If it is nonzero, the new config may belong to a different federation.
+    If this field is nonzero, the new config may belong to a different federation.
     """
 
 
@@ -115,8 +115,8 @@ class ReviveBucket:
 class MergeBuckets:
     """Merges two buckets that have the same name.
 
-    `identity` identifies the bucket that ends. `into` identifies the surviving bucket, which keeps its owner and
-    settings.
+    `identity` identifies the bucket that is merged into the other. `into` identifies the surviving bucket, which keeps
+    its owner and settings.
 
     Fails with Conflict geo.no_clash.
     """

@@ -36,7 +36,7 @@ def start_replication(control: Control, own: RegionId, at: At) -> None:
     control.tx.run("INSERT INTO account_sums VALUES (1, ?, 0, x'')", (own,))
     for statement, record_creation in (
         ("SELECT name FROM users ORDER BY 1", _record_new_user),
-        ("SELECT access_key FROM access_keys ORDER BY 1", _record_new_key),
+        ("SELECT access_key FROM access_keys ORDER BY 1", _record_new_access_key),
         ("SELECT name FROM buckets ORDER BY 1", _record_new_bucket),
     ):
         for (name,) in list(control.tx.rows(statement)):
@@ -77,11 +77,11 @@ def record_local_change(control: Control, command: commands.ControlCommand, at: 
                 control,
                 AccountKind.USER,
                 command.name,
-                {BORN: None, **_encode_state(control, Entity.USER, command.name)},
+                {BORN: None, **_encode_attributes_and_status(control, Entity.USER, command.name)},
                 at,
             )
         case commands.CreateAccessKey():
-            _record_new_key(control, command.access_key, at)
+            _record_new_access_key(control, command.access_key, at)
         case commands.SetAccessKeyState():
             changes = _encode_status(control, Entity.KEY, command.access_key, command.standing)
             _edit_account(control, AccountKind.KEY, command.access_key, changes, at)
@@ -90,7 +90,7 @@ def record_local_change(control: Control, command: commands.ControlCommand, at: 
                 control,
                 AccountKind.KEY,
                 command.access_key,
-                {USER: None, **_encode_state(control, Entity.KEY, command.access_key)},
+                {USER: None, **_encode_attributes_and_status(control, Entity.KEY, command.access_key)},
                 at,
             )
         case commands.CreateBucket():
@@ -99,7 +99,7 @@ def record_local_change(control: Control, command: commands.ControlCommand, at: 
             _edit_account(
                 control, AccountKind.BUCKET, command.name, {AT_REST: _encode_at_rest(control, command.name)}, at
             )
-        case SetBucketDocument() if _is_replicated_whole(control, command):
+        case SetBucketDocument() if _is_replicated_as_document(control, command):
             _edit_account(
                 control, AccountKind.BUCKET, command.bucket, _encode_document(command.kind, command.document), at
             )
@@ -120,7 +120,7 @@ def _record_named_key_change(control: Control, command: commands.ControlCommand,
                 named_keys.reconcile(control, change.name, at)
 
 
-def _is_replicated_whole(control: Control, command: SetBucketDocument) -> bool:
+def _is_replicated_as_document(control: Control, command: SetBucketDocument) -> bool:
     if command.kind == CLASSIFICATION and protections.is_replicated(control.tx):
         return try_decode(command.document) is None
     return command.kind not in REGIONAL_DOCUMENTS
@@ -132,12 +132,16 @@ def _record_new_user(control: Control, name: str, at: At) -> None:
         control,
         AccountKind.USER,
         name,
-        {BORN: ADMIN if admin else USER, accounts.QUOTA: None, **_encode_state(control, Entity.USER, name, standing)},
+        {
+            BORN: ADMIN if admin else USER,
+            accounts.QUOTA: None,
+            **_encode_attributes_and_status(control, Entity.USER, name, standing),
+        },
         at,
     )
 
 
-def _record_new_key(control: Control, name: str, at: At) -> None:
+def _record_new_access_key(control: Control, name: str, at: At) -> None:
     ((user, standing),) = control.tx.rows("SELECT user, standing FROM access_keys WHERE access_key = ?", (name,))
     if not accounts.find(control.tx, AccountKind.USER, user).notes.values(BORN):
         _record_new_user(control, user, at)  # a deleted user, whose row remains because it owns buckets
@@ -146,7 +150,7 @@ def _record_new_key(control: Control, name: str, at: At) -> None:
         control,
         AccountKind.KEY,
         name,
-        {USER: f"{birth} {user}", **_encode_state(control, Entity.KEY, name, standing)},
+        {USER: f"{birth} {user}", **_encode_attributes_and_status(control, Entity.KEY, name, standing)},
         at,
     )
 
@@ -180,7 +184,9 @@ def _encode_status(control: Control, kind: Entity, name: str, standing: int) -> 
     return iam.disabled_field(control.tx, kind, name, disabled=standing != Standing.ENABLED)
 
 
-def _encode_state(control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED) -> Changes:
+def _encode_attributes_and_status(
+    control: Control, kind: Entity, name: str, standing: int = Standing.ENABLED
+) -> Changes:
     """Returns the account entries for the attributes and status of a just-created or just-deleted user or key."""
     attributes = iam.build_field_changes(control.tx, kind, name) if iam_table.is_supported(control.tx) else {}
     return attributes | _encode_status(control, kind, name, standing)

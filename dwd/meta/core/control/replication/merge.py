@@ -115,7 +115,7 @@ def _update_user_row(control: Control, old: Account, user: Account, at: At) -> N
 def _resolve_key_conflict(control: Control, old: Account, new: Account, command: MergeAccount) -> bytes:
     """Returns the secret that came with the command, or empty bytes if the received access key lost a conflict.
 
-    Two regions can import the same key ID at once. The later key replaces the other, with its secret and its user.
+    Two regions can import the same key ID at once. The later import wins, and determines the secret and the user.
     """
     if not iam_table.is_supported(control.tx):
         return command.box

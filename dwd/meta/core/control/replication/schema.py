@@ -49,7 +49,7 @@ CREATE TABLE accounts (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the control group's tables; shards have none."""
+    """Creates the federation tables in the control group. Does nothing in other groups."""
     if has_table(tx, "users"):
         for statement in _STATEMENTS:
             tx.run(statement)

@@ -9,7 +9,7 @@ from dwd.meta.core.query import Query
 
 @frozen
 class SettingEdit:
-    """A new value for a key. An empty value removes the key."""
+    """A new value for the setting named `key`. An empty value removes the setting."""
 
     key: str
     value: str

@@ -44,7 +44,7 @@ CREATE TABLE setting_changes (
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the control group's table; shards have none."""
+    """Creates the settings history table in the control group. Does nothing in other groups."""
     if has_table(tx, "settings"):
         tx.run(_TABLE)
 
@@ -70,7 +70,7 @@ def change_settings(control: Control, command: ChangeSettings, at: At) -> Receip
 
 
 def write_version(control: Control, command: ChangeSettings, at: At) -> int:
-    """Applies the edits without validation, and returns the resulting version."""
+    """Applies the edits without validation, and returns the resulting settings version."""
     tx, wanted, version = control.tx, {edit.key: edit.value for edit in command.edits}, _read_newest_version(control.tx)
     changes = [(key, before, after) for key, after in wanted.items() if (before := read_setting(tx, key)) != after]
     if not changes:
@@ -122,7 +122,7 @@ def read_setting(reader: Reader, key: str) -> str:
 
 
 def store_text(control: Control, key: str, text: str, at: At) -> None:
-    """Stores a setting's value. An empty value removes the key."""
+    """Stores a setting's value. An empty value removes the setting."""
     if text:
         control.tx.run("INSERT OR REPLACE INTO settings VALUES (?, ?, ?)", (key, text, at.stamp))
     else:

@@ -133,7 +133,7 @@ class TallyRowsAnswer:
 class ListTallies(Query[TallyRowsAnswer]):
     """Asks for the quarter-hour counts of one series, and for the main causes of its bad events.
 
-    The limit `causes` applies separately to nodes, buckets and error codes.
+    `causes` is the maximum number of causes returned. It applies separately to nodes, buckets and error codes.
     """
 
     series: str

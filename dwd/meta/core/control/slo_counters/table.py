@@ -44,7 +44,7 @@ QUARTERS_MAX = 65 * 96
 CAUSES_MAX = 2_000
 """The maximum number of causes stored per series. The causes with the smallest counts are dropped first.
 
-The two limits above also apply per series.
+MINUTES_KEPT_SECONDS and QUARTERS_MAX also apply per series.
 """
 SERIES_MAX = 64
 STREAMS_MAX = 10_000
@@ -100,7 +100,7 @@ GROUP BY name ORDER BY 2 DESC, name LIMIT ?
 
 
 def upgrade(tx: Tx) -> None:
-    """Creates the control group's tables; shards have none."""
+    """Creates the SLO counter tables in the control group. Does nothing in other groups."""
     if has_table(tx, "jobs"):
         for table in _TABLES:
             tx.run(table)
@@ -176,7 +176,7 @@ def _merge_bitmaps(stored: bytes, more: int) -> tuple[bytes, int]:
 
 
 def _record_causes(tx: Tx, cell: TallyCell, newly_bad: int) -> None:
-    """Adds the cell's bad counts by node, bucket and error code to the totals of its quarter hour.
+    """Adds one minute's bad counts by node, bucket and error code to the totals of its quarter hour.
 
     Each count is capped at `newly_bad`, because another node may have reported the same seconds.
     """

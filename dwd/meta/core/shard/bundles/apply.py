@@ -38,7 +38,7 @@ def check_bundled_put(shard: Shard, command: PutObject, member: BundleMember, at
         raise Conflict(BUNDLE_CLOSED, "the shard was split between the members; store the object anew")  # stored text
     if shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)):
         return False
-    _check_new(shard, stored, at)
+    _require_unused_block_id(shard, stored, at)
     return True
 
 
@@ -59,9 +59,9 @@ def move_members(shard: Shard, command: MoveMembers, at: At) -> Receipt:
     """
     stored = command.stored
     shard.check_key_writable(command.bucket, command.key.encode(), command.bucket_epoch)
-    _check_new(shard, stored, at)
+    _require_unused_block_id(shard, stored, at)
     moving = _find_remaining_members(shard, command)
-    _check_remote_references(shard, command, [row for row, _ in moving])
+    _check_cross_shard_references(shard, command, [row for row, _ in moving])
 
     alone = len(command.members) == 1 and command.members[0].length == stored.length
     if not alone:
@@ -95,10 +95,10 @@ def _find_remaining_members(shard: Shard, command: MoveMembers) -> list[tuple[me
     return remaining
 
 
-def _check_remote_references(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
+def _check_cross_shard_references(shard: Shard, command: MoveMembers, moving: list[members.MemberRow]) -> None:
     """Checks that other shards can still find the members after the move. Raises Busy or Conflict.
 
-    A shard that references a member finds it by the key that owns the bundle, so that key must not change.
+    A shard that references a member finds it by the object key that owns the bundle, so that key must not change.
     """
     bounds.require_trimmed(shard.tx)
     for row in moving:
@@ -111,7 +111,7 @@ def _check_remote_references(shard: Shard, command: MoveMembers, moving: list[me
             raise Conflict("meta.member_claimed", "a member that other shards use keeps the key of its bundle")
 
 
-def _check_new(shard: Shard, stored: StoredBlock, at: At) -> None:
+def _require_unused_block_id(shard: Shard, stored: StoredBlock, at: At) -> None:
     if shard.tx.row("SELECT 1 FROM spent_bundles WHERE bundle = ?", (stored.block,)):
         raise Conflict(BUNDLE_CLOSED, "the bundle was given up meanwhile; store the object anew")  # stored text
     blocks.check_new(shard, (stored,), at)

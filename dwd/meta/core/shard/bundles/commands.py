@@ -61,7 +61,7 @@ class BundleRow:
     owned: OwnedBlock
     members: tuple[OwnedMember, ...]
     claimed: bool = False
-    """Whether other shards reference any of the members. Those shards locate them by the key in `owned`."""
+    """Whether other shards reference any of the members. Those shards locate them by the object key in `owned`."""
 
 
 @frozen

@@ -1,7 +1,7 @@
 """Stores the members of bundles (small objects that share a block), and counts the live bytes of each bundle.
 
 Invariants:
-* objects reference a member by ID, like a block. Its ID and bytes never change, so moving it rewrites no object;
+* objects reference a member by ID, like a block. A member's ID and bytes never change, so a move rewrites no object;
 * a bundle's `live` column is the sum of its members' lengths;
 * a non-empty bundle holds the only reference to its block;
 * an emptied bundle leaves a tombstone, so that a late put cannot bring it back. The tombstone is kept until the block
@@ -48,7 +48,7 @@ def is_member_name(name: BlockId) -> bool:
 
 
 def find(reader: Reader, name: BlockId) -> MemberRow | None:
-    """Returns the member with this name, if any. For a block ID it returns None without a query."""
+    """Returns the member with the ID `name`, if any. For a block ID it returns None without a query."""
     row = reader.row("SELECT * FROM members WHERE name = ?", (name,)) if is_member_name(name) else None
     return None if row is None else _decode_member(row)
 
@@ -67,7 +67,7 @@ def open_bundle(shard: Shard, bundle: BlockId, length: int, bucket: str) -> None
 
 
 def add(shard: Shard, name: BlockId, row: MemberRow) -> None:
-    """Adds a member to an open bundle."""
+    """Adds a member with the ID `name` to an existing bundle."""
     member = row.member
     place = (member.start, member.length, member.crc32c, member.plain, member.packing)
     shard.tx.run(

@@ -108,8 +108,8 @@ class ScanVersions(ShardQuery[ImagesAnswer]):
 class HistoryPage(ShardQuery[ImagesAnswer]):
     """Asks for a page of the changes with stamps in (after, through], oldest first.
 
-    One command can make several changes with the same stamp. To resume among those of the stamp `after`, pass the
-    previous page's `last_number` as `after_number`. Raises Conflict HISTORY_LOST.
+    One command can make several changes with the same stamp. To resume within the changes whose stamp equals `after`,
+    pass the previous page's `last_number` as `after_number`. Raises Conflict HISTORY_LOST.
     """
 
     hold: str

@@ -23,7 +23,7 @@ from dwd.meta.core.shard.changelog import schema
 from dwd.meta.core.tx import At, Row, Tx
 
 ROW_BYTES = 256
-"""The bytes that each changelog row counts against a hold's size limit, in addition to its key and headers."""
+"""The fixed overhead of a changelog row. It counts against a hold's size limit, as do the row's key and headers."""
 _KEY = "bucket = ?1 AND key = ?2"
 _NULL = (
     f"SELECT {schema.OF_VERSIONS} FROM versions INDEXED BY versions_null WHERE {_KEY} AND is_null = 1 UNION ALL"

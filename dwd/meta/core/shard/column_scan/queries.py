@@ -66,6 +66,7 @@ class ScanObjects(ShardQuery[ObjectColumns]):
     secret: bytes = b""
     """A two-byte prefix that marks objects with confidential metadata.
 
-    If an object's encryption key envelope begins with it, the scan hides its content type, metadata and checksum.
+    If an object's encryption key envelope begins with this prefix, the scan hides the object's content type, metadata
+    and checksum.
     """
     limit: int = ROWS_MAX
