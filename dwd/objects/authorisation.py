@@ -61,7 +61,7 @@ class BucketAccess:
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
         """Authorizes an action on the bucket or on `key`, ignoring the owner, ACL and tags of any existing object.
 
-        Raises PermissionDenied objects.access_denied.
+        `said` holds extra values for policy condition keys. Raises PermissionDenied objects.access_denied.
         """
         if self.rules is not None:
             self._enforce(action, key, version=version, said=said)
@@ -98,7 +98,7 @@ class BucketAccess:
         return require_object(answer, self.row.name, key, version)
 
     def allows_all(self, action: Action, prefix: str, *, exact: bool) -> bool:
-        """Returns whether the action is allowed on every object under `prefix`, or on that key if `exact`."""
+        """Returns whether the action is allowed on every object under `prefix`, or on the key `prefix` if `exact`."""
         request = build_access_request(self.caller, action, self.row.name, prefix, owner=self.row.owner)
         return self.rules is None or allows_all(request, self.rules, exact=exact)
 

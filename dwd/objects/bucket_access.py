@@ -53,13 +53,13 @@ async def set_policy(
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     parsed_policy = await run_in_steps(read_policy(document, bucket))
-    await _require_users(context, parsed_policy, deadline=deadline)
+    await _require_principals_exist(context, parsed_policy, deadline=deadline)
     if mentions_sessions(document):
         require_control_version(context, VERSION)
     block = read_public_access_block(context.rules.documents(bucket))
     lifted = b""
     if block is not None and block.block_public_policy and is_public_policy(parsed_policy):
-        if not (may_unblock and await _can_unblock(context, caller, bucket, deadline=deadline)):
+        if not (may_unblock and await _can_unblock_public_policy(context, caller, bucket, deadline=deadline)):
             raise public_blocked_error("policies", "BlockPublicPolicy")
         lifted = encode_access_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
     await store_document(context, bucket, POLICY, document, deadline=deadline)
@@ -67,7 +67,7 @@ async def set_policy(
         await store_document(context, bucket, BLOCK, lifted, replaces=b"", deadline=deadline)
 
 
-async def _can_unblock(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
+async def _can_unblock_public_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
     """Returns whether storing a public policy may turn off the bucket's default public access block.
 
     This is allowed only for MinIO-compatible buckets, because MinIO has no such block. The block stays if it was set
@@ -168,7 +168,7 @@ async def _require_policy_access(
         await authorize_bucket(context, caller, action, bucket, deadline=deadline)
 
 
-async def _require_users(context: Context, parsed_policy: Policy, *, deadline: float) -> None:
+async def _require_principals_exist(context: Context, parsed_policy: Policy, *, deadline: float) -> None:
     """Raises InvalidArgument access.malformed_policy unless every listed user and role exists."""
     named = {
         name

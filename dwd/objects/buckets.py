@@ -62,8 +62,10 @@ async def create_bucket(
     then: Sequence[Action] = (),
     deadline: float,
 ) -> BucketInfo:
-    """Creates a bucket. Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument
-    (name, profile, too few devices), NotFound objects.no_such_named_key, or the errors of `build_access_documents`.
+    """Creates a bucket, if the caller may also perform the follow-up actions in `then` on it.
+
+    Raises AlreadyExists objects.bucket_owned_by_you or objects.bucket_exists, InvalidArgument (name, profile, too few
+    devices), NotFound objects.no_such_named_key, or the errors of `build_access_documents`.
     """
     if not caller.user:
         raise PermissionDenied("objects.access_denied", "anonymous requests cannot create buckets")
@@ -174,7 +176,7 @@ async def set_bucket_at_rest(
     options: EncryptionOptions | None = None,
     deadline: float,
 ) -> BucketInfo:
-    """Changes the bucket's compression or encryption, and waits until all shards refuse the old settings.
+    """Changes the bucket's compression or encryption, and waits until all shards refuse writes with old settings.
 
     Raises NotFound objects.no_such_bucket or objects.no_such_named_key, InvalidArgument, or PermissionDenied.
     """
@@ -218,7 +220,7 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
 
 
 async def require_restored(context: Context, row: BucketRow, deadline: float) -> None:
-    """Refuses to delete a bucket with object lock until its restore from a backup ends. It is a `deletion.Hook`."""
+    """Raises Conflict if the bucket has object lock and an unfinished restore. Runs before a bucket is deleted."""
     restores = context.restores.port
     if row.object_lock and restores and await restores.has_unplaced(row, deadline=deadline):
         message = f"bucket {row.name} has object lock enabled, and its restore has not finished"

@@ -80,7 +80,7 @@ def _verify_claim(claim: Claim, whole: Checksum | None, size: int) -> None:
             "objects.checksum_not_combinable",
             f"the upload was not created with a {kind.value} checksum, or a part has none",
         )
-    if not _matches(claim.checksum, whole):
+    if not _checksums_match(claim.checksum, whole):
         raise InvalidArgument(
             "objects.checksum_mismatch",
             f"the object's {kind.value} does not match {claim.checksum.value}",
@@ -102,8 +102,8 @@ def _find_stored_part(part: CompletedPart, stored: Mapping[int, PartRow]) -> tup
     return row, checksum
 
 
-def _matches(claimed: Checksum, whole: Checksum) -> bool:
-    """Compares the checksums. A client may omit the "-N" suffix of a composite checksum."""
+def _checksums_match(claimed: Checksum, whole: Checksum) -> bool:
+    """Returns whether the checksums match. A client may omit the "-N" suffix of a composite checksum."""
     return claimed.value in {whole.value, whole.value.partition("-")[0]}
 
 
@@ -123,6 +123,6 @@ def _combine_checksums(
         return None
     if upload.checksum_composite and kind not in FULL_OBJECT_ONLY:
         whole = composite_checksum(kind, [value for value, _ in values])
-        if claimed is None or kind in COMPOSITE_ONLY or _matches(claimed, whole):
+        if claimed is None or kind in COMPOSITE_ONLY or _checksums_match(claimed, whole):
             return whole
     return (yield from full_object_checksum(kind, values))

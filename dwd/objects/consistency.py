@@ -3,11 +3,11 @@
 A federation is a set of clusters, called regions, that replicate to each other. Outside of a federation, each function
 costs only one lookup of the cached federation config.
 
-Reads and conditional writes also check whether a backup is being restored. If so, versions that are not restored yet
-are read from the backup.
+Reads, and writes that depend on the existing object, also check whether a backup is being restored. If so, versions
+that are not restored yet are read from the backup.
 
 Invariant: `end_write` is called after the commit, and outside of `Upload.commit_or_discard`, which discards an upload's
-blocks on failure. A failure of `end_write` inside it could discard the blocks of an object that is already committed.
+blocks on failure. Otherwise, a failure of `end_write` could discard the blocks of a committed object.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ async def read_at_consistency_level(
     if level is not Consistency.QUORUM:
         return await meta.read(query, deadline=deadline)
     if open_seeding(meta.view, federation.own, settings, at.row.name):  # a majority may consist of new regions
-        await _fetch_remote(context, federation, settings, at.row, key, version, deadline=deadline)
+        await _fetch_remote_version(context, federation, settings, at.row, key, version, deadline=deadline)
     majority = _get_other_regions(context).majority(federation, at.row, settings, key, deadline=deadline)
     await majority.learn(version)
     answer = await meta.read(query, deadline=deadline)
@@ -96,7 +96,7 @@ async def begin_write(
         await _get_other_regions(context).guard(row, settings, deadline=deadline)
     unseeded = level is Consistency.QUORUM and open_seeding(context.meta.view, federation.own, settings, row.name)
     if not blind and (level in _REGIONAL or unseeded):
-        await _fetch_remote(context, federation, settings, row, key, version, deadline=deadline)
+        await _fetch_remote_version(context, federation, settings, row, key, version, deadline=deadline)
     if level is not Consistency.QUORUM:
         return None
     majority = _get_other_regions(context).majority(federation, row, settings, key, deadline=deadline)
@@ -183,7 +183,7 @@ def wrong_region_error(federation: Federation, settings: Replication, bucket: st
     )
 
 
-async def _fetch_remote(
+async def _fetch_remote_version(
     context: Context,
     federation: Federation,
     settings: Replication,

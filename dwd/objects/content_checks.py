@@ -136,8 +136,9 @@ async def validate_upload(
     *,
     deadline: float,
 ) -> None:
-    """Validates the object that completing an upload would create. It has `size` bytes and starts with part `first`.
+    """Validates the object that completing the multipart upload `begun` would create.
 
+    `size` is the object's size in bytes, and `first` is the number of its first part.
     Raises InvalidArgument objects.rule_size, objects.rule_broken; NotFound objects.no_such_upload.
     """
     headers = decode_headers(begun.headers)

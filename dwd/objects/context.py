@@ -127,7 +127,7 @@ class Context:
 async def bucket_row(context: Context, bucket: str, *, deadline: float) -> BucketRow:
     """Returns the bucket's row without authorization. Raises NotFound objects.no_such_bucket.
 
-    It looks in this node's replica of the control Raft group. If the bucket is not there, it queries the group itself,
+    This node's replica of the control Raft group is checked first. If the bucket is not there, the group is queried,
     so that a bucket just created through another node is found.
     """
     row = context.meta.view.bucket(bucket)
@@ -177,7 +177,7 @@ async def propose(
     """
     written_under = row
     for _ in range(BUCKET_LOOKS_MAX):
-        command = _retarget_blocks(context, make(row), row, written_under)
+        command = _mark_for_reencoding(context, make(row), row, written_under)
         shard = context.meta.view.group_of(row.name, command.key)
         if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)):
             room = await context.quotas.compute_shard_limit(row, command.key, deadline=deadline)
@@ -211,7 +211,9 @@ def _commit(
     )
 
 
-def _retarget_blocks(context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow) -> KeyedCommand:
+def _mark_for_reencoding(
+    context: Context, command: KeyedCommand, row: BucketRow, written_under: BucketRow
+) -> KeyedCommand:
     """Marks the command's blocks for later re-encoding if the bucket's storage policy changed during the write."""
     changed = row is not written_under and row.policy != written_under.policy
     if changed and isinstance(command, (PutObject, PutPart, StageBlocks)):
@@ -268,7 +270,7 @@ def bucket_info(row: BucketRow) -> BucketInfo:
 def object_info(
     row: ObjectRow, headers: ObjectHeaders | None = None, *, replication: ReplicationStatus | None = None
 ) -> ObjectInfo:
-    """Converts an object's row for gateways. Listings pass `headers` with only the fields that they show."""
+    """Builds the ObjectInfo for an object's row. Listings pass `headers` with only the fields that they show."""
     return ObjectInfo(
         bucket=row.bucket,
         key=row.key,

@@ -183,7 +183,7 @@ async def copy_part(
 
 
 def check_range_in_bounds(wanted: RangeRequest | None, size: int) -> None:
-    """Raises InvalidArgument objects.range_not_satisfiable for a range past the end, instead of truncating it."""
+    """Raises InvalidArgument objects.range_not_satisfiable if the range ends past the source object's `size`."""
     if wanted is not None and wanted.last is not None and wanted.last >= size:
         raise InvalidArgument(
             "objects.range_not_satisfiable",

@@ -36,7 +36,7 @@ _USERS = (Part.USERS,)
 
 
 class ControlCredentials:
-    """Implements `dwd.objects.authentication.Credentials`. It caches credentials until a user or policy changes.
+    """Looks up access keys and sessions for gateways, and caches them until a user or policy changes.
 
     `guests` are the access keys of this node's running self-test. The control group does not store them.
     """

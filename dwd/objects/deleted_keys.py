@@ -35,7 +35,7 @@ class DeletedKey:
 class DeletedKeys:
     """Stores and reads the retained keys, skipping damaged ones.
 
-    Its methods raise Unavailable while this node lacks the newest keyring.
+    The methods raise Unavailable while this node lacks the newest keyring.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock, ring: Keyring) -> None:

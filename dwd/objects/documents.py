@@ -94,7 +94,7 @@ async def read_document_time(context: Context, bucket: str, kind: str, *, deadli
 
 
 def cached_document(context: Context, bucket: str, kind: str) -> bytes:
-    """Reads the document from this node's replica of the control group. Raises Unavailable if it has none yet."""
+    """Reads the document from this node's replica of the control group. Raises Unavailable without a replica."""
     return context.meta.view.documents(bucket).get(kind, b"")
 
 

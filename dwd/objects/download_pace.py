@@ -22,7 +22,10 @@ FAST_BYTES_PER_SECOND = MIB
 
 
 class DownloadPace:
-    """The fetch size of one download. The response writer updates it, and the object reader sets `on_change`."""
+    """The fetch size of one download. The response writer updates it.
+
+    The object reader sets the callback `on_change`, which runs whenever `is_slow` changes.
+    """
 
     __slots__ = ("_sent_bytes", "_waited_seconds", "has_reader", "is_slow", "on_change", "span_bytes")
 

@@ -65,8 +65,9 @@ class DownloadBudget:
         self.budget = ByteBudget(clock, limit, name="blocks buffered for downloads")
         self.downloads = 0
         self.slow: set[Hashable] = set()
-        """The downloads whose clients are slow. They fetch only what their sockets can take, so they need no share of
-        the memory budget.
+        """The downloads whose clients are slow.
+
+        They fetch only what their sockets can take, so they need no share of the memory budget.
         """
         self._tier_bytes: dict[str, int] = {}
         self._block_lists: dict[tuple[bytes, int], tuple[PlacedBlock, ...]] = {}
@@ -113,7 +114,7 @@ class DownloadBudget:
             self._tier_bytes[tier] = 1 << max(NARROW_BYTES, min(in_time, BLOCK_BYTES)).bit_length() - 1
 
     def has_room(self) -> bool:
-        """Returns whether a range of the usual size fits without waiting."""
+        """Returns whether the budget has room now for a fetch of `span_bytes()` bytes."""
         return self.budget.free >= self.span_bytes()
 
     def may_read_ahead(self) -> bool:
@@ -129,7 +130,7 @@ class DownloadBudget:
         return self.budget.try_take(size) if self.has_spare(size) else None
 
     async def reserve(self, size: int, *, line: Hashable) -> Lease | None:
-        """Reserves memory for a range. Returns None if there is none: the caller then fetches NARROW_BYTES."""
+        """Reserves `size` bytes, or returns None if the wait times out. The caller then fetches only NARROW_BYTES."""
         try:
             return await self.budget.take(size, deadline=self.budget.deadline_after(WAIT_SECONDS_MAX), line=line)
         except Busy:

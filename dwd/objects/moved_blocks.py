@@ -31,7 +31,7 @@ async def _find_in_object(meta: MetaClient, row: ObjectRow, placed: PlacedBlock,
     same = current and (current.modified, current.etag, current.sealing) == (row.modified, row.etag, row.sealing)
     return (
         answer.blocks[0]
-        if same and answer.blocks and _describe_extent(answer.blocks[0]) == _describe_extent(placed)
+        if same and answer.blocks and _get_extent_identity(answer.blocks[0]) == _get_extent_identity(placed)
         else None
     )
 
@@ -53,7 +53,7 @@ async def _find_by_id(meta: MetaClient, placed: PlacedBlock, deadline: float) ->
     return replace(placed, owned=replace(owned, stored=stored))
 
 
-def _describe_extent(placed: PlacedBlock) -> tuple[int, ...]:
+def _get_extent_identity(placed: PlacedBlock) -> tuple[int, ...]:
     """Returns the fields that must be equal for two blocks to hold the same range of an object.
 
     They are compared because another region may divide the same object version into different blocks.

@@ -148,7 +148,7 @@ async def put_part(
     encryption: Encryption | None = None,
     deadline: float,
 ) -> PartInfo:
-    """Stores one part. A missing upload fails before any data is stored. See `Uploads.put_part` for the errors."""
+    """Stores one part. The upload is looked up before any data is stored. See `Uploads.put_part` for the errors."""
     row, pending = await prepare_part_upload(context, caller, bucket, key, upload_id, number, deadline=deadline)
     await context.keys.prefetch_named_key(object_encryption(pending.sealing).named_key)
     unsealer = Unsealer(context.keys, row, key, pending.sealing, b"" if encryption is None else encryption.customer_key)

@@ -1,4 +1,4 @@
-"""Stops a region that started from outdated disks from serving objects until it has caught up.
+"""Stops a region whose disks were rolled back to an older state from serving objects until it has caught up.
 
 `dwd.regions.replication.rollback` detects that condition.
 """

@@ -44,7 +44,7 @@ from dwd.objects.values import (
 from dwd.runtime.files import Buffer
 
 STEP_SECONDS = 30.0
-"""The timeout of one download step. There is no overall timeout, so slow clients can read large objects."""
+"""The timeout of each fetch in a download. There is no overall timeout, so slow clients can read large objects."""
 
 
 class ObjectReader(Protocol):
@@ -171,7 +171,7 @@ class Objects(Uploads, Protocol):
     async def set_destinations(self, caller: Caller, bucket: str, rules: tuple[Rule, ...], *, deadline: float) -> None:
         """Sets the rules that replicate objects to other regions. This region keeps the whole bucket.
 
-        A bucket that is not restricted to some regions is stored in all, and empty `rules` do not change that.
+        If the bucket has no region restriction, empty `rules` leave it stored in all regions.
         Raises InvalidArgument geo.no_federation or geo.invalid_region.
         """
         ...

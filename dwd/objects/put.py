@@ -93,7 +93,7 @@ async def put(
 
 
 async def _restart_quorum_write(context: Context, caller: Caller, target: Target, upload: Upload) -> Majority | None:
-    """Starts the cross-region quorum write again, because a slow request body has used up the original deadline."""
+    """Starts the cross-region quorum write again, because a slow request body has extended the deadline."""
     try:
         return await begin_write(context, caller, target.row, target.key, blind=True, deadline=upload.deadline)
     except BaseException:

@@ -129,7 +129,7 @@ class PutBatcher:
         self._flush_batch(batch_key)
 
     def _flush_batch(self, batch_key: BatchKey) -> None:
-        """Flushes the puts that are waiting."""
+        """Starts writing the waiting puts as one shared block, or else tells each to write its own block."""
         batch = self._gathered.pop(batch_key, None)
         if batch is None:
             return
@@ -171,9 +171,9 @@ class PutBatcher:
 
 
 def _is_worth_batching(puts: list[_Put]) -> bool:
-    """Returns whether a shared block saves fragments.
+    """Returns whether a shared block needs fewer fragments than separate blocks.
 
-    It saves none for two puts that would each be replicated, but together are large enough for erasure coding.
+    It does not for two puts that would each be replicated, but together are large enough for erasure coding.
     """
     match [len(put.data) for put in puts]:
         case [first, second]:

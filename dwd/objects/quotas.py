@@ -129,7 +129,7 @@ class Quotas:
         return PermissionDenied(error.code, f"{error.message}; {explanation}", hint=error.hint)
 
     async def require_room_for_part(self, row: BucketRow, size: int, *, deadline: float) -> None:
-        """Raises PermissionDenied meta.quota_exceeded where unfinished uploads leave no space for a part."""
+        """Raises PermissionDenied meta.quota_exceeded if unfinished uploads leave no space for `size` more bytes."""
         for holder, name in ((Holder.BUCKET, row.name), (Holder.USER, row.owner)):
             limits = (self._meta.view.quota(holder, name).bytes, self._meta.view.federal_quota(holder, name).bytes)
             bytes_max = BLOCKS_SHARE * min(filter(None, limits), default=0)
@@ -169,7 +169,7 @@ class Quotas:
         return cached
 
     async def _refresh_usage(self, cached: _CachedUsage, holder: Holder, name: str, deadline: float) -> None:
-        """Queries all shards concurrently. A shard that fails keeps its previous usage."""
+        """Updates `cached` by querying the shards concurrently. If a shard fails, its previous usage is kept."""
 
         async def read_shard_usage(group: GroupId, names: Sequence[str]) -> dict[str, Usage]:
             try:

@@ -1,5 +1,5 @@
-"""Reads objects. One linearizable lookup gets the metadata. Verified data is then fetched in spans, which are byte
-ranges of a block. While one span is being sent, the next is fetched.
+"""Reads an object's metadata with one linearizable lookup, and then fetches its verified data in spans.
+A span is a byte range of a block. While one span is being sent, the next is fetched.
 
 Invariants: a reader holds at most two spans, unless it reads from a fast remote tier. A node's readers share one memory
 budget (`dwd.objects.memory_budgets`), so spans shrink as readers are added. If the budget is used up, a reader fetches
@@ -352,7 +352,7 @@ class Reader:
         return [await loop.run_in_executor(self._context.hashing, packed.unpack, data, start, end, table)]
 
     async def _read_stored_bytes(self, placed: PlacedBlock, start: int, end: int, deadline: float) -> list[memoryview]:
-        """Reads the stored bytes [start, end) of the block, retrying and following moves."""
+        """Reads the stored bytes [start, end) of the block. Retries, at the new location if the block has moved."""
         owner, pause = Owner(bucket=placed.owned.bucket, key=placed.owned.key), AGAIN_SECONDS_MIN
         if self._last_moved is not None and self._last_moved.offset == placed.offset:
             placed = self._last_moved

@@ -33,7 +33,7 @@ It is larger than for local reads, because each span costs a billed request.
 REMOTE_KEPT_BYTES = 512 * KIB
 """How much of a block from another region or a backup is kept if memory is short. The rest is fetched again."""
 REMOTE_SPANS_MAX = 8
-"""The blocks that one download may have in flight from a remote tier, another region or a backup."""
+"""The most blocks that one download may have in flight from a remote tier, another region or a backup."""
 
 
 @dataclass(slots=True)

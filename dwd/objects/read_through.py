@@ -43,7 +43,7 @@ class RemoteAnswer(ObjectAnswer):
 
 
 def open_seeding(view: ControlView, own: Region, settings: Replication, bucket: str) -> str:
-    """Returns the name of the bucket's unfinished initial copy to this region, or an empty string."""
+    """Returns the ID of the bucket's initial copy (seeding) to this region, or "" if none is in progress."""
     if not (own.joined_unix_ms or settings.added):
         return ""
     name = settings.compute_seeding_id(own, view.shared_bucket_id(bucket))
@@ -86,7 +86,10 @@ async def read_through(
     *,
     deadline: float,
 ) -> A:
-    """Answers HeadObject, GetObject, GetPartBounds or GetObjectParts. Raises as `ReadThrough` and its source do."""
+    """Answers `query` from this region, or from another region that has the version.
+
+    `query` is HeadObject, GetObject, GetPartBounds or GetObjectParts. Raises as `ReadThrough` and `RemoteSource` do.
+    """
     if not open_seeding(context.meta.view, federation.own, settings, row.name):
         local = await context.meta.read(query, deadline=deadline)
         if not _is_miss(local):

@@ -79,7 +79,7 @@ class ReadThrough(Protocol):
     async def find(
         self, federation: Federation, row: BucketRow, key: str, version: int, *, surely: bool, deadline: float
     ) -> RemoteSource | None:
-        """Returns a source for the version if another region has a better result than this region, or else None.
+        """Returns a source for the version in another region, or None if this region should answer from its own data.
 
         With `surely`, raises Unavailable geo.not_here_yet if no version is found and some region does not respond.
         """
@@ -87,7 +87,7 @@ class ReadThrough(Protocol):
 
 
 class Copies(Protocol):
-    """Checks which regions still store a bucket's objects, whether or not it is replicated there."""
+    """Checks which regions still store a bucket's objects, even if the bucket is no longer replicated to them."""
 
     async def lie_in(self, region: Region, bucket: str, *, deadline: float) -> bool:
         """Returns whether the region has objects of the bucket. Raises Unavailable if it does not respond."""
@@ -95,7 +95,7 @@ class Copies(Protocol):
 
 
 class Disks(Protocol):
-    """Detects regions that were started from outdated disks."""
+    """Detects regions whose disks were rolled back to an older state."""
 
     async def why_behind(self, charter: FederationConfig, region: Region, source: Region) -> str:
         """Explains why `region` may lack writes that it acknowledged to `source`, or returns an empty string.
@@ -137,7 +137,7 @@ class Majority(Protocol):
 
 
 class OtherRegions(Protocol):
-    """Provides cross-region quorums and RPO backpressure for requests."""
+    """Provides cross-region quorums, and delays writes to keep a bucket's recovery point objective (RPO)."""
 
     def majority(
         self, federation: Federation, row: BucketRow, settings: Replication, key: str, *, deadline: float
@@ -214,10 +214,10 @@ class RegionPorts:
     strong_writes: StrongWrites | None = None
     lease: Lease | None = None
     first_check: asyncio.Event | None = None
-    """An event that is set once this node has asked the other regions whether its disks are outdated."""
+    """An event that is set once this node has asked the other regions whether its disks were rolled back."""
 
     async def await_first_check(self, clock: Clock, *, deadline: float) -> None:
-        """Waits for the startup check for outdated disks. Raises Unavailable geo.starting at the deadline."""
+        """Waits for the startup check for rolled-back disks. Raises Unavailable geo.starting at the deadline."""
         if self.first_check is not None and not self.first_check.is_set():
             try:
                 await asyncio.wait_for(self.first_check.wait(), deadline - clock.monotonic())

@@ -114,7 +114,7 @@ async def require_catch_up_sources(
 ) -> None:
     """Checks that a change of replication settings drops no data that another region still needs.
 
-    A region that was started from outdated disks can fetch its missing writes only from regions that store the bucket.
+    A region whose disks were rolled back can fetch its missing writes only from regions that store the bucket.
     An unreachable region does not block the change, so that a lost region can be removed. Raises SafetyRefused
     geo.stale_copies.
     """
@@ -144,7 +144,7 @@ async def require_catch_up_sources(
 
 
 def serving_url(context: Context, bucket: str) -> str:
-    """Returns the S3 URL of the best other region with a full replica, if the bucket enables redirects."""
+    """Returns the S3 URL of the first failover target with a full replica, or "" if none or redirects are off."""
     federation = context.meta.view.federation()
     if federation is None or not (settings := context.meta.view.replication(bucket)).redirect:
         return ""

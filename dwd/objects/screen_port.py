@@ -29,7 +29,7 @@ class Screen(Protocol):
     def screened(self, bucket: str, key: str, headers: ObjectHeaders, body: Body, *, part: bool = False) -> Body:
         """Wraps the body so that reading forbidden content raises an error.
 
-        For a multipart `part`, matches at either end are checked later, by `admit_edges`.
+        Set `part` for a part of a multipart upload. `admit_edges` then checks the content at its two ends later.
         """
         ...
 

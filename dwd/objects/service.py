@@ -62,7 +62,7 @@ _ERRORS = counter(
 
 
 class AccessService:
-    """Implements `dwd.objects.access_port.AccessControl`."""
+    """Manages policies, ACLs, ownership and public access blocks. See `dwd.objects.access_port.AccessControl`."""
 
     def __init__(self, context: Context) -> None:
         def bind(operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:
@@ -84,7 +84,7 @@ class AccessService:
 
 
 class ObjectService:
-    """Implements `dwd.objects.ports.Objects`."""
+    """Provides the bucket, object and multipart operations that gateways call. See `dwd.objects.ports.Objects`."""
 
     def __init__(self, context: Context) -> None:
         def bind(operation: Callable[Concatenate[Context, P], R]) -> Callable[P, R]:

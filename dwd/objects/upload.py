@@ -53,7 +53,7 @@ WRITES_AHEAD = 2
 STAGE_EVERY_BLOCKS = 32
 """The most blocks in one Raft command. Earlier blocks are staged: recorded in the metadata shard during the upload."""
 STAGE_SECONDS = 15.0
-"""How soon written blocks are staged. The shard rejects blocks that are old, or placed by a retired placement table."""
+"""The age at which written blocks are staged. Shards reject blocks that are old or use a retired placement table."""
 PARTIAL_BLOCK_SECONDS = 3_600.0
 """The longest wait before a partial block is written. An upload that stages no blocks would look abandoned."""
 HASH_INLINE_BYTES_MAX = 64 * 1024
@@ -108,8 +108,8 @@ class Upload:
         short_blocks: bool = False,
         deadline: float,
     ) -> None:
-        """`packer` is called once, before the first block. `inline` lets small bodies skip blocks. A `batcher` lets
-        small bodies share a block, and requires `commit`. `short_blocks` allows writing partial blocks early.
+        """`packer` is called once, before the first block. `short_blocks` allows writing partial blocks early.
+        A small body may go into the metadata if `inline`, or share a block through `batcher` (then call `commit`).
         """
         self._context = context
         self._row, self._key, self._storage_class = target.row, target.key, target.storage_class
@@ -194,7 +194,7 @@ class Upload:
         self.stored.etag = (self._verified_md5 or self._md5.digest()).hex()
 
     async def _receive(self, chunks: AsyncIterator[Buffer], tasks: asyncio.TaskGroup) -> Buffer | None:
-        """Returns the next chunk, or None at the end. Blocks that reach STAGE_SECONDS during the wait are staged."""
+        """Returns the next chunk, or None at the end. Meanwhile, stages blocks that are STAGE_SECONDS old."""
         self._waiting_since, timer = self._context.clock.monotonic(), None
         if self._writing:
             seconds = self._unstaged_since + STAGE_SECONDS - self._waiting_since

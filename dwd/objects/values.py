@@ -36,7 +36,7 @@ class Caller:
     rights: Rights | None = field(default=None, repr=False)
     """The rights from the caller's own IAM policies, or None if it has no such policies."""
     session_keys: Said | None = field(default=None, compare=False, repr=False)
-    """The condition keys of temporary credentials."""
+    """The values that temporary credentials supply for policy condition keys."""
 
 
 @frozen
@@ -106,9 +106,7 @@ class ObjectHeaders:
 
     content_type: str = CONTENT_TYPE_DEFAULT
     system: Mapping[str, str] = field(default_factory=dict)
-    """Standard HTTP headers by lower-case name: cache-control, content-disposition, content-encoding, content-language
-    and expires.
-    """
+    """Standard HTTP headers by lower-case name, such as cache-control, content-encoding and expires."""
     user: Mapping[str, str] = field(default_factory=dict)
     """The user metadata, at most 2 KiB in total. Names are in lower case, without the x-amz-meta- prefix."""
     tags: Mapping[str, str] = field(default_factory=dict)
@@ -125,7 +123,7 @@ class ObjectHeaders:
 
 
 def inherit_headers(source: ObjectHeaders) -> ObjectHeaders:
-    """Returns the headers that a copy inherits by default. Markers left by an import are removed."""
+    """Returns the headers that a copy inherits by default. Metadata that records an import is removed."""
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
     return replace(
         source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None, origin=None
@@ -144,7 +142,7 @@ class BucketInfo:
     """The default for requests that specify no encryption."""
     versioning: Versioning = Versioning.OFF
     locks: bool = False
-    """Whether versions of its objects can be locked."""
+    """Whether the bucket has Object Lock enabled."""
 
 
 @fast_dataclass

@@ -30,7 +30,10 @@ def latest_version_selector(row: BucketRow) -> int:
 
 
 async def resolve_requested_version(context: Context, row: BucketRow, key: str, name: str, *, deadline: float) -> int:
-    """Resolves a request's optional version ID. Raises InvalidArgument objects.invalid_version."""
+    """Returns the internal id for the version ID `name`. An empty `name` selects the latest version.
+
+    Raises InvalidArgument objects.invalid_version.
+    """
     if not name:
         return latest_version_selector(row)
     if row.versioning is Versioning.OFF:

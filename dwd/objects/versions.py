@@ -245,7 +245,7 @@ async def lock_version(
 
 
 async def _commit_lock(context: Context, row: BucketRow, command: LockVersion, deadline: float) -> int:
-    """Commits the lock and returns the version's internal id. Audits the lock that was actually replaced."""
+    """Commits the lock and returns the version's internal id. Records the old and new lock in the audit log."""
     query, before = HeadObject(bucket=row.name, key=command.key, version=command.version), Lock()
     compares = has_current_request() and context.meta.version(CONTROL_GROUP) >= REPLACES_VERSION
 

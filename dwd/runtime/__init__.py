@@ -1,4 +1,4 @@
 """Provides process infrastructure: clock, randomness, files, task supervision, background workers and pacing.
 
-File I/O enters at `files.Files`, tasks at `tasks.Tasks`, and background work at `workers.WorkerRunner`.
+Use `files.Files` for file I/O, `tasks.Tasks` for tasks, and `workers.WorkerRunner` for background work.
 """

@@ -43,8 +43,9 @@ POOL_MEMORY_SHARE = 64
 While large buffers are in demand, the pool size replaces both the trim threshold and HOLES_BYTES_MAX.
 """
 DEMAND_BYTES_PER_SECOND = 2 * MIB
-"""The allocation rate above which large buffers count as in demand. Demand ends SETTLE_SECONDS after the rate falls
-below it.
+"""The allocation rate above which large buffers count as in demand.
+
+Demand ends SETTLE_SECONDS after the rate falls below this value.
 """
 ARENAS_MAX, CORES_PER_ARENA = 4, 4
 LOOK_SECONDS = 2.0

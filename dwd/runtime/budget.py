@@ -34,7 +34,7 @@ LATE_SECONDS = 0.02
 
 
 class Lease:
-    """A reservation of bytes. `release` releases it, and is idempotent."""
+    """A reservation of bytes. `release` returns them to the budget, and is idempotent."""
 
     __slots__ = ("_budget", "_lent", "_line", "size")
 
@@ -145,7 +145,7 @@ class ByteBudget:
         self._used = self._lent = self._peak = self._waiting = 0
         self._held: dict[Hashable, int] = {}
         self._lines: dict[Hashable, deque[_Waiter]] = {}
-        """The waiters of each line, with the lines in round-robin order."""
+        """The waiters of each queue, with the queues in round-robin order."""
         self.lender = _Lender()
 
     @property
@@ -176,7 +176,7 @@ class ByteBudget:
         return 0 if self._waiting else max(0, self._window - self._used)
 
     def set_limit(self, limit: int) -> None:
-        """Replaces all limits with this one. Call it before the budget is used."""
+        """Sets the total, minimum and per-queue limits to `limit` bytes. Call it before the budget is used."""
         self._limit = self._window = self._window_min = self._of_one_max = limit
 
     def deadline_after(self, seconds: float) -> float:
@@ -285,7 +285,7 @@ class ByteBudget:
             self._admit_waiters()
 
     def _admit_waiters(self) -> None:
-        """Grants requests round robin until one does not fit. Lines at their own limit are skipped."""
+        """Grants requests round robin until one does not fit. Queues at the per-queue limit are skipped."""
         while (entry := self._find_next_queue()) is not None:
             line, queue = entry
             if queue[0].turn.cancelled():

@@ -1,1 +1,1 @@
-"""Bulk deletion of a bucket's contents, or of a prefix. The job runner enters at `job`."""
+"""Bulk deletion of a bucket's contents, or of a prefix. The `job` module is the entry point."""

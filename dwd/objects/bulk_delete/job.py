@@ -1,5 +1,6 @@
-"""Implements the jobs `bucket.empty` and `object.delete`. They delete the objects that existed in a bucket, or under a
-prefix, when the job began.
+"""Implements the jobs `bucket.empty` and `object.delete`.
+
+They delete the objects that existed in a bucket, or under a prefix, when the job began.
 
 Locked versions do not stop other deletions. At the end, the job fails and lists the first few locked versions.
 """

@@ -86,7 +86,7 @@ def composite_checksum(kind: ChecksumKind, parts: Sequence[str]) -> Checksum:
 def full_object_checksum(kind: ChecksumKind, parts: Sequence[tuple[str, int]]) -> Work[Checksum]:
     """Computes a full-object checksum from each part's base64 checksum and size.
 
-    Raises InvalidArgument for kinds that cannot be combined (SHA).
+    Raises InvalidArgument unless `kind` is a CRC, because other hashes cannot be combined.
     """
     if kind not in _POLYNOMIALS:
         raise InvalidArgument(

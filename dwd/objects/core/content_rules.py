@@ -37,7 +37,7 @@ class ContentRules:
     """The restrictions on a bucket's new objects. Each default allows everything."""
 
     bytes_max: int = 0
-    """The maximum object size."""
+    """The maximum object size, or 0 for no limit."""
     types: tuple[str, ...] = ()
     """The allowed content types. Both the declared type and the type detected from the data are checked."""
     key: str = ""

@@ -16,7 +16,7 @@ OPTIONS_VERSION = 19
 @frozen
 class EncryptionOptions:
     key_id: str = ""
-    """The ARN or alias by which the client named the default key."""
+    """The ARN or alias by which the client named the bucket's default KMS key."""
     bucket_key: bool = False
     blocks_customer_keys: bool | None = None
     """Whether new objects with SSE-C are refused. None means unset, which allows them."""
@@ -26,7 +26,7 @@ NO_OPTIONS = EncryptionOptions()
 
 
 def encode_options(options: EncryptionOptions) -> bytes:
-    """Returns the document, which is empty for the defaults."""
+    """Encodes the options as JSON, or as empty bytes if they are the defaults."""
     return b"" if options == NO_OPTIONS else json.dumps(asdict(options)).encode()
 
 

@@ -81,7 +81,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
 
 
 def initiator_of(encoded: bytes) -> str:
-    """Returns the user who started an upload, or "" if its owner did. Raises as `decode_headers` does."""
+    """Returns the user who started an upload, or "" if none is recorded. Raises as `decode_headers` does."""
     return str(decode_header_parts(encoded).more.get("initiator", "")) if encoded[:1] == FORMAT_WITH_MORE else ""
 
 
@@ -101,7 +101,7 @@ def decode_import_origin(encoded: bytes, stamp: int) -> Origin | None:
 
 
 def needs_extended_format(headers: ObjectHeaders, initiator: str = "") -> bool:
-    """Returns whether the headers need format 2, which older daemons cannot read."""
+    """Returns whether the headers need the format with extended fields, which older daemons cannot read."""
     return bool(initiator or (headers is not DEFAULT and _collect_extended_fields(headers, initiator)))
 
 

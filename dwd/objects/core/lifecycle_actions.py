@@ -138,7 +138,7 @@ def find_expiration(rules: Rules, version: VersionFacts) -> Due | None:
 
 
 def upload_abort_due(rules: Rules, key: str, begun_ms: int, calendar: Calendar = REAL_DAYS) -> Due | None:
-    """Returns when an incomplete upload is aborted."""
+    """Returns the earliest action that aborts an incomplete upload, or None if no rule applies."""
     actions = [
         Due(kind=Kind.DELETE, at_ms=calendar.due_ms(begun_ms, rule.abort_days), rule=rule.id)
         for rule in rules.rules
@@ -189,7 +189,7 @@ def _get_class_index(storage_class: str) -> int:
 
 
 def _rank_class(storage_class: str) -> int:
-    """Ranks a class. Intelligent tiering takes precedence over all but the archive classes."""
+    """Ranks a transition's target class; the highest wins. Only the archive classes outrank INTELLIGENT_TIERING."""
     if storage_class == INTELLIGENT:
         return _get_class_index(ARCHIVES[0]) * 2 - 1
     return 2 * _get_class_index(storage_class)

@@ -51,7 +51,7 @@ NEW_BUCKET_NAME = register_field(
         refusal=_BUCKET_REFUSAL,
     )
 )
-"""The stricter rules for new buckets. Buckets from earlier releases that break them remain usable."""
+"""The stricter rules for new buckets. Buckets from earlier releases that break these rules remain usable."""
 _RULES = (UTF8, byte_length_rule(KEY_BYTES_MAX), NO_NUL)
 _REFUSAL = Refusal(code="objects.invalid_key")
 _REFUSALS = {
@@ -76,7 +76,7 @@ NEW_KEY = register_field(
         refusals=_REFUSALS,
     )
 )
-"""The stricter rules for new keys. Objects from earlier releases that break them can still be read and deleted."""
+"""The stricter rules for new keys. Existing objects that break these rules can still be read and deleted."""
 NULL = "null"
 _STAMP = re.compile(r"[0-9a-f]{16}")
 

@@ -1,4 +1,4 @@
-"""Stores a bucket's object lock configuration, and computes the lock of a new version from it.
+"""Encodes a bucket's object lock configuration, and computes the lock of a new version from it.
 
 The configuration is stored as one line of text, such as:
 
@@ -43,7 +43,7 @@ def encode_rule(rule: LockRule) -> bytes:
 
 
 def decode_rule(document: bytes) -> LockRule | None:
-    """Decodes a bucket's rule, or returns None if it has no object lock. Raises Corrupt."""
+    """Decodes a bucket's object lock configuration, or returns None if object lock is off. Raises Corrupt."""
     if not document:
         return None
     words = document.decode(errors="replace").split()

@@ -54,7 +54,10 @@ def unsealed_length(length: int) -> int:
 
 @frozen
 class RecordSeal:
-    """Encrypts and decrypts one block with the key of its object or part. `length` is its size before encryption."""
+    """Encrypts and decrypts one block with the key of its object or part.
+
+    `plain_length` is the block's original size. `length` is its size after any compression and before encryption.
+    """
 
     cipher: AESGCM
     packing: int

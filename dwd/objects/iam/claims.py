@@ -22,7 +22,7 @@ def read_claim(claims: Claims, name: str) -> tuple[str, ...]:
     """
     if name == "email" and claims.get("email_verified", claims.get("xms_edov")) not in (True, "true", "True", "1"):
         return ()
-    return _read_texts(claims, name)
+    return _read_claim_strings(claims, name)
 
 
 def list_session_claims(claims: Claims) -> tuple[tuple[str, tuple[str, ...]], ...]:
@@ -31,13 +31,13 @@ def list_session_claims(claims: Claims) -> tuple[tuple[str, tuple[str, ...]], ..
     An unverified email address is stored under UNVERIFIED_EMAIL, and also under `email`. Nodes that run dwd 1.2 know
     only `email`, and must still apply Deny statements that name the address.
     """
-    session_claims = {name: values for name in sorted(CLAIMS) if (values := _read_texts(claims, name))}
+    session_claims = {name: values for name in sorted(CLAIMS) if (values := _read_claim_strings(claims, name))}
     if "email" in session_claims and not read_claim(claims, "email"):
         session_claims[UNVERIFIED_EMAIL] = session_claims["email"]
     return tuple(session_claims.items())
 
 
-def _read_texts(claims: Claims, name: str) -> tuple[str, ...]:
+def _read_claim_strings(claims: Claims, name: str) -> tuple[str, ...]:
     claim = _follow_path(claims, name)
     values = (item for item in (claim if isinstance(claim, list) else [claim]) if isinstance(item, str | int | float))
     texts = (value if isinstance(value, str) else json.dumps(value) for value in values)

@@ -30,8 +30,9 @@ ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES
 FETCH_SECONDS = 5.0
 DOCUMENT_BYTES_MAX = 256 * KIB
 REFRESH_SECONDS = 300.0
-"""How long a provider's keys are cached. While the provider is reachable, a withdrawn key is accepted for at most this
-long.
+"""How long a provider's keys are cached.
+
+While the provider is reachable, a withdrawn key is accepted for at most this long.
 """
 KEEP_SECONDS = 3_600.0
 """How long the cached keys stay valid while the provider is unreachable."""
@@ -88,7 +89,7 @@ class TokenVerifier:
         """Verifies the token and returns its claims.
 
         Raises Unauthenticated if it is invalid, PermissionDenied if it has merely expired, and Unavailable
-        sts.provider.
+        sts.provider if the provider's keys cannot be fetched.
         """
         try:
             header = jwt.get_unverified_header(token.partition(".")[0] + "..")  # the rest is decoded once, below
@@ -156,7 +157,7 @@ async def fetch_signing_keys(provider: Provider) -> tuple[PublicKey, ...]:
 
 
 async def fetch_provider_configuration(provider: Provider) -> Mapping[str, Any]:
-    """Returns the provider's configuration. Raises as `call_provider` does."""
+    """Fetches the provider's OpenID discovery document. Raises as `call_provider` does."""
     discovered = await _fetch(provider, f"{provider.issuer.rstrip('/')}/.well-known/openid-configuration")
     if discovered.get("issuer") != provider.issuer:
         raise _build_provider_error(provider, f"it calls itself {str(discovered.get('issuer'))[:200]!r}")

@@ -32,11 +32,13 @@ class GroupSelector:
     async def reduce_groups(self, session: Session) -> Session:
         """Returns the session with fewer groups.
 
-        For each policy condition, it keeps one group that matches and one that does not.
+        For each policy condition on `jwt:groups`, one group that matches is kept, and one that does not.
         """
         conditions, claims = await self._read_conditions(), dict(session.claims)
         if session.policy:
-            conditions = conditions | _find_conditions(await run_in_steps(read_policy(session.policy.encode(), None)))
+            conditions = conditions | _find_group_conditions(
+                await run_in_steps(read_policy(session.policy.encode(), None))
+            )
         groups, context = tuple(dict.fromkeys(claims.get("groups", ()))), Context(lambda _: ())
         kept = set(groups[:2])  # a single group would give the variable ${jwt:groups} a value
         for condition in conditions.values():
@@ -50,12 +52,12 @@ class GroupSelector:
             if (revision := self._view.revision((Part.USERS, Part.BUCKETS))) != self._revision:
                 conditions: dict[str, Condition] = {}
                 async for _, _, policy in read_stored_policies(self._view):
-                    conditions |= _find_conditions(policy)
+                    conditions |= _find_group_conditions(policy)
                 self._conditions, self._revision = conditions, revision
             return self._conditions
 
 
-def _find_conditions(policy: Policy) -> dict[str, Condition]:
+def _find_group_conditions(policy: Policy) -> dict[str, Condition]:
     """Returns the conditions on `jwt:groups` by digest. Omits conditions with variables, which vary by request."""
     return {
         condition.compute_digest(): condition

@@ -40,7 +40,7 @@ dwd 1.2 does not know about shortened lists. The separate format byte makes it r
 """
 _SALT_BYTES = 16
 _PLAIN_BYTES_MAX = MIB
-"""The limit on a decompressed session. It exceeds what an STS request can carry."""
+"""The maximum size of a session's decompressed JSON. No STS request is large enough to reach it."""
 _HEAD_BYTES = len(_FORMAT) + ID_CHARS + _SALT_BYTES
 _NONCE = bytes(12)
 """The nonce can be fixed, because no key is used twice."""
@@ -58,8 +58,9 @@ class Session:
     key_digest: str = ""
     role: str = ""
     generation: str = ""
-    """The role's `generation` attribute when the session was issued. Revoking the role's sessions changes that
-    attribute.
+    """The role's `generation` attribute when the session was issued.
+
+    Revoking the role's sessions changes that attribute.
     """
     provider: str = ""
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
@@ -96,10 +97,10 @@ class Issued:
 
 
 def compute_key_digest(secret: str, key: Attributes) -> str:
-    """Returns a digest of an access key's secret and its `generation` attribute, which identifies one creation of the
-    key.
+    """Returns a digest of an access key's secret and its `generation` attribute.
 
-    A key that is deleted and created again therefore gets a different digest, even with the same id and secret.
+    A key that is deleted and created again gets a new generation. Its digest then differs, even with the same id and
+    secret.
     """
     return hashlib.sha256((key.get(GENERATION, "") + secret).encode()).hexdigest()[:32]
 
@@ -116,8 +117,9 @@ def encrypt_session(session: Session, access_key: str, sealing: AccessKey) -> st
 
 
 def read_sealing_key_id(token: str) -> str:
-    """Returns the id of the token's encryption key, without verifying the token. Raises Unauthenticated
-    s3.invalid_token.
+    """Returns the id of the token's sealing key, without verifying the token.
+
+    Raises Unauthenticated s3.invalid_token.
     """
     return _decode_token(token)[len(_FORMAT) :][:ID_CHARS].decode("ascii", "replace")
 

@@ -1,4 +1,4 @@
-"""Expires restored copies of archived objects, which moves the objects back to their storage class.
+"""Expires restored copies of archived objects, which moves the objects back to their archive storage class.
 
 It also retries storage class changes that skipped some blocks because a backup still used them
 (`dwd.meta.core.shard.deferred_moves`).
@@ -60,8 +60,9 @@ class RestoreWorker:
         return min(LOOK_SECONDS_MAX, (next_unix_ms - now_ms) / 1_000) if next_unix_ms else float("inf")
 
     async def _expire_restore(self, group: GroupId, restore: Restored, now_ms: int) -> None:
-        """Expires a restored copy unless it has been extended. A concurrently changed version is retried in the next
-        round.
+        """Expires a restored copy unless it has been extended.
+
+        A version that changes concurrently is retried in the next scan.
         """
         bucket = self._meta.view.bucket(restore.bucket)
         query = HeadObject(bucket=restore.bucket, key=restore.key, version=restore.version)

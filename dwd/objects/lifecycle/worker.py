@@ -156,7 +156,7 @@ class LifecycleWorker:
     def _has_current_replica(self, bucket: str) -> bool:
         """Returns whether this region has a complete and current replica of the bucket. Only then may it apply rules.
 
-        A region that dropped the bucket or runs on outdated disks has stale objects. Lifecycle actions on those objects
+        A region that dropped the bucket or whose disks were rolled back has stale objects. Lifecycle actions on them
         would replicate to other regions. A region with only part of the bucket could remove a delete marker that still
         hides versions in another region.
         """
@@ -171,7 +171,7 @@ class LifecycleWorker:
             return False
 
     async def _process_page(self, group: GroupId, ruled: Ruled) -> bool:
-        """Processes the next page if a pass is due. Returns whether there may be more."""
+        """Executes the actions of the bucket's next page, if a scan is due. Returns whether more pages may follow."""
         row = ruled.row
         scan = self._scans.get((group, row.name)) or await self._load_scan_state(group, row.name)
         self._scans[group, row.name] = scan

@@ -30,8 +30,9 @@ DISK_BYTES_PER_BYTE = 2
 """The disk bytes needed per byte of events, allowing for partly empty SQLite pages."""
 STEP_BYTES = 16 * MIB
 TOLERANCE = 0.25
-"""The fraction by which free space must change before it is reported again. Each report costs an entry in the control
-group's log.
+"""The fraction by which free space must change before it is reported again.
+
+Each report costs an entry in the control group's log.
 """
 
 

@@ -2,7 +2,7 @@
 
 A change feed lists a shard's changed keys in log order, and the webhook has a cursor in each feed. Events normally come
 from the shard's outbox instead, which is its queue of undelivered events. Release 1.1 had no outboxes, so the feed
-supplies the changes made before a shard got its outbox. These events are less complete: the feed keeps only the latest
+supplies the changes made before a shard got its outbox. Feed events are less complete: the feed keeps only the latest
 state of a key, and nothing about the request.
 """
 
@@ -48,8 +48,9 @@ class _FeedCursor:
 
     index: LogIndex
     stamp: Stamp
-    """The timestamp up to which all writes were delivered. If such a write reappears in the feed, only its metadata has
-    changed.
+    """The timestamp up to which all writes were delivered.
+
+    If such a write reappears in the feed, only its metadata has changed.
     """
     latest: Stamp
     """The newest write timestamp read so far. It becomes `stamp` only when the sender reaches the end of the feed.
@@ -74,8 +75,9 @@ class FeedSender:
         self._cursor = cursor_name(name)
         self._places: dict[GroupId, _FeedCursor] = {}
         self.finished: set[GroupId] = set()
-        """The shards whose change feed has been fully sent to the webhook. Only then may events from their outboxes
-        follow.
+        """The shards whose change feed has been fully sent to the webhook.
+
+        Events from a shard's outbox may be sent only once the shard is in this set.
         """
 
     def keep(self, led: Collection[GroupId]) -> None:

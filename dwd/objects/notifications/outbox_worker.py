@@ -70,7 +70,7 @@ class OutboxWorker:
     def __init__(self, *, meta: MetaClient, clock: Clock, room: DiskBudget) -> None:
         self._meta, self._clock, self._room = meta, clock, room
         self._caps: dict[GroupId, int] = {}
-        """The size limits of outboxes whose disk is full.
+        """The size limits in bytes of outboxes whose disk is full.
 
         Each limit is frozen at the outbox's size when space ran out, because dropping events frees database pages but
         no disk space.
@@ -125,7 +125,7 @@ class OutboxWorker:
         return {group: min(bound, allowed.get(group, bound)) for group in sizes}
 
     async def _drop_excess_events(self, group: GroupId) -> bool:
-        """Drops events if the outbox exceeds its limit, and returns whether any had to go.
+        """Drops events if the outbox exceeds its limit, and returns whether it did.
 
         Only the longest queue loses events, which spares healthy webhooks.
         """
@@ -155,19 +155,19 @@ class OutboxWorker:
             return
         present = await read_subscriptions(self._meta, group, deadline=self._new_deadline())
         names = sorted({*buckets, *present})
-        differing = (name if self._build_correction(group, name, present.get(name), 0) else "" for name in names)
+        differing = (name if self._build_rules_update(group, name, present.get(name), 0) else "" for name in names)
         if due := list(filter(None, await run_in_steps(collect(differing, BUCKETS_A_PIECE)))):
             revision = self._meta.view.log_index()
             await self._meta.refresh_view(
                 deadline=self._new_deadline()
             )  # the rules must not be older than their revision
             for name in due:
-                if command := self._build_correction(group, name, present.get(name), revision):
+                if command := self._build_rules_update(group, name, present.get(name), revision):
                     await self._meta.shard(group, command, deadline=self._new_deadline())
         else:
             self._compared[group] = _Comparison(buckets, position, now + REST_SECONDS)
 
-    def _build_correction(
+    def _build_rules_update(
         self, group: GroupId, bucket: str, present: Subscription | None, revision: int
     ) -> SetSubscription | None:
         if group not in self._meta.holders(bucket):

@@ -104,7 +104,7 @@ class NotifyWorker:
         return Progress.BUSY if running or any(task.result() for task in ended) else Progress.IDLE
 
     async def _deliver(self, name: str, state: WebhookDestination) -> bool:
-        """Sends pages to the webhook for a limited time. Returns whether there may be more."""
+        """Sends events to the webhook for about TURN_SECONDS. Returns whether there may be more."""
         has_failed = state.pause_seconds > 0 or self._get_or_create_sender(name).refusal is not None
         async with self._retry_slots if has_failed else self._slots:
             until = self._clock.monotonic() + TURN_SECONDS
@@ -117,7 +117,7 @@ class NotifyWorker:
             return False
 
     async def _send_page(self, name: str, state: WebhookDestination) -> bool:
-        """Sends one page to the webhook, unless it is backing off. Returns whether there may be more."""
+        """Sends one message per queue, unless the webhook is in backoff. Returns whether there may be more."""
         led = frozenset(filter(self._meta.leads, self._meta.shards()))
         rules, queues, sender = (
             self._rules[1].get(name, {}),
@@ -134,7 +134,7 @@ class NotifyWorker:
             if state.is_backing_off(webhook, self._clock.monotonic()):
                 return False
             if webhook is None:
-                raise _build_missing_error(name.partition("/")[0], min(rules) if rules else queues[0][1])
+                raise _build_missing_webhook_error(name.partition("/")[0], min(rules) if rules else queues[0][1])
             more = await sender.send(webhook, rules, led, queues)
         except WrongShard:  # the shard was split; its children have the events
             return False
@@ -169,8 +169,8 @@ class NotifyWorker:
         return rules
 
 
-def _build_missing_error(remote: str, bucket: str) -> NotFound:
-    """Returns the error that `dwctl worker list` and the log show."""
+def _build_missing_webhook_error(remote: str, bucket: str) -> NotFound:
+    """Returns the error for a webhook that is not configured. `dwctl worker list` and the log show the error."""
     return NotFound(
         "notifying.webhook_missing",
         f"bucket {bucket} notifies webhook {remote}, which does not exist",

@@ -1,4 +1,4 @@
 """The client for other S3 servers (AWS, MinIO, SeaweedFS, another dwd), used by imports, mirrors and backups.
 
-Calls enter at `bucket.HttpBucket`, which implements `ports.RemoteBucket`.
+The entry point is `bucket.HttpBucket`, which implements `ports.RemoteBucket`.
 """

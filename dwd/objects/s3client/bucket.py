@@ -50,12 +50,12 @@ from dwd.runtime.turns import run_in_steps
 
 PARTS_MAX = 10_000
 _FOLDER_CHARACTERS_MAX = 240
-"""The longest key prefix for the object that tests a server's features. Its key must fit into 1,024 bytes."""
+"""The longest key prefix for the object that tests a server's features. The whole key must fit into 1,024 bytes."""
 _WITH_CHECKSUM: Mapping[str, str] = {"x-amz-checksum-mode": "ENABLED"}
 
 
 class HttpBucket:
-    """Implements `dwd.objects.s3client.ports.RemoteBucket` and `MayDropTags`."""
+    """Lists, reads and writes a bucket on another S3 server. It implements `RemoteBucket` and `MayDropTags`."""
 
     def __init__(
         self,

@@ -102,7 +102,7 @@ class RequestExecutor:
         await asyncio.sleep(choose_retry_seconds(failures, self._server.rng))
 
     async def insist(self, act: Callable[[], Awaitable[A]]) -> A:
-        """Repeats a call with back-off while its error is retryable."""
+        """Repeats a call with back-off while its error is retryable, for at most TRIES_MAX attempts."""
         failures = 0
         while True:
             try:
@@ -160,7 +160,7 @@ class RequestExecutor:
         return refused
 
     async def _read(self, response: aiohttp.ClientResponse, phases: int = 1) -> Answer:
-        """Reads a response. Raises an error that is embedded in a 200 response."""
+        """Reads a response's body, and raises any S3 error in it. `phases` multiplies the stall timeout."""
         document = await _read_body(response, ANSWER_BYTES_MAX, phases * self._server.phase_seconds)
         if len(document) > ANSWER_BYTES_MAX:
             raise malformed_response_error(f"it is larger than {ANSWER_BYTES_MAX} bytes")

@@ -38,7 +38,7 @@ class FeatureStore(Protocol):
 
 
 class MemoryFeatures:
-    """Implements `FeatureStore` for the life of a process."""
+    """A `FeatureStore` that keeps the detected features only in memory."""
 
     def __init__(self, features: Features | None = None) -> None:
         self.lock = asyncio.Lock()

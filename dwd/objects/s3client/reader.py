@@ -24,7 +24,7 @@ Reopen = Callable[[ByteRange], Awaitable[aiohttp.ClientResponse]]
 
 
 class HttpReader:
-    """Implements `dwd.objects.s3client.ports.RemoteReader`. `chunks` may be called once."""
+    """A `RemoteReader` that streams one object over HTTP. `chunks` may be called only once."""
 
     def __init__(
         self,
@@ -86,7 +86,7 @@ class HttpReader:
             self._response.close()
 
     async def _read_chunk(self) -> bytes:
-        """Returns the next bytes, or none at the end. Only waiting for the server counts toward the timeout."""
+        """Returns the next bytes, or b"" at the end. Only waiting for the server counts toward the timeout."""
         now = asyncio.get_running_loop().time
         deadline = now() + self._seconds_left
         async with asyncio.timeout_at(deadline):

@@ -38,8 +38,9 @@ PIECE_BYTES = 64 * KIB
 HEADER_BYTES_MAX = 64 * KIB
 READ_BUFFER_BYTES = 256 * KIB
 REACH = EgressPolicy(networks=PRIVATE)
-"""The networks that requests may reach. Private networks are allowed, because admins register the servers and most are
-on site.
+"""The networks that requests may reach.
+
+Private networks are allowed, because admins register the servers and most are on site.
 """
 
 
@@ -90,9 +91,9 @@ class Server:
     async def send_request(
         self, request: SignedRequest, body: AsyncIterator[Buffer] | None = None
     ) -> aiohttp.ClientResponse:
-        """Sends the request, and returns the response with any status once its headers arrive.
+        """Sends the request, and returns the response once its headers arrive, whatever its status.
 
-        The caller must close it or read it to the end. See `translate_connection_error` for errors.
+        The caller must close the response or read it to the end. See `translate_connection_error` for errors.
         """
         timer = RequestTimer(self.phase_seconds)
         try:

@@ -14,7 +14,7 @@ from dwd.runtime.turns import run_in_steps
 
 
 class HttpVersions:
-    """Implements `dwd.objects.transfer.histories.VersionLister`."""
+    """Lists a remote bucket's versions over HTTP. It implements `dwd.objects.transfer.histories.VersionLister`."""
 
     is_ordered = False
 

@@ -20,7 +20,7 @@ _BLOCK_BYTES = hashlib.sha256().block_size
 
 
 class SigningKeys:
-    """Caches derived signing keys, which saves four HMACs per request. When full, it evicts the oldest."""
+    """Caches derived signing keys, which saves four HMACs per request. When full, it evicts the oldest key."""
 
     def __init__(self, *, entries_max: int = 10_000) -> None:
         self._entries_max = entries_max

@@ -33,7 +33,7 @@ from dwd.runtime.passes import Passes
 from dwd.runtime.worker import Progress
 
 AGAIN_SECONDS = 3600.0
-"""The delay before a failed page is retried."""
+"""The delay before a tier is scanned again after a failure."""
 BLOCKS_PER_DAY = 5_000_000
 """The number of blocks checked per day. Scanning a larger tier takes several days."""
 _NAME = re.compile(r"[0-9a-f]{32}")
@@ -100,7 +100,7 @@ class TierSweep:
             await self._passes.finish(pass_name)
             return
         for start in range(0, len(names), QUERY_PAGE_MAX):  # a server may list more in a page than it deletes at once
-            if unowned := await self._find_unowned(
+            if unowned := await self._find_unreferenced_blocks(
                 list(filter(_NAME.fullmatch, names[start : start + QUERY_PAGE_MAX]))
             ):
                 await self._passes.add_finding(
@@ -111,7 +111,7 @@ class TierSweep:
     async def _delete_confirmed_orphans(self, scheme: str, suspects: _Suspects) -> None:
         if min(await self._read_shard_times()) - suspects.shard_ms < ORPHAN_GRACE_SECONDS * 1000 * PROVEN_SHARE:
             return
-        if orphans := await self._find_unowned(suspects.names):
+        if orphans := await self._find_unreferenced_blocks(suspects.names):
             undeleted = await self._tiers.remove(scheme, orphans)
             _REMOVED.add(len(orphans) - len(undeleted))
             _log.info("orphaned blocks found in a remote tier", depot=scheme, count=len(orphans) - len(undeleted))
@@ -119,7 +119,7 @@ class TierSweep:
     async def _read_shard_times(self) -> list[int]:
         return await read_shard_times(self._meta, self._meta.shards(), deadline=self._clock.monotonic() + CALL_SECONDS)
 
-    async def _find_unowned(self, names: Sequence[str]) -> tuple[str, ...]:
+    async def _find_unreferenced_blocks(self, names: Sequence[str]) -> tuple[str, ...]:
         unowned = {BlockId(bytes.fromhex(name)): name for name in names}
         for group in self._meta.shards():
             if not unowned:

@@ -60,7 +60,7 @@ _log = structlog.get_logger("dwd.transfer")
 
 
 class RemoteTiers:
-    """Implements `dwd.blocks.remote_tiers.TierStore`. Each node has one."""
+    """Writes, reads and deletes blocks in remote tiers (`dwd.blocks.remote_tiers.TierStore`). Each node has one."""
 
     def __init__(
         self, *, remotes: Remotes, meta: MetaClient, keys: ObjectKeys, cluster: ClusterId, clock: Clock
@@ -111,7 +111,7 @@ class RemoteTiers:
         raise _report_lost(tier, stored, "it was modified on the remote")
 
     async def delete(self, blocks: Sequence[StoredBlock]) -> frozenset[BlockId]:
-        """Deletes blocks from their tiers."""
+        """Deletes blocks from their tiers, and returns the ids of those that were deleted."""
         deleted: set[BlockId] = set()
         for scheme in sorted({stored.profile for stored in blocks}):
             blocks_by_name = {stored.block.hex(): stored.block for stored in blocks if stored.profile == scheme}
@@ -164,7 +164,7 @@ class RemoteTiers:
             raise Unavailable(AWAY, f"{depot}: the server failed to delete an object: {undeleted[0].why}")
 
     def find(self, scheme: str) -> RemoteTier:
-        """Returns the tier for a scheme. Raises Unavailable AWAY until this node knows its location."""
+        """Returns the tier for a scheme. Raises Unavailable AWAY until this node knows the tier's location."""
         tier = self._tiers.get(scheme)
         if tier is None:
             text = self._meta.view.topology().setting(scheme)
@@ -174,7 +174,7 @@ class RemoteTiers:
         return tier
 
     def object_key(self, depot: RemoteTier, name: str) -> str:
-        """Returns the object key for a name. Clusters that share a tier do not see each other's objects."""
+        """Returns the S3 key of `name` in the tier. It includes the cluster id, so that clusters can share a tier."""
         return "/".join((*([depot.prefix] if depot.prefix else []), self._cluster, name))
 
     async def _open_bucket(self, depot: RemoteTier) -> RemoteBucket:

@@ -41,7 +41,7 @@ PARTS_AT_ONCE_MAX = 12
 
 
 class MeteredBody:
-    """A body that reports each chunk's size to the callback `passing`.
+    """An upload body that reports each chunk's size to the callback `passing`.
 
     It implements `KnowsMd5`, and calls `reread` to compute the MD5 if the ETag does not provide it.
     """
@@ -140,7 +140,7 @@ class Copier:
 
     @asynccontextmanager
     async def _open_source(self, wanted: RemoteObject, span: ByteRange | None) -> AsyncIterator[RemoteReader]:
-        """Opens the object as it was listed. Releases the connection even if the target never reads it."""
+        """Opens the source object if it still matches the listing. Closes the reader on exit, even if it is unread."""
         etag = wanted.etag if wanted.size else ""  # MinIO lists an encrypted folder with an ETag that it does not match
         reader = await self._source.open(wanted.key, etag=etag, wanted=span)
         try:

@@ -43,11 +43,11 @@ class CopySpec:
     source: Location
     target: Location
     rate: int
-    """Bytes a second, or 0 for no limit."""
+    """The bandwidth limit in bytes per second, or 0 for no limit."""
 
 
 class CopyKind:
-    """Implements `JobKind`."""
+    """The job kind that copies objects between two locations in this cluster."""
 
     name = "bucket.copy"
 

@@ -41,7 +41,7 @@ OLDER, ALL = "older", "all"
 
 
 class ImportKind:
-    """Implements `JobKind`."""
+    """The job kind that copies a remote bucket's objects into a local bucket."""
 
     name = "bucket.import"
 

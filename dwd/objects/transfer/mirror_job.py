@@ -86,7 +86,7 @@ def read_spec(arguments: Mapping[str, str]) -> MirrorSpec:
 
 
 class MirrorKind:
-    """Implements `JobKind`. Its only step runs until the job is canceled."""
+    """The job kind that keeps one bucket in sync with another. Its only step runs until the job is canceled."""
 
     name = NAME
 

@@ -33,7 +33,7 @@ _CODES = {
 
 
 class OwnReader:
-    """Implements `dwd.objects.s3client.ports.RemoteReader`. The block store already verifies the data."""
+    """Presents a local object as a `RemoteReader`. The block store already verifies the data."""
 
     verifies = True
 
@@ -56,7 +56,7 @@ class OwnReader:
 
 
 class OwnBucket:
-    """Implements `dwd.objects.s3client.ports.RemoteBucket`."""
+    """Presents a bucket of this cluster as a `dwd.objects.s3client.ports.RemoteBucket`."""
 
     def __init__(self, objects: Objects, clock: Clock, name: str) -> None:
         self.name = name

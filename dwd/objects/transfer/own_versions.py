@@ -27,7 +27,7 @@ from dwd.objects.values import CompletedPart, ObjectHeaders, Precondition
 
 
 class OwnVersions:
-    """Implements `dwd.objects.transfer.histories.VersionLister`."""
+    """Lists, writes and deletes a local bucket's versions for an import. It implements `histories.VersionLister`."""
 
     is_ordered = True
 
@@ -67,7 +67,7 @@ class OwnVersions:
         ).versioning is not Versioning.OFF
 
     def bucket_at_version(self, copy: VersionCopy) -> RemoteBucket:
-        """Returns a view of the bucket in which a write of the key becomes that version."""
+        """Returns a view of the bucket in which a write stores the imported version that `copy` describes."""
         return _VersionSlot(self._context, self._objects, self._name, copy)
 
     async def put_marker(self, copy: VersionCopy) -> None:

@@ -22,7 +22,7 @@ SAVE_SECONDS = 10.0
 
 
 class StoredFeatures:
-    """Implements `dwd.objects.s3client.probe.FeatureStore`."""
+    """A `FeatureStore` that keeps one remote bucket's detected features in a cluster setting."""
 
     def __init__(self, meta: MetaClient, clock: Clock, row: RemoteRow, bucket: str) -> None:
         self.lock = asyncio.Lock()

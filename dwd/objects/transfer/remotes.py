@@ -125,7 +125,7 @@ class Remotes:
         return store
 
     async def _ensure_server(self, row: RemoteRow) -> Server:
-        """Returns the remote's shared connection pool. Changing its CA creates a new pool."""
+        """Returns the remote's shared connection pool. Changing the remote's CA creates a new pool."""
         key = (row.name, row.authority)
         if key not in self._servers:
             async with self._creating_server:

@@ -1,6 +1,6 @@
 """Counts the objects and bytes that an import, copy or mirror job has to transfer.
 
-A small bucket is counted while the job is planned. For a large one, an import or copy job counts as its first step.
+A small bucket is counted while the job is planned. A large one is counted in the first step of an import or copy job.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Count:
 
 
 async def count_first_pages(bucket: RemoteBucket, prefix: str) -> Count:
-    """Counts at most PLANNED_PAGES_MAX pages."""
+    """Counts the objects and bytes in the first PLANNED_PAGES_MAX pages of the listing."""
     count, pages_read = Count(), 0
     async with aclosing(bucket.pages(prefix=prefix)) as pages:
         async for page in pages:

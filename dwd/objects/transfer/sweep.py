@@ -120,7 +120,7 @@ class Sweep:
         """The current page's transferred and total bytes."""
 
     async def run(self) -> SweepProgress:
-        """Continues from the given progress to the last object. Raises errors that affect more than one object."""
+        """Runs the sweep from the position in `tally` to the end. Raises errors that affect more than one object."""
         guard = LoopGuard(self.tally.after)
         while page := await read_first_page(self._source, prefix=self._prefix, after=self.tally.after):
             guard.advance(page[-1].key)

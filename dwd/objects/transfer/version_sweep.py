@@ -155,7 +155,7 @@ class VersionSweep(Sweep):
         """Returns whether a client has written a newer null version that must not be replaced."""
         if (row := copy.there) is None or not _is_client_write(row) or self._is_final:
             return False
-        return _is_later(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
+        return _is_newer_than_source(row, copy) and (is_versioned or self._options.in_use or not self._replaces_newer)
 
     def _reject_conflicts(
         self, missing: Sequence[VersionCopy], rows: Sequence[ObjectRow], *, is_versioned: bool
@@ -170,7 +170,7 @@ class VersionSweep(Sweep):
         for copy in missing:
             if (row := copy.there) is not None and _is_client_write(row):
                 why = WRITTEN_TWICE if is_versioned or in_use or self._is_final else ""
-                why = WRITTEN_HERE if why and _is_later(row, copy) else why
+                why = WRITTEN_HERE if why and _is_newer_than_source(row, copy) else why
             elif in_use and copy.source.marker and row is not None and not row.marker:
                 why = DELETED_THERE
             else:
@@ -214,19 +214,19 @@ class VersionSweep(Sweep):
                 await copier.copy(_to_object(copy.source), None)
             except NotFound as error:
                 if error.code == "remote.no_such_key":
-                    await self._require_gone(copy.source)
+                    await self._require_unlisted_at_source(copy.source)
                 raise
         return True
 
-    async def _require_gone(self, version: ListedVersion) -> None:
-        """Raises Conflict if the source still lists a version that it does not serve."""
+    async def _require_unlisted_at_source(self, version: ListedVersion) -> None:
+        """Raises Conflict if the source still lists the version. Call it after a read found the version missing."""
         if version in await read_key_history(self._remote, version.key):
             raise Conflict("transfer.listed_only", "it is listed, but the server does not return it")
 
     async def _update_metadata(self, copy: VersionCopy) -> bool:
         row, source = copy.there, await self._remote.bucket_at_version(copy.source).find(copy.source.key)
         if row is None or source is None:
-            await self._require_gone(copy.source)
+            await self._require_unlisted_at_source(copy.source)
             return True
         lock, has_other_tags = (
             source.headers.lock or UNLOCKED,
@@ -297,7 +297,7 @@ def _is_client_write(row: ObjectRow | None) -> bool:
     return row is not None and decode_import_origin(row.headers, row.modified) is None
 
 
-def _is_later(row: ObjectRow, copy: VersionCopy) -> bool:
+def _is_newer_than_source(row: ObjectRow, copy: VersionCopy) -> bool:
     return is_newer(to_remote_object(object_info(row)), _to_object(copy.source))
 
 

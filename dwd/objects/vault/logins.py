@@ -83,7 +83,10 @@ class SharedLogins:
         self._roles = defaultdict[str, _Role](_Role)
 
     async def get_token(self, transit: Transit, rejected: str = "") -> str:
-        """Returns the shared token, logging in if needed. Implements `vault.TokenSource`, and raises Unavailable."""
+        """Returns the shared token, logging in if needed.
+
+        `rejected` is a token that Vault has just refused. Implements `vault.TokenSource`, and raises Unavailable.
+        """
         if not transit.role_id:
             return transit.secret
         async with self._lock_role(transit) as role:

@@ -21,7 +21,7 @@ data_dir/      node.json           the cluster and node that own this data, and 
                lock                flocked by the running daemon
                started             a token that changes at each start, so that an older copy of the directory is noticed
                downtimes.json      when the node seemed to be down before each start with disks missing; used to detect
-                                   an outdated data_dir later (dwd.node.metadata_copy.downtimes)
+                                   a rolled-back data_dir later (dwd.node.metadata_copy.downtimes)
                recovery.json       counts the cluster's recoveries from quorum loss (dwd.raft.quorum_loss.epochs)
                outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)

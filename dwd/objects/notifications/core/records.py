@@ -32,7 +32,7 @@ class ObjectEvent(NamedTuple):
 
 
 def encode_event_message(events: Iterable[ObjectEvent], region: str) -> bytes:
-    """Returns the body of a request, with a record for each event and each rule that matches it."""
+    """Returns the JSON body of a webhook request, with a record for each event and each rule that matches it."""
     records = [_build_record(event, rule_id, region) for event in events for rule_id in event.details.rule_ids]
     return json.dumps({"Records": records}, separators=(",", ":"), check_circular=False).encode()
 

@@ -27,8 +27,8 @@ class ServerAddress:
     virtual_host: bool = False
     """Whether the bucket name goes into the host name.
 
-    For AWS it does so regardless, unless the bucket name has dots. AWS's TLS certificate would not match such a host
-    name.
+    For AWS, a bucket name without dots goes there even if this is False. A name with dots would not match AWS's TLS
+    certificate.
     """
 
     @property

@@ -213,7 +213,7 @@ def read_text(data: bytes, root: str, name: str) -> Work[str]:
 
 
 def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
-    """Returns the objects that DeleteObjects failed to delete. Its status is 200 even if some deletions failed."""
+    """Returns the objects that DeleteObjects failed to delete. The HTTP status is 200 despite such failures."""
     tree = yield from parse_response(data, "DeleteResult")
     errors = [
         child_texts_by_name(error) for error in children(tree, "Error") if find_child_text(error, "Code") != "NoSuchKey"

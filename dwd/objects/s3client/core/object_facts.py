@@ -119,7 +119,7 @@ def build_metadata_headers(said: ObjectHeaders) -> dict[str, str]:
 
 
 def _parse_lock(headers: Mapping[str, str]) -> Lock | None:
-    """Parses the Object Lock headers. An invalid retention raises Corrupt, so that no copy silently loses it."""
+    """Parses the Object Lock headers. An invalid retention raises Corrupt, so that copies do not lose locks."""
     mode = headers.get("x-amz-object-lock-mode", "").upper()
     hold = headers.get("x-amz-object-lock-legal-hold", "").upper() == "ON"
     if not mode:

@@ -48,7 +48,7 @@ class Request:
     headers: Mapping[str, str] = field(default_factory=dict)
     document: bytes = b""
     streams: bool = False
-    """Whether the body is streamed separately, unsigned."""
+    """Whether the body is streamed instead of taken from `document`. A streamed body is not signed."""
     accepts_gzip: bool = False
     """Whether to send `Accept-Encoding: gzip`. That header is not signed, because proxies rewrite it."""
     slow: bool = False

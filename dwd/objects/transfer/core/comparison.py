@@ -51,7 +51,7 @@ def compare_head(source: RemoteObject, copy: RemoteObject | None) -> SyncAction:
     if action is not SyncAction.ASK or copy is None:
         return action
     source_etag = copy.headers.user.get(SOURCE_ETAG, "")
-    comparable = is_md5_etag(source_etag) and _has_digest(copy)
+    comparable = is_md5_etag(source_etag) and _has_md5_etag(copy)
     return SyncAction.SAME if source_etag.removeprefix(_WEAK) == source.etag and not comparable else SyncAction.DIFFERS
 
 
@@ -66,12 +66,12 @@ def is_newer(there: RemoteObject, source: RemoteObject) -> bool:
     source_etag = there.headers.user.get(SOURCE_ETAG)
     if source_etag == there.etag:
         return False
-    if source_etag is None or (_has_digest(there) and not source_etag.startswith(_WEAK)):
+    if source_etag is None or (_has_md5_etag(there) and not source_etag.startswith(_WEAK)):
         return there.modified_unix_ms >= source.modified_unix_ms
     return _parse_mtime_ms(there.headers.user.get(MODIFIED, "")) > source.modified_unix_ms
 
 
-def _has_digest(info: RemoteObject) -> bool:
+def _has_md5_etag(info: RemoteObject) -> bool:
     """Returns whether the HEAD response shows that the etag is the MD5 of the bytes."""
     return info.etag_is_digest and is_md5_etag(info.etag)
 

@@ -19,7 +19,10 @@ def etag_part_count(etag: str) -> int:
 
 
 def fits_part_count(size: int, part_bytes: int, parts: int) -> bool:
-    """Returns whether `part_bytes` gives exactly `parts` valid S3 parts. The copy then has the same etag."""
+    """Returns whether splitting `size` bytes into pieces of `part_bytes` gives exactly `parts` valid S3 parts.
+
+    The copy can then have the same ETag as its source.
+    """
     if not part_bytes or not 0 < parts <= PARTS_MAX:
         return False
     is_valid_size = part_bytes <= PART_BYTES_MAX and (parts == 1 or part_bytes >= PART_BYTES_MIN)

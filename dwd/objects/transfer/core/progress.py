@@ -92,7 +92,7 @@ class SweepProgress:
         return self.changed - (self.failed - self.refused)
 
     def start_next_sweep(self) -> SweepProgress:
-        """Returns the start of the next sweep, keeping the totals."""
+        """Returns the initial progress of the next sweep, keeping the totals."""
         return replace(
             self,
             after="",
@@ -155,7 +155,7 @@ def decode(encoded: bytes) -> SweepProgress:
 
 @frozen
 class MirrorStatus:
-    """The cursor of a mirror's job, which any node can read. Times are Unix milliseconds, and 0 means not yet."""
+    """The saved state of a mirror job, which any node can read. Times are Unix milliseconds, and 0 means not yet."""
 
     tally: SweepProgress = field(default_factory=SweepProgress)
     """The progress of the current sweep, or of the last one."""
