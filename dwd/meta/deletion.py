@@ -85,7 +85,7 @@ async def delete_bucket(
     if not steps.holders(name):
         raise Unavailable("meta.no_shards", "this node has not loaded the shard map yet")
     if not begun_under:
-        await _refuse_early(steps, name, checks, deadline)
+        await _precheck_deletion(steps, name, checks, deadline)
     begun = await steps.control(BeginDeleteBucket(name=name, epoch=begun_under), deadline=deadline)
     epoch = begun.bucket_epoch
     if (row := await _read_deleting_bucket(steps, name, epoch, deadline)) is None:
@@ -125,7 +125,7 @@ async def _read_deleting_bucket(steps: Steps, name: str, epoch: int, deadline: f
 
 
 async def _close_to_writes(steps: Steps, group: GroupId, seal: SealBucket, deadline: float) -> Receipt:
-    """Closes the bucket to writes in one shard, and waits briefly for its tombstones to reach the other regions.
+    """Closes the bucket to writes in one shard, and waits briefly for the bucket's tombstones to reach other regions.
 
     Deleting the bucket also deletes its tombstones. A region that had not received them would still have the deleted
     objects, and would replicate them back.
@@ -168,7 +168,7 @@ def _build_not_empty_error(name: str, objects: int) -> Conflict:
     )
 
 
-async def _refuse_early(steps: Steps, name: str, checks: Sequence[Hook], deadline: float) -> None:
+async def _precheck_deletion(steps: Steps, name: str, checks: Sequence[Hook], deadline: float) -> None:
     """Refuses a deletion that would clearly fail, before the bucket is closed to clients.
 
     This is only a precheck. Emptiness is decided later, when the shards are sealed against writes.

@@ -21,7 +21,10 @@ class IdleGroups:
         self._known: dict[GroupId, tuple[LogIndex, float]] = {}
 
     def retain_only(self, groups: Iterable[GroupId]) -> None:
-        """Forgets every group not in `groups`, because this node misses changes to groups that it does not lead."""
+        """Forgets every group that is not in `groups`.
+
+        Pass the groups that this node leads, because it may miss changes to the others.
+        """
         retained = set(groups)
         self._known = {group: known for group, known in self._known.items() if group in retained}
 

@@ -53,7 +53,10 @@ class Consensus(Protocol):
 
 
 class LocalGroups:
-    """The groups on this node. Methods raise the errors of `Host`, or Unavailable meta.not_here for an absent group."""
+    """Proposes to and queries the Raft groups that have a replica on this node.
+
+    Methods raise the errors of `Host`, or Unavailable meta.not_here for any other group.
+    """
 
     def __init__(self, host: Consensus, databases: Readable) -> None:
         self._host = host

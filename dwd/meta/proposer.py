@@ -28,7 +28,7 @@ from dwd.meta.core.versions import OLDEST
 from dwd.meta.router import Router
 
 IN_FLIGHT_MAX = WINDOW_MAX // 2
-"""The most pending commands from this node to one group. Beyond it, callers get Busy."""
+"""The most pending commands from this process to one group. Beyond it, callers get Busy."""
 EXPIRED = "meta.session_expired"
 EXPIRED_RETRIES_MAX = 3
 STALE = "meta.session_stale"
@@ -64,7 +64,7 @@ class _Session:
 
 
 class Proposer:
-    """Manages sessions and proposes commands. Each node has one instance, used on its event loop."""
+    """Manages sessions and proposes commands. Each process has one instance, used on its event loop."""
 
     def __init__(
         self,

@@ -99,7 +99,7 @@ class Records(Generic[V]):
         event: RecordEvent | None = None,
         fence: Fence | None = None,
     ) -> int:
-        """Stores the value and returns its new revision. Without `secret`, the existing secret stays.
+        """Stores the value and returns the record's new revision. Without `secret`, the existing secret stays.
 
         `event` is recorded atomically with the change. Raises Conflict meta.record_changed unless the record has the
         `expected` revision, which is ABSENT for a new record.

@@ -1,4 +1,4 @@
-"""Routes proposals and queries to a group's leader, and retries when it moves or fails."""
+"""Routes proposals and queries to a Raft group's leader, and retries when the leader changes or fails."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Reads the current time of each shard, as given by the timestamps in its Raft log.
 
-A shard uses this time to refuse new references to blocks that were written too long ago. Before an unreferenced
-(orphaned) block is deleted, this time shows that no shard can still accept it. Unlike a wall clock, the time never goes
+A shard uses this time to refuse new references to blocks that were written too long ago. So an unreferenced (orphaned)
+block is safe to delete once every shard's time is too late to accept it. Unlike a wall clock, a shard's time never goes
 back.
 """
 

@@ -202,7 +202,7 @@ class ControlView:
         )
 
     def quota(self, holder: Holder, name: str) -> Quota:
-        """Returns the quota in this region, or NO_QUOTA."""
+        """Returns a bucket's or user's quota in this region, or NO_QUOTA."""
         return self._quotas.get(
             f"{holder} {name}",
             self._versions[Part.QUOTAS],
@@ -210,7 +210,7 @@ class ControlView:
         )
 
     def federal_quota(self, holder: Holder, name: str) -> Quota:
-        """Returns the quota over all regions, or NO_QUOTA."""
+        """Returns a bucket's or user's quota over all regions, or NO_QUOTA."""
         return self._federal_quotas.get(
             f"{holder} {name}",
             self._versions[Part.ACCOUNTS],
@@ -302,14 +302,14 @@ class ControlView:
         return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(load))
 
     def read_key_with_attributes(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
-        """Reads a key, its attributes and its user's attributes in one transaction, without caching."""
+        """Reads an access key, its attributes and its user's attributes in one transaction, without caching."""
         return self._read(partial(read.read_key_with_attributes, name=access_key))
 
     def was_access_key_replicated(self, access_key: str) -> bool:
         return self._read(partial(iam_regions.was_key_replicated, name=access_key))
 
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
-        """Returns the entities of a kind that have the attribute, without caching."""
+        """Returns the names of the IAM entities of a kind that have the attribute, without caching."""
         return self._read(partial(iam.list_names, kind=kind, attribute=attribute))
 
     def iam_entities(self) -> list[str]:

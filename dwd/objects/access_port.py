@@ -77,7 +77,7 @@ class AccessControl(Protocol):
     async def set_ownership(self, caller: Caller, bucket: str, ownership: Ownership | None, *, deadline: float) -> None:
         """Sets object ownership. None removes the setting, so that writers own their objects.
 
-        Raises InvalidArgument objects.acl_in_the_way.
+        Raises InvalidArgument objects.acl_in_the_way if this would disable ACLs while the bucket's ACL is not private.
         """
         ...
 

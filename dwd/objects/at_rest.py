@@ -1,4 +1,4 @@
-"""Chooses the keys and compression for storing an object, and recovers them for reading it.
+"""Chooses the encryption keys and compression for storing an object, and recovers them for reading it.
 
 An object's metadata holds its wrapped data key in an envelope. The code calls the encoded envelope a `sealing`. Packing
 means compressing and encrypting.
@@ -218,7 +218,8 @@ class Protection:
     def require_current(self, now: BucketRow) -> BucketRow:
         """Checks that these settings are still valid for `now`, the bucket's current row, and returns that row.
 
-        Raises Unavailable if the bucket was recreated, its rules changed, or the default encryption in use changed.
+        Raises Unavailable if the bucket was recreated or its content rules changed. Also raises it if these settings
+        use the bucket's default encryption, and the default's mode changed.
         """
         changed = now.at_rest.encryption is not self.row.at_rest.encryption and not self.asked
         if changed or (now.created, now.rules) != (self.row.created, self.row.rules):
@@ -341,7 +342,10 @@ class Unsealer:
         return packed.unpack(data, 0, size, None)
 
     def build_copy_envelope(self, key: str) -> bytes:
-        """Returns the key envelope for a copy at `key` in the same bucket, which shares this object's blocks."""
+        """Returns the key envelope for a copy that shares this object's blocks. `key` is the copy's object name.
+
+        The copy must be in the same bucket.
+        """
         if not self._data_key:
             return encode_key_envelope(self._envelope)
         box = self._get_wrapping_key(b"").wrap(self._data_key, encryption_context(self._row.name, key))

@@ -2,8 +2,8 @@
 
 Invariant: whether a command is refused depends only on the database, so all replicas decide alike.
 
-A binary that cannot apply a command, for example because it lacks the new version, must therefore not refuse it. It
-raises VersionRefused instead, which stops this replica and does not affect the others.
+A binary that cannot apply a command, for example because it lacks the new version, must therefore not record a
+refusal as the result. It raises the fatal error VersionRefused, which stops this replica and affects no other.
 """
 
 from __future__ import annotations

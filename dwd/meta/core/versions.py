@@ -94,7 +94,8 @@ def _add_regions(tx: Tx) -> None:
 def _add_recovery_tables(tx: Tx) -> None:
     """Version 13 adds the tables for backup and restore.
 
-    The control group gains generic records. Shards gain change trackers, holds and history.
+    The control group gains generic records. Shards gain change trackers for restores, a changelog for backups, and the
+    holds that retain that changelog.
     """
     records.upgrade(tx)
     history.upgrade(tx)

@@ -90,7 +90,7 @@ class DiskShortages:
         return up - {node for node, shortage in self.by_node().items() if shortage.is_full}
 
     def limit_inline_bytes(self, configured: int) -> int:
-        """Returns the size of the largest body to store in the metadata. Larger ones go to the devices."""
+        """Returns the size of the largest object body to store in the metadata. Larger bodies are stored in blocks."""
         return min(configured, INLINE_BYTES_WHILE_LOW) if self.by_node() else configured
 
     def check_command(self, group: GroupId, command: object) -> None:

@@ -57,7 +57,7 @@ class VacuumWorker:
     def _get_vacuum_state(self, group: GroupId) -> tuple[LogIndex, int]:
         """Returns a value that changes when the database needs another vacuum.
 
-        While space is low, it also changes when the free space doubles or halves.
+        While space is low, the value also changes when the free space doubles or halves.
         """
         return self._host.applied(group), self._disk.free.bit_length() if self._is_urgent else -1
 

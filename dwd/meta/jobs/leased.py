@@ -52,7 +52,10 @@ class JobOptions:
 
 
 class LeasedJob:
-    """Implements `dwd.meta.jobs.kinds.RunningJob`, plus the methods that the runner needs."""
+    """A job that this node has leased.
+
+    The job's steps use it as a `dwd.meta.jobs.kinds.RunningJob`. The runner uses it to renew the lease and end the job.
+    """
 
     def __init__(self, row: JobRow, epoch: int, *, meta: JobMeta, clock: Clock, options: JobOptions) -> None:
         self._row = row
@@ -183,7 +186,7 @@ class LeasedJob:
     async def finish(self, state: JobState, error: DwError | None = None) -> None:
         """Commits the job's final state.
 
-        Raises proposal errors or LeaseLost. LeaseLost can also mean that an earlier attempt succeeded.
+        Raises proposal errors or LeaseLost. LeaseLost can also mean that an earlier call already committed that state.
         """
         self._require_lease()
         command = FinishJob(

@@ -119,7 +119,7 @@ class JobRunner:
         self.admission: Callable[[str], Awaitable[str]] = _always_admit
         """A hook that returns why a job of the given kind cannot start yet, or an empty string if it can."""
         self.missing_right: Callable[[JobRow], Awaitable[str]] = _always_admit
-        """A hook that returns a permission that the job's creator has lost, if any. That stops the job at any step."""
+        """A hook that names a permission that the job's creator has lost, if any. The job then waits, even mid-step."""
         self.is_unfit: Callable[[str, Mapping[str, str]], Awaitable[bool]] | None = None
         """A hook that takes a job's kind and arguments, and returns whether this node lacks a resource for the job."""
         self._declined: set[JobId] = set()
@@ -302,7 +302,7 @@ class JobRunner:
         await self._finish_job(job, final_state, failure)
 
     async def _decline_if_unfit(self, job: LeasedJob) -> bool:
-        """Returns whether this node declines a job that it cannot run. It does so once, so an impossible job fails."""
+        """Returns whether to leave the job to another node. Nodes decline only once, so an unrunnable job can fail."""
         if self.is_unfit is None or job.id in self._declined:
             return False
         with contextlib.suppress(DwError):  # the step meets that error too

@@ -1,4 +1,4 @@
-"""The operations on jobs that operators use: plan, start, read, watch and control."""
+"""Lets operators plan, start, read, watch, pause, resume and cancel jobs."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 
 
 class GrpcLeaderships:
-    """Implements `dwd.meta.leaderships.Leaderships` over the node's channels."""
+    """Lists and transfers any node's Raft leaderships over gRPC. Implements `dwd.meta.leaderships.Leaderships`."""
 
     def __init__(self, node: NodeId, host: LeadingHost, channels: Channels, clock: Clock) -> None:
         self._node = node

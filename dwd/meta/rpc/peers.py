@@ -42,7 +42,7 @@ _log = structlog.get_logger("dwd.meta")
 
 
 class GrpcPeers:
-    """Implements `dwd.meta.peers.Peers` over the node's channels."""
+    """Sends proposals and queries to other nodes over gRPC. Implements `dwd.meta.peers.Peers`."""
 
     def __init__(self, channels: Channels, clock: Clock, gaps: Gaps | None = None) -> None:
         self._clock = clock
@@ -171,8 +171,7 @@ def _log_task_failure(name: str, error: BaseException) -> None:
 
 
 class Silence:
-    """Distinguishes an unresponsive peer from a slow one, so that callers stop waiting for a hung leader after a
-    second.
+    """Distinguishes an unresponsive peer from a slow one, so that callers soon stop waiting for a hung leader.
 
     A Raft group is silent on a peer if its oldest request has waited `SILENT_SECONDS` without any reply for that group.
     A slow peer still sends some replies.

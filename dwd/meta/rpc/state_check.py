@@ -10,7 +10,7 @@ from dwd.pb.meta.v1 import meta_pb2, meta_pb2_grpc
 
 
 class GrpcStateCheck:
-    """Implements `StateCheckPeers` over the node's channels."""
+    """Asks other nodes over gRPC to report on or quarantine their replicas. Implements `StateCheckPeers`."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

@@ -95,7 +95,7 @@ class Observer(Protocol):
 
 
 class SqliteTx:
-    """Implements `dwd.meta.core.tx.Tx` on a connection. The caller begins and ends the transactions."""
+    """Runs SQL on a SQLite connection, as a `dwd.meta.core.tx.Tx`. The caller begins and ends the transactions."""
 
     def __init__(self, connection: apsw.Connection, observer: Observer | None = None) -> None:
         self._connection = connection

@@ -50,7 +50,7 @@ from dwd.runtime.threads import start_thread_pool
 READERS_MAX = 64
 """The most groups with open read connections.
 
-Above this limit, the oldest group's connections are closed. They reopen on that group's next read.
+Above this limit, the group whose connections were opened first has them closed. They reopen on its next read.
 """
 
 _FOLDER = re.compile(r"group-([0-9a-f]{16})")
@@ -99,7 +99,7 @@ class Databases:
         self._versions = versions
         self.meter = Meter()
         self.choose_process: ChooseProcess | None = None
-        """Picks the helper process that applies a shard's log, if there are any. Set it before any group opens."""
+        """Picks the helper process that applies a shard's log. None means no helpers. Set it before any group opens."""
         self._wal_bytes_max = math.inf
         self._lock = threading.Lock()
         self._machines: dict[GroupId, SqliteMachine] = {}

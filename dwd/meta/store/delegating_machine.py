@@ -47,7 +47,7 @@ class MachineProcess(Protocol):
 
 
 ChooseProcess = Callable[[int], MachineProcess | None]
-"""A function that picks a shard process for a state machine, given its number. Returns None if none is available."""
+"""A function that picks a shard process, given a state machine's `Live.number`. Returns None if none is available."""
 
 
 class DelegatingMachine(SqliteMachine):

@@ -4,8 +4,8 @@ r"""Manages a group's successive database files (generations), and the fsynced f
     <group>/gen-00000003/state.db (and SQLite's -wal, -shm)
     <group>/gen-00000003/QUARANTINE (why this state is not to be trusted; mostly absent)
 
-Invariant: a database file keeps its directory for life. One is never renamed over another: a left-over -wal would be
-replayed into it.
+Invariant: each database file has its own directory, and is never renamed over another database. Otherwise SQLite would
+replay the old database's leftover -wal file into the new one.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ from dwd.runtime.threads import start_thread_pool
 
 
 class GuestDatabases:
-    """Implements `dwd.meta.store.databases.Readable`, on one event loop."""
+    """Opens the daemon's databases read-only, as a `dwd.meta.store.databases.Readable`. Use it on one event loop."""
 
     def __init__(self, root: Path, files: Files) -> None:
         self._root, self._files = root, files
@@ -61,9 +61,7 @@ class GuestDatabases:
             self.update_generation(group, number)
 
     def notify_watchers(self, parts: frozenset[Part]) -> None:
-        """Tells the watchers that the daemon has changed these parts of the cluster-wide state (the control Raft
-        group).
-        """
+        """Tells the watchers that the daemon has changed these parts of the control Raft group's state."""
         for callback in self._watchers:
             callback(parts)
 

@@ -1,4 +1,4 @@
-"""Implements `dwd.raft.ports.StateMachine` for one group on a SQLite database.
+"""Applies one Raft group's log entries to a SQLite database, as a `dwd.raft.ports.StateMachine`.
 
 Invariants:
 * a batch of log entries changes the applied log position, the client sessions and the data in one transaction. So after
@@ -46,9 +46,9 @@ from dwd.runtime.failed_syncs import reload_wal
 from dwd.runtime.files import Files
 
 SETTLED_ENTRIES = 32
-"""The most commands applied before their changed rows are added to the state hash, which replicas compare."""
+"""How often, in log entries, a batch adds its buffered row changes to the state hash, which replicas compare."""
 WALKING_MS = 1_000
-"""How long a migration counts as running after its latest batch, measured by the log entries' timestamps."""
+"""How long a schema migration counts as running after its latest batch, measured by the log entries' timestamps."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -99,8 +99,8 @@ class SqliteMachine:
     ) -> None:
         """Opens the database, or creates it at the oldest version. Raises Corrupt, VersionRefused or StorageFailed.
 
-        An empty `vfs` selects SQLite's default. `just_made` skips the page check. `started_unix_ms` is this process's
-        start time, or 0 if this process has already written to the database.
+        An empty `vfs` selects SQLite's default. `just_made` skips SQLite's integrity check. `started_unix_ms` is this
+        process's start time, or 0 if this process has already written to the database.
         """
         self._cluster = cluster
         self._group = group

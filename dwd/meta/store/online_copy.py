@@ -25,7 +25,7 @@ PAGES_A_STEP = 4_096
 
 
 def copy_database(path: Path, target: Path, *, vfs: str) -> SnapshotMeta:
-    """Copies `path` to `target` and returns its log position. Blocks. Raises NoSpace, Corrupt, apsw.Error."""
+    """Copies `path` to `target` and returns the copy's log position. Blocks. Raises NoSpace, Corrupt, apsw.Error."""
     target.unlink(missing_ok=True)
     source = database.connect_reader(path, vfs=vfs)
     try:

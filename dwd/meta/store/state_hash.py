@@ -56,7 +56,7 @@ _HEAD = struct.Struct(">QQQQQ")
 
 @dataclass(slots=True)
 class _Progress:
-    """The progress of a table scan. `places` are the key's column indexes, and `last` is the last key scanned."""
+    """The progress of a table scan. `places` are the primary key's column indexes; `last` is the last key read."""
 
     table: str
     places: tuple[int, ...]

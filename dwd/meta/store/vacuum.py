@@ -1,6 +1,6 @@
 """Returns the free pages of a Raft group's SQLite database to the file system.
 
-No row changes, so each replica vacuums independently.
+Vacuuming changes no rows, so each replica vacuums independently.
 
 A database shrinks in place, a few pages at a time. Databases created before release 1.3 do not support that. Such a
 database is rewritten once, when most of it is free, and its group applies no entries meanwhile.
@@ -39,7 +39,7 @@ class VacuumResult:
     """The result of one vacuum step. `reusable_bytes` is the free space left in the file.
 
     `is_postponed` means that the step could not run now. Either a reader blocked it, or the database is being copied in
-    order to split its shard into smaller shards.
+    order to split or merge its shard.
     """
 
     reusable_bytes: int = 0

@@ -54,11 +54,11 @@ class LivenessWorker:
             return Progress.IDLE
         if self._leading_since is None:
             self._leading_since = now
-        for command in self._find_transitions(judging=now - self._leading_since >= DOWN_SECONDS):
+        for command in self._find_liveness_changes(judging=now - self._leading_since >= DOWN_SECONDS):
             await self._client.control(command, deadline=now + PROPOSE_SECONDS)
         return Progress.IDLE
 
-    def _find_transitions(self, *, judging: bool) -> list[SetNodeLiveness]:
+    def _find_liveness_changes(self, *, judging: bool) -> list[SetNodeLiveness]:
         members = {m.node for m in self._host.status(CONTROL_GROUP).configuration.members}
         commands: list[SetNodeLiveness] = []
         for row in self._client.view.topology().nodes:

@@ -159,9 +159,9 @@ class MembershipWorker:
         if group == AUDIT_GROUP and not self._view.has_records(FOUNDED_KIND):
             return False  # its bootstrap may still have to be repeated
         is_idle = self._host.hibernates(group) and self._idle_groups.get(group) is self._view.topology()
-        return not is_idle and self._host.leads(group) and not self._is_resharded(group)
+        return not is_idle and self._host.leads(group) and not self._is_replaced_or_being_created(group)
 
-    def _is_resharded(self, group: GroupId) -> bool:
+    def _is_replaced_or_being_created(self, group: GroupId) -> bool:
         """Returns whether a split or merge has replaced this shard, or is still creating it.
 
         The replicas of such a shard may appear lost although they are not.
@@ -252,12 +252,12 @@ class MembershipWorker:
             return False
         for applied in changes:
             if applied.kind is ChangeKind.REMOVE:
-                self._queue_drop(applied.member, group)
+                self._queue_replica_drop(applied.member, group)
             member_node = hex_id(applied.member.node)
             _log.info("membership changed", group=group, step=applied.kind.name.lower(), member_node=member_node)
         return True
 
-    def _queue_drop(self, member: Member, group: GroupId) -> None:
+    def _queue_replica_drop(self, member: Member, group: GroupId) -> None:
         """Queues a request for the member's node to drop its removed replica."""
         self._leaving[member.node, group, member.replica] = None
         if len(self._leaving) > LEAVING_MAX:
@@ -293,7 +293,7 @@ class Refusals:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._until: dict[NodeId, tuple[float, float, float]] = {}
-        """For each node: when its backoff ends, its length, and the time of the first failure."""
+        """For each node: when its backoff ends, the backoff's length in seconds, and the time of the first failure."""
 
     def is_backing_off(self, node: NodeId) -> bool:
         """Returns whether the node's backoff is still running."""

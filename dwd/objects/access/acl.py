@@ -91,7 +91,7 @@ _NEEDED_OF_OBJECT = {action: permission for permission, actions in _OF_OBJECT.it
 
 
 def canned_acl(canned: Canned, owner: str, bucket_owner: str) -> Acl:
-    """Expands a canned ACL into grants for a bucket or object of `owner`."""
+    """Expands a canned ACL into grants for a bucket or object that belongs to `owner`."""
     grants = [*_TO_GROUPS.get(canned, ()), Grant(owner, Permission.FULL_CONTROL)]
     permission = _TO_BUCKET_OWNER.get(canned)
     if permission is not None and bucket_owner != owner:

@@ -1,4 +1,4 @@
-"""Compiles and evaluates policy conditions. Each has an operator, a request key and a list of values.
+"""Compiles and evaluates policy conditions. Each has an operator, a condition key and a list of values.
 
 A condition is true if the request's value matches one of the listed values. With a "Not" operator, it is true if none
 matches.

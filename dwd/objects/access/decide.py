@@ -3,10 +3,10 @@
 The first step that applies decides:
 
 1. Deny if an identity policy denies the request, or if the policy of the access key or session does not allow it.
-2. Allow the owner to manage the bucket policy, so that no policy can lock everyone out.
+2. Allow the bucket's owner to manage the bucket policy, so that no policy can lock everyone out.
 3. Deny if the bucket policy denies it, even for the owner.
 4. Allow if an identity policy allows it.
-5. Deny everyone but the owner and services if the policy is public and RestrictPublicBuckets is set.
+5. Deny everyone but the owner and services if the bucket policy is public and RestrictPublicBuckets is set.
 6. Allow owners, and whatever the bucket policy or an ACL allows. Deny everything else.
 
 A bucket policy grants nothing on objects that the bucket's owner does not own. The bucket's owner may delete such

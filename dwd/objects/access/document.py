@@ -185,7 +185,7 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
         _read_resource(arn, bucket) for arn in arns if not (is_idle or (may_skip and _OTHER_ARN.match(arn)))
     )
     conditions = () if is_idle else tuple(_read_conditions(given.get("Condition"), variables=variables, allows=allows))
-    keys = _list_keys(resources, conditions, variables=variables)
+    keys = _list_condition_keys(resources, conditions, variables=variables)
     if bucket is not None and _LOCATION in keys:
         raise policy_error(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
     patterns = add_role_ids(resources) if variables and allows == other_resources else resources
@@ -223,7 +223,9 @@ def _read_action(text: str, bucket: str | None, *, denied: bool) -> frozenset[Ac
     return frozenset()
 
 
-def _list_keys(resources: tuple[str, ...], conditions: tuple[Condition, ...], *, variables: bool) -> frozenset[str]:
+def _list_condition_keys(
+    resources: tuple[str, ...], conditions: tuple[Condition, ...], *, variables: bool
+) -> frozenset[str]:
     texts = (*resources, *(text for condition in conditions for text in condition.given)) if variables else ()
     return frozenset(condition.key for condition in conditions) | list_variables(texts)
 

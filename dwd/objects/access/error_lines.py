@@ -18,7 +18,7 @@ def add_error_location(error: InvalidArgument, document: str, number: int) -> In
     If the value is not found, the line is where statement `number` begins. `document` must be valid JSON.
     """
     value = next((str(error.fields[name]) for name in _VALUE_FIELDS if name in error.fields), "")
-    tokens = _find_statement(document, number)
+    tokens = _find_statement_tokens(document, number)
     strings = [(json.loads(token[0]).lower(), token.start()) for token in tokens if token[0].startswith('"')]
     offsets = [offset for text, offset in strings if text == value.lower()]
     offsets += [offset for text, offset in strings if value and value.lower() in text]
@@ -27,7 +27,7 @@ def add_error_location(error: InvalidArgument, document: str, number: int) -> In
     return InvalidArgument(error.code, f"{message} (line {line})", hint=error.hint, **error.fields, line=line)
 
 
-def _find_statement(document: str, number: int) -> list[re.Match[str]]:
+def _find_statement_tokens(document: str, number: int) -> list[re.Match[str]]:
     tokens, depth, count = [], 0, 0
     for token in _TOKEN.finditer(document):
         depth += (token[0] == "{") - (token[0] == "}")

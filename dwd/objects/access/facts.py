@@ -153,7 +153,7 @@ def _read_header(inputs: KeyInputs, key: str) -> tuple[str, ...]:
     return () if value is None else (value,)
 
 
-def _read_parameter(inputs: KeyInputs, key: str) -> tuple[str, ...]:
+def _read_query_parameter(inputs: KeyInputs, key: str) -> tuple[str, ...]:
     value = inputs.facts.query.get(key.removeprefix("s3:"))
     return () if value is None else (value,)
 
@@ -176,7 +176,7 @@ def remaining_days(until: str, unix_ms: int) -> str:
     return "" if seconds is None else str((int(seconds * 1_000) - unix_ms) // DAY_MS)
 
 
-def _compute_age(signed_at: str, unix_ms: int) -> str:
+def _compute_signature_age_ms(signed_at: str, unix_ms: int) -> str:
     seconds = read_date(signed_at) if signed_at else None
     return "" if seconds is None else str(unix_ms - int(seconds * 1_000))
 
@@ -217,7 +217,7 @@ SOURCES: Mapping[str, Source] = {
     "aws:securetransport": lambda inputs, _: "true" if inputs.facts.tls_version or inputs.facts.proxy_tls else "false",
     "aws:sourceip": lambda inputs, _: inputs.facts.address,
     "s3:authtype": lambda inputs, _: inputs.facts.auth_type,
-    "s3:signatureage": lambda inputs, _: _compute_age(inputs.facts.signed_at, inputs.facts.unix_ms),
+    "s3:signatureage": lambda inputs, _: _compute_signature_age_ms(inputs.facts.signed_at, inputs.facts.unix_ms),
     "s3:signatureversion": lambda inputs, _: inputs.facts.signature_version,
     "s3:tlsversion": lambda inputs, _: inputs.facts.tls_version,
     # The bucket, the object and the operation.
@@ -234,9 +234,9 @@ SOURCES: Mapping[str, Source] = {
     # Parameters and headers.
     "aws:referer": lambda inputs, _: inputs.facts.headers.get("referer", ""),
     "aws:useragent": lambda inputs, _: inputs.facts.headers.get("user-agent", ""),
-    "s3:delimiter": _read_parameter,
-    "s3:max-keys": _read_parameter,
-    "s3:prefix": _read_parameter,
+    "s3:delimiter": _read_query_parameter,
+    "s3:max-keys": _read_query_parameter,
+    "s3:prefix": _read_query_parameter,
     "s3:object-lock-remaining-retention-days": lambda inputs, _: remaining_days(
         inputs.facts.headers.get("x-amz-object-lock-retain-until-date", ""), inputs.facts.unix_ms
     ),

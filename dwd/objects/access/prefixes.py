@@ -16,7 +16,7 @@ _OF_OBJECT = "s3:existingobjecttag/"
 def allows_all(request: Request, rules: BucketRules, *, exact: bool) -> bool:
     """Returns whether the request is allowed on every object under a prefix, whatever tags the objects have.
 
-    The request's key is the prefix. If `exact` is set, only that one key is checked.
+    `request.key` is the prefix. If `exact` is set, only that one key is checked.
     """
     if (with_email := request.with_unverified_email()) and not allows_all(with_email, rules, exact=exact):
         return False

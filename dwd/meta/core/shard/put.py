@@ -41,7 +41,7 @@ def put_object(shard: Shard, command: PutObject, at: At) -> Receipt:
     imports.check(shard, command, at)
     member = command.member
     first = member is not None and bundles.check_bundled_put(shard, command, member, at)
-    staged = _check_source(shard, command, key, at) if member is None else None
+    staged = _check_data_source(shard, command, key, at) if member is None else None
     old = objects.find(shard.tx, command.bucket, key)
     objects.check_precondition(command.precondition, old)
     quotas.check(shard, command.bucket, key, command.size, old, command.versioning, command.room)
@@ -92,7 +92,7 @@ def store_object(
     return versions.write(shard, command.bucket, key, new, old, at, versioning=command.versioning, lock=command.lock)
 
 
-def _check_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists.Staged | None:
+def _check_data_source(shard: Shard, command: PutObject, key: bytes, at: At) -> lists.Staged | None:
     """Checks that the put has one data source of the stated size.
 
     Returns the temporary block list that earlier StageBlocks commands filled, or None if the put has no such list.

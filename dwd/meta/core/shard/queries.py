@@ -138,7 +138,7 @@ class ObjectPart:
 
 @frozen
 class ObjectPartsAnswer:
-    """An object and a page of its parts. `parts` is empty unless it was a multipart upload."""
+    """An object and a page of its parts. `parts` is empty unless a multipart upload created the object."""
 
     object: ObjectRow | None
     parts: tuple[ObjectPart, ...]
@@ -190,7 +190,7 @@ class ListObjects(ShardQuery[ListAnswer]):
 
 @frozen
 class VersionsAnswer:
-    """A page of versions, sorted by key and then newest first. The next starts after (next_key, next_version)."""
+    """A page of versions, by key and then newest first. The next page starts after (next_key, next_version)."""
 
     versions: tuple[ObjectRow, ...]
     prefixes: tuple[str, ...]
@@ -278,7 +278,7 @@ class GcAnswer:
 
 @frozen
 class GcPage(ShardQuery[GcAnswer]):
-    """Asks for a page of the garbage blocks that were released before `before`, in ID order."""
+    """Asks for a page of the blocks that became garbage before the time `before`, in ID order."""
 
     before: Stamp
     after: BlockId = FROM_THE_START
@@ -350,7 +350,7 @@ class BucketBlocks(ShardQuery[BucketBlocksAnswer]):
 class FindBlocks(ShardQuery[BlockPageAnswer]):
     """Asks for the rows of `blocks`, in the order given, omitting blocks that this shard does not own.
 
-    Raises InvalidArgument meta.limit for more than QUERY_PAGE_MAX.
+    Raises InvalidArgument meta.limit for more than QUERY_PAGE_MAX blocks.
     """
 
     blocks: tuple[BlockId, ...]
@@ -425,7 +425,7 @@ class ChangesPage(ShardQuery[ChangesAnswer]):
 
 @frozen
 class FencesAnswer:
-    """The fencing tokens, sorted by job. All jobs below `floor` have finished."""
+    """The fencing tokens, sorted by job. All jobs with an ID below `floor` have finished."""
 
     floor: JobId
     fences: tuple[Fence, ...]
@@ -513,4 +513,4 @@ UploadQuery = GetUpload | ListParts | FindCompleted
 # The unions of all the above.
 
 KeyedQuery = HeadObject | GetObject | GetBlocks | GetPartBounds | GetObjectParts | GetPart | UploadQuery
-"""Queries that the router sends to the owner of their (bucket, key)."""
+"""Queries that the router sends to the shard that owns their (bucket, key)."""

@@ -68,7 +68,7 @@ def _scan_objects(reader: Reader, query: AgedVersions) -> AgedAnswer:
         stop = end if last is None else last[0] + b"\0"
         rows += reader.rows(old, (query.bucket, seek, stop, query.before, limit - len(rows), *traces))
         scanned += window
-        room = _count_fitting(rows)
+        room = _count_rows_fitting_page(rows)
         if len(rows) == limit or room < len(rows):
             return _build_object_page(rows[:room], scanned, rows[room - 1][1])
         if last is None:
@@ -77,7 +77,7 @@ def _scan_objects(reader: Reader, query: AgedVersions) -> AgedAnswer:
     return _build_object_page(rows, scanned, seek[:-1])
 
 
-def _count_fitting(rows: list[Row]) -> int:
+def _count_rows_fitting_page(rows: list[Row]) -> int:
     """Returns how many of the rows fit in a page."""
     size = 0
     for count, row in enumerate(rows, 1):

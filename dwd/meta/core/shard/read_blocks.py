@@ -85,7 +85,9 @@ def list_bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswe
     )
     page = rows[:limit]
     return BucketBlocksAnswer(
-        blocks=_add_classes(reader, [_decode_owned(row) for row in page if row[blocks.BUCKET] == query.bucket]),
+        blocks=_add_storage_classes(
+            reader, [_decode_owned_block(row) for row in page if row[blocks.BUCKET] == query.bucket]
+        ),
         scanned=len(page),
         next_after=BlockId(page[-1][0]) if page else query.after,
         more=len(rows) > limit,
@@ -99,10 +101,12 @@ def list_pending_transitions(reader: Reader, query: DueBlocks) -> DueBlocksAnswe
     due = "SELECT block FROM block_classes INDEXED BY block_classes_due WHERE due = 1 AND block > ?"
     ids = [BlockId(row[0]) for row in reader.rows(due + " ORDER BY block LIMIT ?", (query.after, limit + 1))]
     rows = [row for block in ids[:limit] if (row := blocks.find_block(reader, block))]
-    return DueBlocksAnswer(blocks=_add_classes(reader, [_decode_owned(row) for row in rows]), more=len(ids) > limit)
+    return DueBlocksAnswer(
+        blocks=_add_storage_classes(reader, [_decode_owned_block(row) for row in rows]), more=len(ids) > limit
+    )
 
 
-def _add_classes(reader: Reader, page: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
+def _add_storage_classes(reader: Reader, page: list[OwnedBlock]) -> tuple[OwnedBlock, ...]:
     """Returns the blocks with their storage classes filled in."""
     if not (page and classes.is_supported(reader) and reader.row("SELECT 1 FROM block_classes LIMIT 1")):
         return tuple(page)
@@ -114,7 +118,9 @@ def find_blocks(reader: Reader, query: FindBlocks) -> BlockPageAnswer:
         raise InvalidArgument("meta.limit", f"a question names at most {QUERY_PAGE_MAX} blocks")
     own, rows = bounds.read_bounds(reader), (blocks.find_block(reader, block) for block in query.blocks)
     own_rows = [row for row in rows if row and own.contains(row[blocks.BUCKET], row[blocks.KEY])]
-    return BlockPageAnswer(blocks=_add_classes(reader, [_decode_owned(row) for row in own_rows]), more=False)
+    return BlockPageAnswer(
+        blocks=_add_storage_classes(reader, [_decode_owned_block(row) for row in own_rows]), more=False
+    )
 
 
 def count_blocks_on_devices(reader: Reader, query: CountPlaced) -> PlacedCounts:
@@ -154,11 +160,11 @@ def _make_start_key(after: BlockId, place: int) -> tuple[Value, Value]:
 
 def _build_page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
     return BlockPageAnswer(
-        blocks=_add_classes(reader, [_decode_owned(row) for row in rows[:limit]]), more=len(rows) > limit
+        blocks=_add_storage_classes(reader, [_decode_owned_block(row) for row in rows[:limit]]), more=len(rows) > limit
     )
 
 
-def _decode_owned(row: Row) -> OwnedBlock:
+def _decode_owned_block(row: Row) -> OwnedBlock:
     return OwnedBlock(stored=blocks.decode_stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
 
 

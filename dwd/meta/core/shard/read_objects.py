@@ -213,7 +213,7 @@ def _iter_object_blocks(reader: Reader, row: Row, offset: int) -> Iterator[Place
 
 
 def _walk_manifest(reader: Reader, manifest: int, offset: int, *, even_deleted: bool = False) -> Iterator[PlacedBlock]:
-    """Yields a manifest's blocks, starting with the list row that contains byte `offset`."""
+    """Yields the blocks of a manifest (an object's list of parts), from the row of `list_rows` with byte `offset`."""
     start = 0
     for _, target, size in _read_parts(reader, manifest, even_deleted=even_deleted):
         if start + size > offset:
@@ -243,7 +243,7 @@ def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt:
     """
     own = bounds.read_trim_bounds(reader)
     for block, start, length in extents.decode(encoded):
-        owned, member, elsewhere = _locate(reader, block, own)
+        owned, member, elsewhere = _locate_block(reader, block, own)
         yield PlacedBlock(
             offset=base + within,
             owned=owned,
@@ -257,7 +257,7 @@ def locate_extents(reader: Reader, encoded: bytes, base: int, within: int, salt:
         within += length or (member or owned.stored).plain_length
 
 
-def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlock, BundleMember | None, bool]:
+def _locate_block(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlock, BundleMember | None, bool]:
     """Looks up the block that an object references by the ID `name`.
 
     Returns the block, the object's position in it if several small objects share it, and whether another shard owns it.
@@ -281,7 +281,7 @@ def _locate(reader: Reader, name: BlockId, own: Bounds | None) -> tuple[OwnedBlo
 def select_range_blocks(
     walk: Iterator[PlacedBlock], offset: int, end: int, limit: int
 ) -> tuple[tuple[PlacedBlock, ...], bool]:
-    """Returns the first `limit` blocks of [offset, end), and whether there are more."""
+    """Returns the first `limit` blocks that overlap the byte range [offset, end), and whether there are more."""
     covering: list[PlacedBlock] = []
     for placed in walk:
         if placed.offset >= end:

@@ -100,7 +100,10 @@ def convert_to_foreign(shard: Shard, name: BlockId) -> None:
 
 
 def remove_sibling_row(shard: Shard, name: BlockId) -> foreign.ForeignRow | None:
-    """Removes a block's row if the sibling shard owns it. Returns the cross-shard reference that must replace it."""
+    """Removes a block's row if a split has given the block to the sibling shard.
+
+    Returns the cross-shard reference that must replace the row, or None if nothing was removed.
+    """
     if not shard.is_trimming():
         return None
     member = members.find(shard.tx, name)

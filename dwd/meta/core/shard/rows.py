@@ -64,7 +64,7 @@ class UploadRow:
     headers: bytes
     checksum: str
     sealing: bytes = field(default=b"", repr=False)
-    """The key envelope of the resulting object."""
+    """The envelope that holds the wrapped encryption key of the object that the upload will create."""
 
 
 @frozen

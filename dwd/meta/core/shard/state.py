@@ -40,7 +40,7 @@ _OPEN = (0, False)
 
 
 class Shard:
-    """The state of one shard while it applies batches. Only the thread that applies the batch may use it."""
+    """The state of one shard while it applies batches of Raft log entries. Only the applying thread may use it."""
 
     def __init__(self, tx: Tx) -> None:
         self.tx = tx
@@ -88,8 +88,8 @@ class Shard:
     def add_layout_refs(self, epoch: LayoutEpoch, blocks: int) -> None:
         """Adjusts the number of rows in `blocks` and `gc` that reference the layout.
 
-        Garbage blocks in remote tiers do not count. Deleting them needs no layout, and their remote may be gone for
-        good.
+        Garbage blocks in remote tiers do not count. Deleting them needs no layout, and the remote storage may be
+        permanently gone.
         """
         self._layouts[epoch] = self._layouts.get(epoch, 0) + blocks
 

@@ -107,7 +107,7 @@ def put_part(shard: Shard, command: PutPart, at: At) -> Receipt:
 
 
 def copy_part_by_reference(shard: Shard, command: SharePart, at: At) -> Receipt:
-    """Creates an upload's part from a range of an existing object, by sharing its blocks."""
+    """Creates an upload's part from a range of an existing object, by sharing that object's blocks."""
     key = command.key.encode()
     shard.check_local_write(command.bucket, key, command.bucket_epoch)
     check_metadata(size=command.size, etag=command.etag, headers=b"", checksum="")
@@ -125,7 +125,7 @@ def copy_part_by_reference(shard: Shard, command: SharePart, at: At) -> Receipt:
 def _read_source_extents(shard: Shard, command: SharePart) -> list[extents.Extent]:
     """Returns the extents (byte ranges of blocks) that cover the copied range of the source object.
 
-    Raises Conflict or InvalidArgument.
+    Raises Conflict if the source has changed or is in another shard, and InvalidArgument if the range cannot be shared.
     """
     shard.require_key_in_shard(command.bucket, command.source_key.encode())
     first, end = command.offset, command.offset + command.size
@@ -244,7 +244,7 @@ def _select_parts(
 ) -> tuple[list[tuple[int, int, int]], list[int]]:
     """Returns (number, list ID, size) of each chosen part, and the list IDs of the parts that were not chosen.
 
-    Raises InvalidArgument.
+    Raises InvalidArgument for a bad number or order of parts, or for a part that is missing, different or too small.
     """
     if not 1 <= len(parts) <= PARTS_MAX:
         raise InvalidArgument("objects.invalid_part", f"an upload is completed with 1 to {PARTS_MAX} parts")

@@ -98,7 +98,9 @@ def _lock_version(shard: Shard, command: LockVersion, at: At) -> Receipt:
     retention = version.lock if command.retention is None else command.retention
     if (retention.mode is LockMode.NONE) != (retention.until_unix_ms == 0):
         raise InvalidArgument("meta.lock", "a lock has a mode and an end")
-    if _is_weaker(retention, version.lock, at) and not (version.lock.mode is LockMode.GOVERNANCE and command.bypass):
+    if _shortens_lock_or_changes_mode(retention, version.lock, at) and not (
+        version.lock.mode is LockMode.GOVERNANCE and command.bypass
+    ):
         raise PermissionDenied("objects.locked", "the version's lock can only be prolonged")
     _check_compliance_lock(shard, command.bucket, command.key, version, retention.until_unix_ms, at)
     hold = version.lock.hold if command.hold is None else command.hold
@@ -155,7 +157,7 @@ def _check_compliance_lock(
         )
 
 
-def _is_weaker(wanted: Lock, present: Lock, at: At) -> bool:
+def _shortens_lock_or_changes_mode(wanted: Lock, present: Lock, at: At) -> bool:
     """Returns whether `wanted` would shorten the unexpired lock `present`, or change its mode."""
     if present.mode is LockMode.NONE or present.until_unix_ms <= stamp_ms(at.stamp):
         return False

@@ -29,7 +29,10 @@ class SetSubscription:
 
 @frozen
 class RemoveEvents:
-    """Removes the oldest events of a queue, up to and including (position, key). Receipt.count says how many."""
+    """Removes at most `limit` of a queue's oldest events, up to and including the one at (position, key).
+
+    Receipt.count is the number of events removed.
+    """
 
     bucket: str
     webhook: str
@@ -42,7 +45,7 @@ class RemoveEvents:
 class Subscription:
     """Describes a bucket that has notification rules.
 
-    The shard has recorded its events since the log index `since_index`. `digest` is the SHA-256 of the rules.
+    The shard has recorded the bucket's events since the log index `since_index`. `digest` is the SHA-256 of the rules.
     """
 
     bucket: str

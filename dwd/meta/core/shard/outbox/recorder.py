@@ -1,4 +1,4 @@
-"""Writes each command's notification events to the outbox in the same transaction, and removes them after delivery.
+"""Stores notification events in the transaction of the command that caused them, and removes them after delivery.
 
 The outbox has one queue for each bucket and webhook, sorted by position.
 
@@ -96,7 +96,7 @@ class Outbox:
         return Receipt(index=at.index, stamp=at.stamp)
 
     def adjust_totals(self, bucket: str, webhook: str, events: int, content_bytes: int) -> None:
-        """Adjusts a queue's totals. `content_bytes` is the size of the events' keys and details."""
+        """Buffers a change to a queue's event count and size. `content_bytes` covers the events' keys and details."""
         sums = self._sums.setdefault((bucket, webhook), [0, 0])
         sums[0] += events
         sums[1] += content_bytes + events * (len(bucket) + len(webhook) + ROW_OVERHEAD_BYTES)
@@ -155,7 +155,7 @@ def _decode_rules_or_empty(encoded: bytes) -> tuple[Rule, ...]:
 def list_header_events(
     before: bytes, after: bytes, origin: RequestOrigin | None, *, version: int, size: int, etag: str
 ) -> list[ObjectChange]:
-    """Returns the events that a change of headers implies.
+    """Returns the notification events for a change to an object's stored headers, such as new tags or a new ACL.
 
     Unreadable headers give no events, because a shard accepts any bytes as headers.
     """

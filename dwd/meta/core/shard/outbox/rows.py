@@ -10,7 +10,7 @@ from typing import NamedTuple
 from dwd.base.notifications import Event, RequestOrigin
 
 ORDINAL_BITS = 16
-"""The number of low bits in an event's queue position that number the events within one log entry."""
+"""How many low bits of an event's queue position hold the event's sequence number within its log entry."""
 ROW_OVERHEAD_BYTES = 32
 
 

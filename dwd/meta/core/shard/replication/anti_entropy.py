@@ -1,6 +1,6 @@
 """Answers the queries with which regions compare their copies of a bucket (anti-entropy).
 
-They read the bucket's Merkle tree, and the delivery status of its versions for another region.
+The queries read the bucket's Merkle tree, and whether each object version has been delivered to a given region.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ def run_query(reader: Reader, query: SurveyQuery) -> object:
                 list(reader.rows(statement, (query.bucket, query.region, leaf_of(key), key, PAGE_ROWS + 1))),
             )
         case SurveyFailures():
-            return _build_page(reader, query, _read_failures(reader, query))
+            return _build_page(reader, query, _read_failed_deliveries(reader, query))
         case _:
             assert_never(query)
 
@@ -114,7 +114,7 @@ def _read_leaf_entries(reader: Reader, query: SurveyLeaves) -> list[Row]:
     return rows
 
 
-def _read_failures(reader: Reader, query: SurveyFailures) -> list[Row]:
+def _read_failed_deliveries(reader: Reader, query: SurveyFailures) -> list[Row]:
     debts = reader.rows(
         "SELECT key, slot FROM debts WHERE bucket = ? AND (key, slot) > (?, ?) AND +region = ?"
         " AND parked = ? AND (parked OR reason != '') ORDER BY key, slot LIMIT ?",

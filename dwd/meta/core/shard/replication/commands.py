@@ -85,7 +85,10 @@ class AdoptVersions:
 
 @frozen
 class CollectTombstones:
-    """Deletes a batch of tombstones older than `before` that all regions acknowledged. The receipt has the `count`."""
+    """Deletes a batch of the tombstones that are older than `before` and that all regions have acknowledged.
+
+    Receipt.count is the number deleted.
+    """
 
     bucket: str
     before: Stamp
@@ -127,7 +130,7 @@ class AdvanceFeed:
 
     The region has received all entries in (`after`, `until`] except those in `owed`, which join its retry queue.
 
-    Fails with Conflict geo.cursor_moved.
+    Fails with Conflict geo.cursor_moved if the cursor is not at `after`.
     """
 
     bucket: str

@@ -42,7 +42,7 @@ class Keep(IntEnum):
 
 @frozen
 class ConflictRecord:
-    """A conflicting version and its key's current version. `current_row` is None if the key has no version."""
+    """A version that lost a conflict, and its key's current version. `current_row` is None if the key has none."""
 
     loser: Register
     loser_row: ObjectRow
@@ -65,7 +65,7 @@ class ConflictRecord:
 
     @property
     def key(self) -> str:
-        """The key that both sides were written to."""
+        """The object key of both conflicting writes."""
         return self.loser_row.key
 
     @property
@@ -143,7 +143,7 @@ class CloseConflict:
     write that it replaces, so later client writes still beat it (see `dwd.base.crdt.resolutions`).
     """
     suffix: str = ""
-    """With Keep.BOTH, the suffix of the conflicting version's new key. That key must belong to this shard."""
+    """With Keep.BOTH, the suffix of the losing version's new key. That key must belong to this shard."""
     merged: MergedObject | None = None
     inline: bytes | None = field(default=None, repr=False)
     sealing: bytes = field(default=b"", repr=False)

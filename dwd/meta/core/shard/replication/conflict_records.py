@@ -35,7 +35,7 @@ _LATER = (
 def record_losing_write(
     shard: Shard, bucket: str, slot: Slot, here: Register, there: Register, found: Version | None, at: At
 ) -> int:
-    """Records a conflict if a remote write replaces a local write or deletion that its writer had not seen.
+    """Records a conflict if a remote write replaces a local write or deletion that the remote writer had not seen.
 
     `here` is the local state, and `there` is the remote state.
 

@@ -89,7 +89,7 @@ def _validate_decision(command: CloseConflict, record: ConflictRecord) -> None:
 
 
 def _find_earlier_copy(tx: Tx, command: CloseConflict, lost: objects.Present) -> Replacement | None:
-    """Finds an existing copy of the conflicting version under the key `command.key + command.suffix`.
+    """Finds an existing copy of the losing version under the key `command.key + command.suffix`.
 
     Another region may have sent that copy, and then failed before it sent the tombstone that closes the conflict.
     """

@@ -75,7 +75,7 @@ def put(
     etag: str = "",
     source: RegionId = HERE,
 ) -> None:
-    """Replaces the replication entry `old`, moves it to the end of the bucket's feed, and updates the Merkle tree."""
+    """Stores a replication entry at the end of the bucket's feed, replacing `old`, and updates the Merkle tree."""
     tx, key = shard.tx, slot.key.encode()
     leaf = merkle.leaf_of(key)
     since = changed = next_change_id(shard, bucket, at, above=register.newest)

@@ -91,7 +91,7 @@ def list_acked_tombstones(reader: Reader, bucket: str, limit: int) -> list[Row]:
 
 
 def has_unsent_deletions(reader: Reader, bucket: str) -> bool:
-    """Returns whether some region has not heard of a deletion that was made here."""
+    """Returns whether some region has not acknowledged a deletion that was made in this region."""
     statement = f"SELECT 1 {_TOMBSTONES} AND source = 0"
     if reader.row(f"{statement} AND changed > ?2", (bucket, _read_slowest_cursor(reader, bucket))):
         return True

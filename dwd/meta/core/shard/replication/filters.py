@@ -41,7 +41,7 @@ def fingerprint(filters: str) -> str:
 
 
 def is_filtered_out(reader: Reader, bucket: str, filters: str, entry: SharedEntry) -> bool:
-    """Returns whether none of the filters matches the entry."""
+    """Returns whether there are filters and none matches the entry. A tombstone is never filtered out."""
     if not filters or entry.register.deleted:
         return False
     wanted = [tags for prefix, tags in _decode_filters(filters) if entry.slot.key.startswith(prefix)]

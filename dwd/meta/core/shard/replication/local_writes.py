@@ -1,6 +1,6 @@
-"""Records each local write to a replicated bucket for other regions, in the same transaction as the write.
+"""Records this region's writes to a replicated bucket, so that they can be sent to other regions.
 
-The record is the version's replication entry, a CRDT register.
+The record is the version's replication entry, a CRDT register. It is stored in the same transaction as the write.
 
 Each write is also reported to `shard.trackers`. A running restore job uses those trackers to detect that a client has
 changed a version.

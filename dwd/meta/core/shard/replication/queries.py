@@ -30,7 +30,7 @@ class SharesAnswer:
 
 @frozen
 class ListShares(ShardQuery[SharesAnswer]):
-    """Asks for a page of replicated buckets by name, or for `bucket` alone."""
+    """Asks for a page of replicated buckets sorted by name, or for `bucket` alone."""
 
     after: str = ""
     bucket: str = ""
@@ -49,7 +49,8 @@ class FeedAnswer:
 class FeedPage(ShardQuery[FeedAnswer]):
     """Asks for a page of the bucket's replication feed to send to `region`, starting after the position `after`.
 
-    Entries that came from that region are omitted. Entries for local writes that have no blocks include their content.
+    Entries that came from that region are omitted, except up to the position `FeedAnswer.sifted`. Entries for local
+    writes that have no blocks include their content.
     """
 
     bucket: str
@@ -161,7 +162,7 @@ class ParcelAnswer:
 
 @frozen
 class GetParcel(ShardQuery[ParcelAnswer]):
-    """Asks for an entry with its content, and up to PARCEL_BLOCKS_MAX blocks from byte `offset` on."""
+    """Asks for a version's replication entry and metadata, and up to PARCEL_BLOCKS_MAX blocks from byte `offset` on."""
 
     bucket: str
     slot: Slot
@@ -205,7 +206,7 @@ class GetBacklogs(ShardQuery[BacklogsAnswer]):
 
 
 class Delivery(IntEnum):
-    """An entry's recorded delivery status for one other region. PARKED means that it is a dead letter."""
+    """An entry's recorded delivery status for one other region. PARKED means that the region refused the entry."""
 
     ACKNOWLEDGED = 0
     UNDER_WAY = 1
@@ -296,7 +297,7 @@ class SurveyKey(ShardQuery[SightingsAnswer]):
 class SurveyFailures(ShardQuery[SightingsAnswer]):
     """Asks for a page of the failed deliveries to a region, by key and version.
 
-    With `parked` it lists only dead letters. Otherwise it lists only the other failures.
+    With `parked` it lists only the entries that the region refused (dead letters). Otherwise it lists only the rest.
     """
 
     bucket: str

@@ -86,7 +86,7 @@ class Parcel:
 
     @property
     def size_bytes(self) -> int:
-        """The total size of its variable-length fields, in bytes."""
+        """The total size of the key, the metadata edits, the headers and the inline data, in bytes."""
         notes = sum(len(note.name.encode()) + len(note.value.encode()) for note in self.entry.register.notes.kept)
         headers = 0 if self.content is None else len(self.content.headers)
         return len(self.entry.slot.key.encode()) + notes + headers + len(self.inline or b"")

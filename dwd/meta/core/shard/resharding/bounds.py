@@ -54,7 +54,7 @@ class Bounds(NamedTuple):
         return tuple(part for bound, bucket, key in ends for part in (LAST if bound == LAST else bucket.decode(), key))
 
     def overlaps_bucket(self, bucket: str) -> bool:
-        """Returns whether any key of the bucket lies inside."""
+        """Returns whether the bounds include any part of the bucket's key range."""
         first, end = self.bucket_key_range(bucket)
         return first < end
 

@@ -40,7 +40,10 @@ class CallOff:
 
 @frozen
 class TrimShard:
-    """Deletes about `limit` of the sibling's rows that a split left here. The receipt has `count` and `more`."""
+    """Deletes about `limit` of the sibling's rows that a split left here.
+
+    Receipt.count is the number of rows processed. Receipt.more is set if others may remain.
+    """
 
     limit: int
 
@@ -60,7 +63,7 @@ class ForgetNames:
     """Deletes this shard's unused references to blocks that other shards own.
 
     It is sent once the owning shards have released these blocks (EndClaims). It is also sent if a third shard still
-    uses the blocks. That shard will ask the owners to release them when it no longer does.
+    uses the blocks. Once that third shard stops using them, it will ask the owners to release them.
     """
 
     names: tuple[BlockId, ...]
@@ -110,7 +113,7 @@ class ClaimedAnswer:
 
 @frozen
 class FindClaimed(ShardQuery[ClaimedAnswer]):
-    """Asks for the locations of these blocks, in the order given. Raises NotFound meta.no_such_manifest."""
+    """Asks for the locations of these blocks, in order. An unknown block raises NotFound meta.no_such_manifest."""
 
     names: tuple[BlockId, ...]
 

@@ -1,7 +1,8 @@
 """Lets objects keep sharing blocks after a split has put their keys in different shards.
 
-A block belongs to the shard that owns the key recorded in its fragment headers. If the block is a bundle, its members
-belong to that shard too. Only the owning shard repairs and garbage collects the block.
+A block belongs to the shard that owns the key recorded in its fragment headers. If several small objects share the
+block (a bundle), their pieces of it (its members) belong to that shard too. Only the owning shard repairs and garbage
+collects the block.
 
 Any other shard counts its references to the block in a row called a *foreign name*. The owner holds a single reference,
 called a *claim*, on behalf of all other shards. A block that only a backup's changelog references needs no claim,
@@ -30,7 +31,7 @@ class ForeignRow(NamedTuple):
 
 
 def find(reader: Reader, name: BlockId) -> ForeignRow | None:
-    """Returns this shard's reference to another shard's block, or None unless it is in use."""
+    """Returns this shard's reference to another shard's block, or None if this shard does not use the block."""
     statement = "SELECT * FROM foreign_names WHERE name = ? AND refs > 0"
     row = reader.row(statement, (name,)) if schema.is_supported(reader) else None
     return None if row is None else ForeignRow(*row)

@@ -103,7 +103,7 @@ def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     Returns the child's first log index. It may exceed `at.index`, because inline data uses log indexes as IDs, and
     the right parent's inline data gets new IDs.
     """
-    index = _renumber_inline(tx, at.index)
+    index = _renumber_inline_data(tx, at.index)
     merge_followers.merge_tables(
         tx, Bounds(bounds.start, cut), Bounds(cut, bounds.end), At(index=index, stamp=at.stamp)
     )
@@ -128,7 +128,7 @@ def _finish_deletions(shard: Shard, at: At) -> None:
         continue
 
 
-def _renumber_inline(tx: Tx, after: LogIndex) -> LogIndex:
+def _renumber_inline_data(tx: Tx, after: LogIndex) -> LogIndex:
     ids = [
         (after + rank, old) for rank, (old,) in enumerate(tx.rows("SELECT id FROM other.inline_data ORDER BY id"), 1)
     ]

@@ -34,8 +34,8 @@ VALUES (?1, ?2, ?3, ?4, (SELECT coalesce(sum(weight), 0) FROM main.history WHERE
 def merge_tables(tx: Tx, left: Bounds, right: Bounds) -> None:
     """Merges both parents' changelogs and holds into the database `main`.
 
-    The merged hold is marked broken if a parent that has keys of its bucket lacks the hold, or has it marked broken. It
-    is also marked broken if the parents disagree about its bucket or prefix.
+    The merged hold is marked broken if it is missing or broken in a parent whose key range overlaps the hold's bucket.
+    It is also marked broken if the parents disagree about the hold's bucket or prefix.
     """
     parents = dict(zip(_SIDES, (left, right), strict=True))
     for side in _SIDES:  # what a split has left of a sibling's changes

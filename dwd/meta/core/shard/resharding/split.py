@@ -66,8 +66,9 @@ def become_child(tx: Tx, bounds: Bounds, cut: bytes) -> None:
 
 
 def _find_buckets_outside(tx: Tx, table: LiteralString, bounds: Bounds) -> list[tuple[str]]:
-    """Returns the table's buckets that lie outside `bounds`. Rows without a bucket, such as webhook cursors, are
-    skipped.
+    """Returns the table's buckets that lie outside `bounds`.
+
+    Rows without a bucket, such as webhook cursors, are skipped.
     """
     buckets = tx.rows(f"SELECT DISTINCT bucket FROM {table} WHERE bucket != ''")
     return [(bucket,) for (bucket,) in buckets if not bounds.overlaps_bucket(bucket)]

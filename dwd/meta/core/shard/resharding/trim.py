@@ -148,7 +148,7 @@ def _delete(shard: Shard, table: LiteralString, primary_key: LiteralString, row:
     shard.tx.run(f"DELETE FROM {table} WHERE ({primary_key}) = ({placeholders(width)})", row[:width])
 
 
-def _trim_latest(shard: Shard, row: Row, at: At) -> int:
+def _trim_current_object(shard: Shard, row: Row, at: At) -> int:
     """Releases a current object's data, unless a row in `versions` owns it."""
     versioned = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", row[:2])
     return 0 if versioned else _trim_content(shard, row, at)
@@ -221,7 +221,7 @@ def _trim_event(shard: Shard, row: Row, _at: At) -> int:
 
 _BYTES = "inline_id, blocks, manifest"
 STAGES = (
-    _Ends("objects", "bucket, key, version", _BYTES, _trim_latest),
+    _Ends("objects", "bucket, key, version", _BYTES, _trim_current_object),
     _Ends("versions", "bucket, key, stamp", _BYTES, _trim_content),
     _Ends("displaced", "bucket, key, stamp", _BYTES, _trim_content),
     _Ends("drafts", "bucket, key, stamp", _BYTES, _trim_content),

@@ -29,7 +29,7 @@ class OpenVigil:
 
     The restore's own writes are not recorded.
 
-    It covers the keys under `prefix` in `bucket`. An empty `bucket` means all buckets.
+    The tracker covers the keys under `prefix` in `bucket`. An empty `bucket` means all buckets.
     """
 
     job: JobId
@@ -60,8 +60,9 @@ class StageSaved:
 
 @frozen
 class VersionPlacement:
-    """A version to restore under an unused version ID. Its data is in `inline`, in one `block`, or was sent with
-    StageSaved.
+    """A version to restore under an unused version ID.
+
+    Its data is in `inline`, is in one `block`, or was sent with StageSaved.
 
     If `over` is set, the version instead supersedes the key's latest version, whose timestamp must still equal `over`.
     A versioned bucket then gets a new version, so nothing is lost.
@@ -110,7 +111,7 @@ class InspectedVersion:
     """The result of looking up one version."""
 
     touched: bool
-    """Whether anyone else changed the version during the restore. For LATEST, any version of the key counts."""
+    """Whether another writer changed the version during the restore. For LATEST, any version of the key counts."""
     content: Content | None = None
     name: int = 0
     earlier: bool = False

@@ -18,7 +18,7 @@ from dwd.meta.core.tx import INTEGER_MAX, Reader, Row, Tx, has_table, has_versio
 VERSION = 13
 FORGOTTEN_AT_ONCE = 1_000
 DELETIONS_ONLY = 1 << 40
-"""The lowest ID of the special trackers that record only deletions. They outlive jobs, and need version 19."""
+"""The lowest ID of the special trackers that record only deletions. They outlive jobs, and need shard version 19."""
 _KEY = "job, bucket, key, name"
 
 

@@ -200,7 +200,7 @@ class ListNews(ShardQuery[NewsPage]):
 
 @frozen
 class SiftNews(ShardQuery[NewsPage]):
-    """Asks which of these ballots this region has not applied yet."""
+    """Asks which of the Paxos ballots in `news` this region has not applied yet."""
 
     bucket: str
     era: int

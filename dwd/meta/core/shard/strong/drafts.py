@@ -102,7 +102,7 @@ def read_as_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None
 def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *, notifies: bool) -> bool:
     """Makes a chosen Paxos value visible, unless replication already delivered it or a later one.
 
-    Returns False if its data is not in this region.
+    Returns False if the value's object data is not in this region.
     """
     slot = Slot(key=key, name=NULL_VERSION)
     old = entries.find(shard.tx, bucket, slot)

@@ -28,7 +28,7 @@ _OLD = "SELECT key, stamp FROM drafts WHERE bucket = ? AND key >= ? AND key < ? 
 
 
 def answer(reader: Reader, query: commands.StrongQuery) -> object:
-    """Runs a query.
+    """Runs a query about strong buckets.
 
     Raises Unavailable if the shard has no tables for strong buckets, or lacks the bucket config with the epoch
     `query.era`.

@@ -31,8 +31,8 @@ _NUMBER_MAX = DRAFTED >> 2
 _AHEAD_MS_MAX = 15 * 60_000
 """The limit on how far a Paxos value's timestamps may be ahead of the local clock.
 
-A limit is needed because a value from the future pushes forward the timestamps of all later writes to its bucket. It is
-generous, so that a region with a slow clock can still read.
+A limit is needed because a value from the future pushes forward the timestamps of all later writes to its bucket. The
+limit is generous, so that a region with a slow clock can still read.
 """
 
 
@@ -85,8 +85,8 @@ def apply_chosen_value(shard: Shard, command: EnactDecree, at: At) -> Receipt:
 def adopt(tx: Tx, command: AdoptVotes, at: At) -> None:
     """Merges another acceptor's votes into the local ones.
 
-    If this region has not applied an accepted ballot, a reminder to apply it is stored in the table `news`. That is
-    needed because the other acceptors may already have deleted their reminders.
+    If this region has not applied an accepted ballot, a notice of that ballot is stored in the table `news`. That is
+    needed because the other acceptors may already have deleted their notices.
     """
     pact = bucket_configs.require(tx, command.bucket, command.era)
     for entry in command.votes:
