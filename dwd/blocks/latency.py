@@ -47,11 +47,11 @@ SLUGGISH_SECONDS_MIN = 0.015
 SLUGGISH_EXPIRY_SECONDS = 300.0
 """How long a device's read latency stays valid without a new sample.
 
-Only reads trigger probes, so an idle node would otherwise report a device as slow forever. This is shorter than the
-delay of the alert DeviceSlow, so one slow read cannot fire it.
+Only reads trigger probes, so an idle node would otherwise report a device as slow forever. The period is shorter than
+the delay of the DeviceSlow alert, so one slow read cannot fire that alert.
 """
 MEDIAN_DEVICES_MIN = 3
-"""The fewest devices among which one can stand out. With fewer recent latencies, the medians use expired ones too."""
+"""The fewest devices for detecting an outlier. If fewer have a recent latency, medians use expired ones too."""
 PROBE_SECONDS = 1.0
 TYPICAL_SECONDS = 0.25
 """How long the medians over all devices are cached."""
@@ -276,7 +276,7 @@ class Latencies:
         return self._medians
 
     def _report_breakers(self) -> Iterator[tuple[float, dict[str, str | int]]]:
-        """Yields each breaker's state. One that waits for its trial is half-open, even if no request ever comes."""
+        """Yields each breaker's state. An open breaker is reported as half-open once its trial request is due."""
         now = self._clock.monotonic()
         for device, record in list(self._records.items()):
             state = record.breaker.state

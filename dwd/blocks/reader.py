@@ -1,10 +1,10 @@
 """Reads a block from the fastest sufficient set of fragments, and returns only verified bytes.
 
 While the data fragments that cover the range respond, only their bytes are fetched and nothing is decoded.
-If one fails, is corrupt, or is slower than its device's p95, the same columns are requested from more fragments,
-and any K of them rebuild the range. Devices that are much slower than the others are tried last, and one small probe
-per second detects their recovery. The balancing strategy chooses among equal devices.
-Missing and corrupt fragments are reported to repair.
+If one fails, is corrupt, or is slower than its device's p95, the same offsets are requested from more fragments.
+Any K fragments rebuild the range, where K is the number of data fragments. Devices that are much slower than the others
+are tried last, and one small probe per second detects their recovery. The balancing strategy chooses among equal
+devices. Missing and corrupt fragments are reported to repair.
 """
 
 from __future__ import annotations
@@ -37,9 +37,10 @@ LAYOUT_SECONDS = 5.0
 LAYOUT_LOOK_SECONDS = 0.02
 PROBE_DEADLINE_SECONDS = 10.0
 KNOWN_DOWN = "known_down"
-"""The name of the field of the blocks.unreadable error that says whether waiting is pointless.
+"""The name of a Boolean field in the blocks.unreadable error.
 
-The field is true if the cluster topology lists too many of the block's devices as down. The caller should not wait.
+The field is true if the cluster topology lists too many of the block's devices as down. The caller should then not
+wait for the block to become readable.
 """
 
 _DEGRADED = metrics.counter(
@@ -64,7 +65,7 @@ def locate_fragments(topology: Topology, block: StoredBlock) -> dict[int, Device
 
 
 def contradicts_row(head: FragmentHead, block: StoredBlock) -> bool:
-    """Returns whether a fragment's header contradicts the block's metadata: it is stale, swapped or misplaced."""
+    """Returns whether the header contradicts the block's metadata, so the fragment is stale, swapped or misplaced."""
     return (
         head.key.block != block.block
         or head.scheme != block.profile
@@ -90,12 +91,12 @@ class BlockReader:
         self.reports, self.tasks, self.clock = reports, tasks, clock
         self._balancer = balancer
         self.purpose = purpose
-        """The purpose sent with each request. Devices throttle repair reads."""
+        """The priority (client or repair) sent with each request. Devices throttle repair reads."""
 
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        """Implements `BlockStore.read`."""
+        """Returns a verified byte range of the block, in pieces. Raises Unavailable, Corrupt or DeadlineExceeded."""
         if length <= 0 or offset >= block.length:
             return []
         if self.topology.layout_of(block.layout_epoch) is None:
@@ -255,7 +256,7 @@ class _BlockRead:
                 self._request_fragment(piece.index, piece.start, self._hull[1] if padded else piece.end, deadline)
             return
         self._degraded = direct
-        self._request_more(deadline, slow=0)
+        self._request_more_fragments(deadline, slow=0)
 
     def _find_slow_devices(self) -> set[DeviceId]:
         """Returns the block's slow devices, and probes those that are due."""
@@ -286,7 +287,7 @@ class _BlockRead:
         self._degraded |= self.profile.kind is Kind.REED_SOLOMON and (failed or slow > 0)
         if self._degraded or failed or slow:
             self._spare = True
-            self._request_more(deadline, slow=slow)
+            self._request_more_fragments(deadline, slow=slow)
 
     def _record_response(self, request: _Request, answer: asyncio.Future[Fetched], at: float) -> bool:
         """Records a response, and returns whether it is usable."""
@@ -314,7 +315,7 @@ class _BlockRead:
         self._errors.append(error or Corrupt("blocks.fragment_stale", "a fragment does not belong to this block"))
         return False
 
-    def _request_more(self, deadline: float, *, slow: int) -> None:
+    def _request_more_fragments(self, deadline: float, *, slow: int) -> None:
         """Requests more fragments until enough have arrived or are in flight, not counting slow ones."""
         lo, hi = self._hull
         full = sum(start <= lo and end >= hi for start, end, _ in self._got.values())

@@ -68,7 +68,7 @@ class StoreOptions:
 
 
 class ErasureBlockStore:
-    """Implements `BlockStore` on a single event loop. `close` cancels the operations in progress."""
+    """Stores blocks as fragments on devices. Use it from one event loop. `close` cancels the running operations."""
 
     def __init__(
         self,
@@ -109,7 +109,7 @@ class ErasureBlockStore:
         )
 
     async def write(self, data: Buffer, *, policy: Policy, owner: Owner, deadline: float) -> StoredBlock:
-        """Implements `BlockStore.write`. Also raises InvalidArgument for an unknown profile or invalid size."""
+        """Writes a block durably (see `BlockStore.write`). Also raises InvalidArgument for a bad profile or size."""
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.choose_scheme(self.resolve_policy(policy).profile, len(data))
@@ -193,7 +193,7 @@ class ErasureBlockStore:
         for willing in (healthy, writable):
             for scheme in durable:
                 if self._has_enough_devices(scheme, willing) and (
-                    scheme is wanted or not describe_shortfall(scheme, self._find_domains(willing))
+                    scheme is wanted or not describe_shortfall(scheme, self._find_writable_domains(willing))
                 ):
                     yield scheme, WriteRules(willing=willing)
         if exactly:
@@ -202,7 +202,7 @@ class ErasureBlockStore:
             yield durable[-1], WriteRules(willing=healthy, short=True)
             yield durable[-1], WriteRules(willing=writable, short=True)
         for scheme in list_weaker_profiles(wanted) if fall_back else ():
-            if not describe_shortfall(scheme, self._find_domains(healthy)):
+            if not describe_shortfall(scheme, self._find_writable_domains(healthy)):
                 yield scheme, WriteRules(willing=healthy)
 
     def _build_write_error(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
@@ -236,7 +236,7 @@ class ErasureBlockStore:
         return choose_profile(policy, self.domains(), self._options.tier())
 
     def validate(self, policy: Policy) -> None:
-        """Implements `BlockStore.validate`."""
+        """Raises InvalidArgument if the cluster cannot satisfy the storage policy. See `BlockStore.validate`."""
         validate(policy, self.domains(), self._options.tier())
 
     def choose_scheme(self, profile: Profile, length: int) -> Profile:
@@ -244,7 +244,7 @@ class ErasureBlockStore:
         return scheme_for(profile, length, small_block_bytes=self._options.small_block_bytes)
 
     def wanted(self, policy: Policy, blocks: Sequence[StoredBlock]) -> tuple[StoredBlock, ...]:
-        """Implements `BlockStore.wanted`: sets each block's `wanted` field to the policy's scheme, if that differs."""
+        """Returns the rows with `wanted` set to the policy's scheme, or cleared if a block already has that scheme."""
         rows = []
         for stored in blocks:
             scheme = self.choose_scheme(self.resolve_policy(policy).profile, stored.length).scheme
@@ -265,7 +265,7 @@ class ErasureBlockStore:
         return all(
             not describe_shortfall(scheme, domains)
             and meets_goal(goal, domains, data=scheme.data, parity=scheme.parity)
-            for domains in (self.domains(), self._find_domains(self._writer.is_preferred))
+            for domains in (self.domains(), self._find_writable_domains(self._writer.is_preferred))
         )
 
     def find_better_scheme(self, row: StoredBlock, bucket: str) -> Profile | None:
@@ -294,7 +294,7 @@ class ErasureBlockStore:
         takers = filter(willing, self._topology.devices())
         return sum(1 for _ in islice(takers, scheme.fragments)) == scheme.fragments
 
-    def _find_domains(self, willing: Callable[[DeviceId], bool]) -> Domains:
+    def _find_writable_domains(self, willing: Callable[[DeviceId], bool]) -> Domains:
         """Returns the failure domains of the devices that accept data, including those not yet in a layout."""
         views = self._topology.devices().values()
         return device_domains([view for view in views if view.weight > 0 and willing(view.device)])
@@ -302,7 +302,7 @@ class ErasureBlockStore:
     async def read(
         self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        """Implements `BlockStore.read`."""
+        """Returns a verified byte range of the block, from its devices or its remote tier. See `BlockStore.read`."""
         began = self._clock.monotonic()
         try:
             with tracing.span("blocks.read", scheme=block.profile, bytes=length):
@@ -326,7 +326,7 @@ class ErasureBlockStore:
         return self._tiers
 
     def discard(self, blocks: Sequence[StoredBlock]) -> None:
-        """Implements `BlockStore.discard`."""
+        """Schedules a best-effort deletion of uncommitted blocks, without waiting. See `BlockStore.discard`."""
         remote = [stored for stored in blocks if is_remote_tier(stored.profile)]
         if remote and self._tiers is not None:
             with suppress(Busy, Unavailable):  # the sweep of remote tiers finds them

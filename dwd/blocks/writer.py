@@ -113,7 +113,7 @@ class BlockWriter:
         return await _BlockWrite(self, encoded, layout, terms, InFlight(self.tasks, self.clock)).run(deadline)
 
     def is_preferred(self, device: DeviceId) -> bool:
-        """Returns whether the device is a first choice for writes."""
+        """Returns whether the device is writable, has no recent write fault, and is allowed by its circuit breaker."""
         view = self.topology.devices().get(device)
         if (
             view is None
@@ -253,11 +253,11 @@ class _BlockWrite:
             latencies.record_failure(sent.device)
         if not isinstance(error, DwError):
             raise error
-        self._exclude(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
+        self._exclude_device(sent.device, WriteFault.FULL if isinstance(error, NoSpace) else WriteFault.FAILED, error)
         if sent.index not in self._stored and not any(s.index == sent.index for s in self._active.requests.values()):
             self._resend_fragment(sent.index, deadline, error)
 
-    def _exclude(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
+    def _exclude_device(self, device: DeviceId, fault: WriteFault, error: DwError | None = None) -> None:
         """Excludes the device for this block. Later writes avoid it too, unless `error` is Busy or Conflict."""
         self._refusers[device] = fault
         if not isinstance(error, (Busy, Conflict)):
@@ -301,7 +301,7 @@ class _BlockWrite:
             elif sum(s.index == sent.index for s in self._active.requests.values()) > 1:
                 sent.slow_at = deadline
             else:
-                self._exclude(sent.device, WriteFault.SILENT)
+                self._exclude_device(sent.device, WriteFault.SILENT)
                 self._resend_fragment(sent.index, deadline)
 
     def _send(self, index: int, device: DeviceId, deadline: float) -> None:
@@ -339,12 +339,12 @@ class _BlockWrite:
     def _require_tolerance(self) -> None:
         """Raises NoPlacement unless the current placement satisfies the write's rules."""
         missing = self._places.count(None)
-        if missing and not (self.terms.short and missing <= self._count_unreachable()):
+        if missing and not (self.terms.short and missing <= self._count_unreachable_devices()):
             raise self._no_placement_error()
         if not self._survives_another_loss(self._places, self._list_hedge_devices(-1)):
             raise self._no_placement_error()
 
-    def _count_unreachable(self) -> int:
+    def _count_unreachable_devices(self) -> int:
         writer, refusers = self.writer, self._refusers
         return sum(
             refusers.get(d.device, WriteFault.FULL) is not WriteFault.FULL or writer.is_unreachable(d.device)

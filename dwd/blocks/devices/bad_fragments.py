@@ -36,7 +36,7 @@ class BadFragment:
     device: DeviceId
     key: FragmentKey
     cause: str
-    """An error code, such as "scrub:blocks.page_checksum"."""
+    """How the damage was found, such as "scrub:blocks.page_checksum"."""
 
 
 class BadFragments:

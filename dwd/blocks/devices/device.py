@@ -4,7 +4,7 @@
     lock               locked with flock by the daemon that uses the device
     volumes/           the volumes: volume-0000000001 ...
     index.sqlite       the location of each fragment; rebuilt from the volumes if it is lost or damaged
-    fence.json         the oldest layout that writes may use (dwd.blocks.devices.fence)
+    fence.json         the oldest layout (block placement table) that writes may use (dwd.blocks.devices.fence)
     scrub.json         scrub progress (dwd.blocks.devices.scrubber)
 
 The device handles faults as follows:
@@ -80,7 +80,7 @@ class Device:
         self.reason = ""
         self.errors = 0
         self.lost_places = 0
-        """Counts the damaged locations found at opening, plus 1 if the index had to be rebuilt."""
+        """The number of faults found while opening the volumes, plus 1 if the index was rebuilt."""
         self.active = 0
         """The number of client and repair operations in progress."""
         self.poisoned = False
@@ -272,8 +272,9 @@ class Device:
         return marked and not refuses_writes(self.files, self.path)
 
     async def reopen(self) -> None:
-        """Reopens the device after its index was damaged, or its directory became usable again. Raises Conflict if the
-        device is `poisoned`. Any error from `open` is raised too, and leaves the device FAILED.
+        """Reopens the device after its index was damaged, or its directory became usable again.
+
+        Raises Conflict if the device is `poisoned`. An error from `open` propagates and leaves the device FAILED.
         """
         if self.poisoned:
             raise Conflict("blocks.device_poisoned", f"device {hex_id(self.id)}: {self.reason}")

@@ -52,7 +52,7 @@ class DeviceOptions:
     """A device's settings.
 
     `scratch` is the directory to which a read-only device's fragment index is copied. `vfs` names the SQLite virtual
-    file system for that index. The sizes are upper limits, and small devices use less
+    file system for that index. `volume_bytes` and `allocate_bytes` are upper limits, and small devices use less
     (`dwd.blocks.devices.volumes.sizes`).
     """
 

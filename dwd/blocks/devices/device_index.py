@@ -102,7 +102,8 @@ class VolumeOpener:
         """Opens the volumes and their index.
 
         Returns the volumes, the result of their recovery, and whether the index was rebuilt. Pass `anew` if the index
-        is known to be damaged. `on_broken` is called on later failures. Raises StorageFailed or Corrupt.
+        is known to be damaged. `on_broken` is called if a write or sync later fails, or if the index turns out to be
+        damaged. Raises StorageFailed or Corrupt.
         """
         loop = asyncio.get_running_loop()
         place = IndexPlace(self.path, self.marker.device, self.marker.journal, self.options, self.read_only)

@@ -88,7 +88,8 @@ class Fragments(Protocol):
     """Reads, writes and deletes fragments. Deadlines are monotonic seconds.
 
     Every method may raise Unavailable (unreachable device or node), StorageFailed, Busy or DeadlineExceeded. `put` and
-    `get` return a future if they need no task, and otherwise a coroutine. They may raise before being awaited.
+    `get` return either a coroutine or a future, which saves the caller from creating a task. Both methods may raise
+    before their result is awaited.
     """
 
     def put(self, fragment: PutFragment, *, deadline: float) -> Awaitable[None]:

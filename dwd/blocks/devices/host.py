@@ -26,7 +26,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Worker
 
 DEVICE_THREADS = 8
-"""The threads that serve each device."""
+"""The number of I/O threads for each device."""
 _log = structlog.get_logger("dwd.node")
 
 

@@ -43,7 +43,7 @@ SLOW_SECONDS_MIN = 0.01
 LAG_SECONDS = 0.1
 """The event loop lag above which the node counts as overloaded, so that repair slows down."""
 CALM_LOOKS = 4
-"""How many intervals repair runs at its minimum rate after clients become active.
+"""For how many intervals of LOOK_SECONDS repair runs at its minimum rate after clients become active.
 
 The clients' baseline latency is measured during this time.
 """
@@ -146,7 +146,7 @@ class Pacing:
         self.fixed: float | None = None
         self.lag = lag
         self.reported: dict[DeviceId, float] = {}
-        """The rates of the devices that run in other processes."""
+        """The repair rates, in bytes per second, of the devices that other processes serve."""
         self._pacers: dict[DeviceId, DevicePacer] = {}
 
     def rate_of(self, device: DeviceId) -> float:

@@ -35,7 +35,7 @@ from dwd.blocks.placement.topology import Topology
 from dwd.runtime.passes import PassDirectory, Passes
 
 CLOCK_MARGIN_MS = 60_000
-"""How far into the future the search for orphans extends.
+"""The search for orphans covers blocks whose creation time is up to this long after the purge's start.
 
 A block ID contains its writer's time, and the writer's clock may be ahead of this node's.
 """
@@ -85,7 +85,7 @@ class Purge:
     """
 
     def __init__(self, device: Device, buckets: frozenset[str], clock: Clock, order: int | None = None) -> None:
-        """`order` is the purge's ID. Without it, the position is not saved."""
+        """Prepares the purge with the ID `order`. If `order` is None, progress is not saved to disk."""
         directory = PassDirectory(files=device.files, path=device.path / "passes", run=device.run)
         self._passes = Passes(clock, None if order is None else directory)
         self._name = f"purge-{order}-{hashlib.sha256(repr(sorted(buckets)).encode()).hexdigest()[:16]}"
@@ -101,7 +101,7 @@ class Purge:
         return 1 if self._search is None else self._search.volumes_left
 
     async def step(self, shards: BlockRows) -> int | None:
-        """Advances the purge and saves its position. Returns a volume that needs compacting, or None."""
+        """Advances the purge and saves its position. Returns the number of a volume to compact, or None."""
         saved, segment = await self._passes.resume(self._name), None
         if self._may_resume and saved and saved.cursor:
             with suppress(Corrupt):
@@ -165,7 +165,7 @@ class Purges:
 
 
 class PurgeRouter:
-    """Implements `Purging` for every device of the cluster."""
+    """Routes a purge request to a local device directly, or to another node over RPC."""
 
     def __init__(self, topology: Topology, local: Purging, remote: NodePurging) -> None:
         self._topology, self._local, self._remote = topology, local, remote

@@ -129,7 +129,7 @@ class ScrubWorker:
         return scrub.state.current.running and (bool(current.order) or self._refill_credit(scrub) > 0)
 
     def _refill_credit(self, scrub: DeviceScrub) -> float:
-        """Updates and returns the bytes that the scrub may read now. This is negative if the last read exceeded it."""
+        """Refills and returns the scrub's read allowance in bytes, which is negative if the scrub has read ahead."""
         now = self._clock.monotonic()
         credit, updated_at = self._credit.get(scrub.device.id, (0.0, now))
         rate = compute_scrub_rate(scrub.state.current, self._clock.unix_ms(), self.period_days)

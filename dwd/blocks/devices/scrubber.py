@@ -138,7 +138,7 @@ class DeviceScrub:
             self._rate = measured if not self._rate else self._rate + 0.2 * (measured - self._rate)
 
     async def save(self) -> None:
-        """Saves the progress to the device, unless it is not writable."""
+        """Saves the progress to scrub.json, if the device is writable."""
         self._saved_at, self._saved_bytes = self._clock.monotonic(), self.state.current.done_bytes
         if self.device.state is DeviceState.OPEN:
             content = {"format": FORMAT, **dataclasses.asdict(self.state)}
@@ -156,7 +156,7 @@ class DeviceScrub:
 
 
 def _scrub_next_piece(volumes: Volumes, current: Pass) -> _Piece:
-    """Reads and verifies the pass's next piece. It runs on a worker thread."""
+    """Reads and verifies the pass's next fragments, about PIECE_BYTES at most. Runs on a worker thread."""
     segment, offset = current.segment, current.offset
     entries = volumes.index.list_in_volume(segment, offset, PIECE_FRAGMENTS) if segment else []
     while not entries:

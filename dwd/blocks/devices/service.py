@@ -45,7 +45,7 @@ HUNG_SECONDS = 2.0
 
 
 class LocalFragments:
-    """Implements `Fragments` for local devices. Devices may be added while it serves."""
+    """Reads, writes and deletes fragments on this node's devices. Devices may be added at any time."""
 
     def __init__(self, clock: Clock, pacing: Pacing | None = None) -> None:
         self._clock = clock
@@ -172,19 +172,19 @@ class LocalFragments:
             return fetched
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        self._check_count(len(keys))
+        self._enforce_blocks_per_request_limit(len(keys))
         target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             await target.delete(keys)
 
     async def delete_copies(self, device: DeviceId, copies: Sequence[CopyKey], *, deadline: float) -> None:
-        self._check_count(len(copies))
+        self._enforce_blocks_per_request_limit(len(copies))
         target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             await target.delete_copies(copies)
 
     async def delete_leftovers(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
-        self._check_count(len(keys))
+        self._enforce_blocks_per_request_limit(len(keys))
         target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             await target.delete_leftovers(keys)
@@ -193,7 +193,7 @@ class LocalFragments:
         self, device: DeviceId, blocks: Sequence[BlockId], *, verify: bool, deadline: float
     ) -> tuple[HeldFragment, ...]:
         """Lists the device's fragments of the given blocks. With `verify`, every page is read and checked."""
-        self._check_count(len(blocks))
+        self._enforce_blocks_per_request_limit(len(blocks))
         target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             fragments = await target.held(blocks, verify=False)
@@ -233,7 +233,7 @@ class LocalFragments:
             raise _make_not_here_error(device)
         return target
 
-    def _check_count(self, count: int) -> None:
+    def _enforce_blocks_per_request_limit(self, count: int) -> None:
         if count > BLOCKS_ASKED_MAX:
             raise InvalidArgument("blocks.too_many", f"{count} blocks in one request; the limit is {BLOCKS_ASKED_MAX}")
 

@@ -157,7 +157,11 @@ class CompactionWorker:
 
 
 async def _find_sparse_volume(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
-    """Calls `choose_sparse_volume`, unless the device is unchanged since the last search found nothing."""
+    """Returns the number of the volume to compact next, or None.
+
+    A volume is sparse if its share of live data is below `share`. The search is skipped if an earlier one found nothing
+    and the device has not changed since.
+    """
     tail = volumes.tail
     is_quiet = tail == state.idle_at
     if is_quiet and share <= state.settled_share:

@@ -119,11 +119,10 @@ class AutoProfiles:
         )
 
     def _may_lower_protection(self, row: StoredBlock, scheme: Profile) -> bool:
-        """Returns whether the block may be converted to the weaker `scheme`, because an operator is removing its
-        devices.
+        """Returns whether the block may be converted to the weaker `scheme`.
 
-        Going down to one copy is allowed only if a whole node is drained or removed, which needs --force. Draining a
-        device is not enough.
+        It may only if an operator is removing devices that hold its fragments. Going down to one copy is allowed only
+        if a whole node is drained or removed, which needs --force. Draining a device is not enough.
         """
         for view in self._topology.devices().values():
             if not view.writable and view.health is not DeviceHealth.LOST and not self._is_leaving(view.device):

@@ -34,7 +34,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class BadFragmentWorker:
-    """Reports this node's corrupt fragments to repair, a page at a time."""
+    """Reports this node's corrupt fragments to repair, in batches of up to PAGE."""
 
     name = "blocks.findings"
     idle_seconds = 2.0
@@ -58,7 +58,7 @@ class BadFragmentWorker:
         self._grace_ms = int(grace_seconds * 1000)
 
     async def work(self) -> Progress:
-        """Reports one page of corrupt fragments to repair, and deletes those whose block has no metadata row.
+        """Reports one batch of corrupt fragments to repair, and deletes those whose block has no metadata row.
 
         Raises Unavailable while a metadata shard does not answer, because that shard might have the row.
         """

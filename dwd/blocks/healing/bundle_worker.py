@@ -90,7 +90,7 @@ class BundleWorker:
         for group in [group for group in groups if group in self._after] or groups:
             if not self._idle_groups.is_idle(group, meta.position(group), self._clock.monotonic()):
                 try:
-                    await self._rewrite_next(group)
+                    await self._rewrite_next_bundle(group)
                 except DwError as error:
                     self._last_error = error
         if any(group in self._after for group in groups) or await self._advance_daily_pass(groups):
@@ -101,19 +101,19 @@ class BundleWorker:
             raise last_error
         return Progress.IDLE
 
-    async def _rewrite_next(self, group: GroupId) -> None:
+    async def _rewrite_next_bundle(self, group: GroupId) -> None:
         position, after = self._meta.position(group), self._after.pop(group, FROM_THE_START)
         deadline = self._clock.monotonic() + STEP_SECONDS
         bundle = (await self._meta.read_group(group, NextDueBundle(after=after), deadline=deadline)).bundle
         if bundle is None:
             if after == FROM_THE_START:
                 self._idle_groups.mark_idle(group, position)
-        elif self._is_old(bundle):
+        elif self._is_old_enough_to_compact(bundle):
             self._after[group] = bundle.name
             await self._rewrite(group, bundle)
 
     async def _advance_daily_pass(self, groups: Sequence[GroupId]) -> bool:
-        """Advances the first shard whose daily pass is due. Returns whether any pass advanced."""
+        """Runs one step of the daily pass in the first shard where it is due. Returns whether a pass advanced."""
         for group in groups:
             name = f"bundles-{group}"
             if self._passes is None or (current := await self._passes.resume(name)) is None:
@@ -121,7 +121,7 @@ class BundleWorker:
             query = NextDueBundle(after=BlockId(current.cursor), thorough=True)
             try:
                 answer = await self._meta.read_group(group, query, deadline=self._clock.monotonic() + STEP_SECONDS)
-                if not answer.searched_to or (answer.bundle and not self._is_old(answer.bundle)):
+                if not answer.searched_to or (answer.bundle and not self._is_old_enough_to_compact(answer.bundle)):
                     await self._passes.finish(name)
                     continue
                 await self._passes.advance(name, answer.searched_to)
@@ -133,7 +133,7 @@ class BundleWorker:
                 return True
         return False
 
-    def _is_old(self, bundle: BundleRow) -> bool:
+    def _is_old_enough_to_compact(self, bundle: BundleRow) -> bool:
         return int.from_bytes(bundle.name[:8]) <= stamp_from_unix_ms(self._clock.unix_ms() - self._young_ms)
 
     async def _rewrite(self, group: GroupId, bundle: BundleRow) -> None:
@@ -180,7 +180,7 @@ class BundleRewriter:
         moving: Sequence[OwnedMember],
         until: float,
     ) -> None:
-        """Writes the objects in `moving` into a new block owned by `key`, and commits the move.
+        """Writes the objects in `moving` into a new block owned by the object key `key`, and commits the move.
 
         If the commit's outcome is unknown, the new block is kept. If the commit did fail, the periodic sweep for
         unreferenced fragments deletes the block later.

@@ -34,7 +34,7 @@ from dwd.runtime.worker import Progress
 
 BLOCK_SECONDS = 60.0
 PAGE = 16
-"""The number of blocks per step. They are processed serially, unless they move to or from a remote tier."""
+"""The fewest blocks to request per step. They are processed serially, unless they move to or from a remote tier."""
 SMALL_BYTES_MAX = 512 * KIB
 SMALL_AT_ONCE_MAX, LARGE_AT_ONCE_MAX = 32, 6
 """The maximum numbers of small and of large blocks that move to or from a remote tier at once.
@@ -88,7 +88,7 @@ class ClassWorker:
                 except DwError as error:
                     errors.append(error)
         if not busy:
-            self._reset_windows()
+            self._reset_transfer_concurrency()
         if errors and not busy:
             raise errors[0]
         return Progress.BUSY if busy else Progress.IDLE
@@ -107,7 +107,7 @@ class ClassWorker:
             return False
         result = await self._convert_blocks(group, page.blocks)
         if result.away or result.failure:
-            self._reset_windows()
+            self._reset_transfer_concurrency()
         if result.failure is not None:
             raise result.failure
         for storage_class, blocks in result.settled.items():
@@ -129,7 +129,7 @@ class ClassWorker:
         await self._meta.freshness.ensure()
         for owned in blocks:
             self._after[group] = owned.stored.block
-            if self._needs_transfer(owned):
+            if self._needs_tier_transfer(owned):
                 (small if owned.stored.length <= SMALL_BYTES_MAX else large).append(owned)
                 continue
             await handle(owned)
@@ -157,17 +157,20 @@ class ClassWorker:
             else:
                 result.failure = result.failure or error
 
-    def _needs_transfer(self, owned: OwnedBlock) -> bool:
+    def _needs_tier_transfer(self, owned: OwnedBlock) -> bool:
         """Returns whether the block has to move to or from a remote tier."""
         tier, stored = class_remote_tier(owned.storage_class, self._meta.view.topology()), owned.stored.profile
         return tier != stored if tier else is_remote_tier(stored)
 
-    def _reset_windows(self) -> None:
+    def _reset_transfer_concurrency(self) -> None:
         self._small.reset()
         self._large.reset()
 
     def _find_target_profile(self, owned: OwnedBlock) -> tuple[Profile, str] | None:
-        """Returns the block's `target_profile`, or None if its bucket is not known here yet or is being deleted."""
+        """Returns the profile to encode the block with, and the value for its row's `wanted` field (`target_profile`).
+
+        Returns None if the block's bucket is not known to this node yet, or is being deleted.
+        """
         bucket = self._meta.view.bucket(owned.bucket)
         topology = self._meta.view.topology()
         return None if bucket is None else target_profile(self._store, owned, policy_of(bucket, topology), topology)

@@ -35,7 +35,7 @@ from dwd.runtime.concurrency import run_all
 
 AT_ONCE = 4
 BEGIN_SHARE = 0.1
-"""The first part of a repair batch's time, as a fraction, during which conversions may start.
+"""The share of a repair batch's time limit after which no more conversions start.
 
 Blocks that have not started by then are requeued.
 """
@@ -112,7 +112,7 @@ class Converter:
         return conversion if conversion is not None and conversion.is_possible else None
 
     async def _clear_wanted(self, group: GroupId, row: StoredBlock, deadline: float) -> RepairResult:
-        """Clears the scheme that the block is waiting for (`wanted`), because the cluster is too small for it."""
+        """Clears the row's `wanted` field, which names a desired scheme that the cluster is too small to store."""
         try:
             await self._catalogue.update_block(group, row, replace(row, wanted=""), deadline=deadline)
         except (Conflict, NotFound):

@@ -96,7 +96,7 @@ class GcWorker:
         self._options = options or GcOptions()
         self._after: dict[GroupId, BlockId] = {}
         self._rests_until: dict[GroupId, float] = {}
-        """When each shard may start its next pass while other shards are still busy."""
+        """The earliest monotonic time for each shard's next pass. It applies only while another shard has more work."""
         self._idle_groups = IdleGroups()
         self._seen: dict[GroupId, tuple[LogIndex, float]] = {}
         """Each shard's Raft log position, and when this worker first saw that position."""
@@ -191,7 +191,7 @@ class GcWorker:
     def _waits_for_failing_device(self, group: GroupId, row: GcRow) -> bool:
         """Returns whether to skip a block because a deletion recently failed on one of its devices.
 
-        This applies only if `_waiting` is full and does not track the block, although an earlier pass processed it.
+        This applies only to a block that an earlier pass processed, but that the full `_waiting` map does not track.
         """
         if len(self._waiting) < WAITING_MAX or row.stored.block in self._waiting or row.since >= self._passes[group][0]:
             return False
@@ -209,7 +209,7 @@ class GcWorker:
         return now - self._seen[group][1] > self._options.delay_seconds + DELAY_MARGIN_SECONDS
 
     async def _delete_fragments(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
-        """Deletes the rows' fragments. Returns the blocks that are gone everywhere, and whether any device did work."""
+        """Deletes the rows' fragments. Returns the fully deleted blocks, and whether any deletion succeeded."""
         work: dict[DeviceId, list[FragmentKey]] = {}
         pending_devices: dict[BlockId, set[DeviceId]] = {}
         for row in rows:

@@ -32,7 +32,11 @@ The delay doubles after each failure, so that unrepairable blocks are rarely rea
 
 @frozen
 class Item:
-    """A block to repair. `since_ms` is when it began to need repair, as far as this leader knows."""
+    """A block to repair.
+
+    `margin` is how many more failure domains the block can lose. `since_ms` is when it began to need repair, as far as
+    this leader knows. Items are served in order of `rank`: by urgency, and then by margin.
+    """
 
     group: GroupId
     owned: OwnedBlock
@@ -165,7 +169,7 @@ class HealQueue:
         self._working.discard(item.block)
 
     def retain_groups(self, groups: Iterable[GroupId]) -> None:
-        """Drops the entries of all shards except `groups`, because other nodes lead them now."""
+        """Drops the entries of all shards except `groups`, because other nodes now lead the rest."""
         led = set(groups)
         self.overflowed = {group: urgencies for group, urgencies in self.overflowed.items() if group in led}
         for item in [item for item in self._items.values() if item.group not in led]:

@@ -69,7 +69,7 @@ class BlockOwner(Protocol):
         ...
 
     async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
-        """Returns the current time according to each key's shard. See `dwd.meta.shard_time.read_shard_times`."""
+        """Returns the current times of the objects' shards, in Unix ms (`dwd.meta.shard_time.read_shard_times`)."""
         ...
 
 
@@ -115,8 +115,8 @@ class OrphanOptions:
 class _Suspects:
     """The fragment copies that a first check found unreferenced, saved for the second check.
 
-    The copies lie among the `span` fragments that follow the key `after`. `shard_ms` is the time of the first check,
-    according to the shards' Raft logs.
+    The copies lie among the `span` fragments that follow the fragment `after`. `shard_ms` is the time of the first
+    check, according to the shards' Raft logs.
     """
 
     after: FragmentKey
@@ -226,7 +226,7 @@ class OrphanWorker:
             _log.info("orphans removed", device=hex_id(device.id), count=len(garbage))
 
     async def _read_times(self, owners: Sequence[Owner]) -> list[int]:
-        """Returns the current time of the shards that own these keys, in milliseconds.
+        """Returns the current time of the shards that store these objects, in milliseconds.
 
         A `BlockOwner` written for release 1.2 cannot read shard times. This node's uptime is then used instead.
         """

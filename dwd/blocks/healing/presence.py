@@ -88,9 +88,9 @@ class Presence:
         )
 
     async def check(self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]) -> list[OwnedBlock]:
-        """Checks that the devices hold a page of blocks, and returns the blocks whose metadata rows were changed.
+        """Checks that `devices` hold their fragments of the blocks in `page`, and marks absent fragments as missing.
 
-        Removes unresponsive devices from `devices`.
+        Returns the blocks whose metadata rows were changed. Removes unresponsive devices from `devices`.
         """
         changed = {owned.stored.block: owned for owned in await self._mark_missing(group, page, devices)}
         if self._salvager is not None:

@@ -42,27 +42,27 @@ class PresencePasses:
             self._rest_until[group] = 0.0
             age_seconds = (self._clock.unix_ms() - last.began_ms) / 1000
             if last.is_finished and age_seconds >= 0 and accepts_keywords(self._presence.asked, "age_seconds"):
-                self._presence.asked(group, self._list_up_since(last.began_ms), age_seconds=age_seconds)
+                self._presence.asked(group, self._list_devices_up_since(last.began_ms), age_seconds=age_seconds)
         if self._clock.monotonic() < self._rest_until[group] or not self._presence.due(group):
             return None
         current = await self._passes.resume(_pass_name(walk), period_seconds=0)
         if current is None:
             return None
-        walk.after, walk.asking = BlockId(current.cursor), self._list_up_since(math.inf)
+        walk.after, walk.asking = BlockId(current.cursor), self._list_devices_up_since(math.inf)
         return walk
 
     async def advance(self, walk: Walk) -> None:
         await self._passes.advance(_pass_name(walk), walk.after)
 
     async def finish(self, walk: Walk) -> None:
-        """Ends the pass and delays the next, so that a failing or flapping device cannot cause constant passes."""
+        """Ends the pass and delays the next, so that a failing or flapping device cannot cause nonstop scans."""
         now = self._clock.monotonic()
         self._rest_until[walk.group] = now + min(DAY_SECONDS, REST_SHARE * (now - walk.began))
-        up_throughout = self._list_up_since((await self._passes.read(_pass_name(walk))).began_ms)
+        up_throughout = self._list_devices_up_since((await self._passes.read(_pass_name(walk))).began_ms)
         self._presence.asked(walk.group, dict(walk.asking.items() & up_throughout.items()))
         await self._passes.finish(_pass_name(walk))
 
-    def _list_up_since(self, since_ms: float) -> dict[DeviceId, int]:
+    def _list_devices_up_since(self, since_ms: float) -> dict[DeviceId, int]:
         up = (view for view in self._topology.devices().values() if view.health is DeviceHealth.UP)
         return {view.device: view.changed_ms for view in up if view.changed_ms <= since_ms}
 

@@ -90,7 +90,7 @@ class Walk:
 
 
 class ProfileKind:
-    """Implements `JobKind` for changing a bucket's erasure-coding profile."""
+    """Plans, runs and verifies the job that changes a bucket's erasure-coding profile."""
 
     name = "bucket.profile"
 
@@ -194,13 +194,13 @@ class ProfileKind:
             await convert_option.reset_auto_convert(self._meta, job)
 
     async def _notify_shards(self, job: RunningJob) -> None:
-        _ = await self._require_policy(job)
+        _ = await self._require_unchanged_policy(job)
         row = await self._read_active_bucket(job.arguments["bucket"])
         for group in self._meta.holders(row.name):
             await job.shard(group, UnsealBucket(bucket=row.name, bucket_epoch=row.epoch))
         job.conclude(f"new writes to bucket {row.name} use {_format_policy(row.policy)}")
 
-    async def _require_policy(self, job: RunningJob) -> Policy:
+    async def _require_unchanged_policy(self, job: RunningJob) -> Policy:
         """Returns the bucket's policy. Raises NotFound, or Conflict if the policy changed after this job set it."""
         row = await self._read_active_bucket(job.arguments["bucket"])
         if parse_policy_arguments(row.policy, job.arguments)[0] != row.policy:
@@ -219,14 +219,14 @@ class ProfileKind:
         job.conclude(f"re-encoded {counted(walk.stored, 'block', commas=True)} ({format_bytes(walk.stored_bytes)})")
 
     async def _run_pass(self, job: RunningJob, walk: Walk) -> Walk:
-        """Scans and converts the bucket's blocks in all its shards, starting from the walk's position."""
+        """Scans and converts the bucket's blocks in all its shards, starting from the position saved in `walk`."""
         for group in sorted(self._meta.holders(job.arguments["bucket"])):
             if group < walk.group:
                 continue
             walk = walk if group == walk.group else replace(walk, group=group, after="")
             more = True
             while more:
-                policy = await self._require_policy(job)
+                policy = await self._require_unchanged_policy(job)
                 page, ahead, more = await self._read_page(job, walk)
                 walk = await self._convert(job, ahead, page, policy)
                 done = min(walk.walked, job.plan.total) if not walk.passes else job.plan.total

@@ -51,9 +51,9 @@ Blocks not started by then are returned to the leader, so that throttling does n
 WRITE_SHARE = 0.8
 """The share of a request's time for reading and writing. The rest is for reading the new fragments back."""
 CHARGE_BYTES_MIN = BLOCK_BYTES // 16
-"""The minimum size that a block counts as, in the limit on bytes being rebuilt at once.
+"""The fewest bytes that one block takes from the budget for concurrent rebuilds.
 
-This limits how many small blocks run at once.
+This limits how many small blocks are rebuilt at once.
 """
 
 _FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]

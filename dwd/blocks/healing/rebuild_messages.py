@@ -23,7 +23,7 @@ class FragmentAt:
 
 @frozen
 class BlockOrder:
-    """Asks a node to rebuild the fragments of one block that `make` lists.
+    """A request to rebuild some fragments of one block. `make` lists those fragments and their target devices.
 
     `unread` lists the indexes of the fragments that are known to be missing or corrupt.
     """

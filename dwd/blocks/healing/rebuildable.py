@@ -41,7 +41,7 @@ class RebuildChecker:
         self._shards, self._topology, self._recount, self._clock = shards, topology, recount, clock
         self._devices: object = None
         self._failed: dict[frozenset[DeviceId], tuple[float, float]] = {}
-        """When each check failed last, and the pause before the next one."""
+        """For each set of absent devices, the time of the last negative result and the seconds to wait after it."""
 
     async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
         """Returns whether the data on the `absent` devices can be rebuilt.
@@ -110,7 +110,7 @@ class RebuildCheck:
         return any(count.profile == profile for count in answer.counts)
 
     async def _would_lose_degraded_block(self, group: GroupId) -> bool:
-        """Returns whether any block with missing fragments, or with fragments on substitutes, would be lost."""
+        """Returns whether any block with missing fragments, or with fragments on substitute devices, would be lost."""
         after = FROM_THE_START
         while True:
             page = await self.shards.read_group(group, RepairPage(after=after, limit=PAGE), deadline=self.deadline)

@@ -36,7 +36,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 
 Commit = Callable[[StoredBlock, StoredBlock], Awaitable[None]]
-"""A callback that takes (old, new) blocks and swaps them in metadata, like `BlockCatalogue.replace_block`."""
+"""A callback that replaces the old block with the new one in the metadata, like `BlockCatalogue.replace_block`."""
 
 _REENCODED = metrics.counter(
     "dwd.blocks.reencoded",

@@ -188,7 +188,7 @@ class Repairer:
         return results
 
     async def _commit_or_rebuild(self, batch: _Batch, works: Sequence[_Work]) -> None:
-        """Commits the blocks that have all their fragments, and sends one rebuild request per device for the rest."""
+        """Commits the blocks that need no more writes, and sends one rebuild request per device for the rest."""
         ready: list[tuple[_Work, _Plan]] = []
         orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
         for work in works:
@@ -203,10 +203,10 @@ class Repairer:
                 orders.setdefault((node, target), []).append((work, order))
             else:
                 ready.append((work, plan))
-        steps = [self._rebuild_on(batch, node, ordered) for (node, _), ordered in orders.items()]
+        steps = [self._rebuild_on_node(batch, node, ordered) for (node, _), ordered in orders.items()]
         await run_all([*steps, self._commit(batch, ready)] if ready else steps)
 
-    async def _rebuild_on(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
+    async def _rebuild_on_node(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
         """Asks a node to rebuild fragments, then calls `_commit_or_rebuild` again.
 
         The recursion ends because each round writes a fragment, excludes a device, or moves the work to this node.
@@ -253,7 +253,7 @@ class Repairer:
         return [*report.blocks, *[None] * (len(blocks) - len(report.blocks))]
 
     async def _commit(self, batch: _Batch, ready: Sequence[tuple[_Work, _Plan]]) -> None:
-        """Updates the rows, then deletes the copies that they no longer reference."""
+        """Updates the blocks' metadata rows, then deletes the fragment copies that the rows no longer reference."""
         changed, updates = [], []
         for work, plan in ready:
             new = _build_row(work.row, plan, work.target, batch.layout.epoch)

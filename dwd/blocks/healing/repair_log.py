@@ -71,7 +71,7 @@ Fragment = tuple[int, DeviceId]
 class Entry:
     """A repair that ended at `at_ms`, after the block waited `waited_ms`.
 
-    `tries` counts the failed attempts, including this attempt if it failed.
+    `tries` counts the failed or deferred attempts, including this one. It is 0 if this attempt succeeded.
     """
 
     at_ms: int

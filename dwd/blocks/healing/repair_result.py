@@ -19,7 +19,7 @@ class Outcome(Enum):
     GONE = "gone"
     """The block was deleted or changed meanwhile."""
     LATER = "later"
-    """The rebuilding node did not start the block in time, so it is requeued."""
+    """The block is requeued, usually because its repair could not start in time."""
     FAILED = "failed"
     """The repair failed. `RepairResult.error` has the reason."""
 

@@ -65,7 +65,7 @@ class Walk:
     full: bool
     began: float
     position: LogIndex
-    """The shard's applied index when the pass began."""
+    """The shard's last applied Raft log index when the pass began."""
     devices: object
     """The device table when the pass began. Every change replaces it, so it is compared by identity."""
     exposed_before: Mapping[BlockId, int]
@@ -78,7 +78,7 @@ class Walk:
     after: BlockId = FROM_THE_START
     counting: WalkCounts = field(default_factory=WalkCounts)
     to_convert: set[tuple[str, str]] = field(default_factory=set)
-    """The bucket and scheme of the blocks that must be converted."""
+    """The (bucket, current redundancy scheme) pairs in which the scan found blocks that must be re-encoded."""
     is_out_of_space: bool = False
     met_down_device: bool = False
     met_unmarked_work: bool = False
@@ -90,7 +90,7 @@ class Walk:
 
 @frozen
 class RowScanner:
-    """Scans block rows, keeping all state in the `Walk`. Without `profiles`, no block is converted."""
+    """Scans block rows, keeping all state in the `Walk`. Without `profiles`, no re-encoding is planned."""
 
     catalogue: BlockCatalogue
     topology: Topology
@@ -109,7 +109,7 @@ class RowScanner:
         else:
             page = await self.catalogue.repair_page(group, after=walk.after, limit=limit, deadline=deadline)
         changed = await self.presence.check(group, page.blocks, walk.asking)
-        rows, nodes = {owned.stored.block: owned for owned in (*page.blocks, *changed)}, self._map_nodes()
+        rows, nodes = {owned.stored.block: owned for owned in (*page.blocks, *changed)}, self._map_device_nodes()
         deferred = sum(repair.code == "blocks.no_space" for repair in self.queue.parked.values())
         walk.is_out_of_space = deferred >= NO_SPACE_DEFERRED_MAX
         behind = tuple(owned.stored for owned in rows.values() if self._scan_row(owned, walk, nodes))
@@ -124,7 +124,7 @@ class RowScanner:
     def assess(
         self, row: StoredBlock, world: ClusterState, nodes: Mapping[DeviceId, NodeId] | None = None
     ) -> BlockNeeds | None:
-        """Returns what the block needs under its present scheme, or None if its layout is unknown here."""
+        """Returns the block's repair needs, ignoring conversions, or None if this node lacks the block's layout."""
         fragments = parse_scheme(row.profile).fragments
         layout = self.topology.layout_of(row.layout_epoch)
         if layout is None:
@@ -136,7 +136,7 @@ class RowScanner:
             return None
         target = self.topology.layout().assigned_devices(row.block, fragments)
         return assess_block(
-            row, where, layout.assigned_devices(row.block, fragments), target, world, nodes or self._map_nodes()
+            row, where, layout.assigned_devices(row.block, fragments), target, world, nodes or self._map_device_nodes()
         )
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
@@ -158,7 +158,7 @@ class RowScanner:
         size = conversion.scheme.fragments * conversion.scheme.fragment_length(owned.stored.length)
         return add_conversion(needs, size, is_required=conversion.is_required)
 
-    def _map_nodes(self) -> dict[DeviceId, NodeId]:
+    def _map_device_nodes(self) -> dict[DeviceId, NodeId]:
         return {device: view.node for device, view in self.topology.devices().items()}
 
     def _scan_row(self, owned: OwnedBlock, walk: Walk, nodes: Mapping[DeviceId, NodeId]) -> bool:

@@ -177,9 +177,10 @@ class SampleWorker:
 
 
 def find_mismatched_fragments(scheme: Profile, sound: dict[int, Buffer], length: int, crc: int) -> list[int] | None:
-    """Returns the indexes of the fragments that pass their own checksums but do not match the block's checksum `crc`.
+    """Returns the indexes of the fragments in `sound` that do not match the block whose checksum is `crc`.
 
-    Returns None if that cannot be determined. It never guesses, because a reported fragment is discarded.
+    All fragments in `sound` have passed their own checksums. Returns None if the wrong ones cannot be identified. The
+    function never guesses, because a reported fragment is discarded.
     """
     if scheme.kind is Kind.COPIES:
         mismatched = [index for index, content in sound.items() if crc32c(content) != crc]

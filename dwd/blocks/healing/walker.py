@@ -175,7 +175,7 @@ class Walker:
         return reports
 
     def list_uncounted_shards(self) -> tuple[GroupId, ...]:
-        """Returns the shards that this node leads but has not finished counting once. `sum_counts` omits them."""
+        """Returns the shards that this node leads and that have no finished count yet. `sum_counts` omits them."""
         return tuple(group for group in self._catalogue.groups() if self._get_finished_count(group) is None)
 
     def get_scan_progress(self) -> tuple[int, int]:
@@ -239,7 +239,7 @@ class Walker:
             # The outdated pass goes on as a refill, or a flapping node would keep repair from the last rows.
             shard.count.asking = {}
             shard.refill, shard.count = shard.refill or shard.count, None
-        walk = shard.count = shard.count or await self._begin_count(shard, world)
+        walk = shard.count = shard.count or await self._begin_count_if_due(shard, world)
         if walk is None:
             return False
         # A pass can rule out only what was a candidate for its whole duration.
@@ -253,7 +253,7 @@ class Walker:
             await self._inventory.save_exemptions(shard.group, ruled_out)
         return False
 
-    async def _begin_count(self, shard: _Shard, world: ClusterState) -> Walk | None:
+    async def _begin_count_if_due(self, shard: _Shard, world: ClusterState) -> Walk | None:
         walk, last, due = self._create_walk(shard, world), shard.counted, self._presence.due(shard.group)
         walk.asking = due if due and await self._is_small(shard) else {}
         is_valid = last is not None and last.world == world and walk.candidates <= last.candidates and not walk.asking
@@ -369,7 +369,7 @@ class Walker:
         )
 
     def _retain_shards(self, groups: Sequence[GroupId]) -> None:
-        """Drops the state of all shards except `groups`. Other nodes lead them now, so that state would go stale."""
+        """Drops the state of all shards except `groups`. Other nodes lead the rest, so their state would go stale."""
         self._shards = {group: self._shards.get(group) or _Shard(group=group) for group in groups}
         self._presence.keep(groups)
         self._presence_passes.retain_groups(groups)

@@ -24,9 +24,9 @@ If the node is cut off from the cluster, its reads have stopped retrying by then
 block. So a dead node delays garbage collection, drains and resharding by this much.
 """
 RETRY_SECONDS = 30.0
-"""The longest pause before a failing node is asked again. Each attempt may take until its timeout."""
+"""The longest pause before a failing node is asked again. Pausing matters because each attempt may time out."""
 FORGET_SECONDS = 180.0
-"""The gap between two failures of a node beyond which the second one starts a new outage."""
+"""A failed query starts a new outage if the node's previous failure is more than this many seconds old."""
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -71,12 +71,12 @@ class ClusterPins:
             if not contacts[node].is_skipped:
                 contacts[node].is_skipped = True
                 _log.warning("collecting garbage despite a silent node's downloads", node=hex_id(node), error="down")
-        answers = await map_concurrent(targets, lambda node: self._try_node(node, contacts[node], query))
+        answers = await map_concurrent(targets, lambda node: self._try_query_node(node, contacts[node], query))
         if None in answers:
             raise Unavailable("blocks.pins_unknown", "a node did not report which blocks its downloads need")
         return merge_answers(list(filter(None, answers)))
 
-    async def _try_node(self, node: NodeId, contact: _Contact, query: PinQuery) -> PinAnswer | None:
+    async def _try_query_node(self, node: NodeId, contact: _Contact, query: PinQuery) -> PinAnswer | None:
         if self._clock.monotonic() < contact.retry_at:
             return PinAnswer() if query.checks_space or contact.is_silent_too_long else None
         try:

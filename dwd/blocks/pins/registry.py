@@ -99,9 +99,9 @@ class PinRegistry:
         self._loads: dict[BlockList, asyncio.Task[None]] = {}
 
     def open_list(self, query: GetBlocks, meta: MetaClient, clock: Clock, tasks: Tasks) -> BlockList:
-        """Returns a block list that covers the query's range. It loads in the background until `close_list`.
+        """Returns a block list that covers the query's range. The list loads in the background.
 
-        Raises Busy.
+        The caller must release it with `close_list`. Raises Busy if a new list is needed but LIST_BYTES_MAX is reached.
         """
         for blocks in self._lists.get(query.manifest, ()):
             covers = blocks.start <= query.offset and query.offset + query.length <= blocks.end
@@ -155,14 +155,14 @@ class PinRegistry:
         """Starts loading the lists of these shards, waits briefly, and returns whether all are loaded."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LOAD_WAIT_SECONDS):
-                while loading := self._find_loading(shards):
+                while loading := self._find_loading_lists(shards):
                     for blocks in loading:
                         blocks.needed_now.set()
                     _ = await asyncio.wait([self._loads[blocks] for blocks in loading])
                 return True
         return False
 
-    def _find_loading(self, shards: Sequence[GroupId]) -> list[BlockList]:
+    def _find_loading_lists(self, shards: Sequence[GroupId]) -> list[BlockList]:
         return [
             blocks
             for blocks, load in self._loads.items()

@@ -35,7 +35,7 @@ def class_policy(storage_class: str, bucket: Policy, stored: Stored) -> Policy:
 
 
 def class_remote_tier(storage_class: str, stored: Stored) -> str:
-    """Returns the scheme of the class's remote tier, or an empty string if it has none."""
+    """Returns the scheme name that identifies the storage class's remote tier, or an empty string if it has none."""
     scheme = _get_class_setting(storage_class, stored)
     return scheme if is_remote_tier(scheme) else ""
 
@@ -64,7 +64,7 @@ def predict_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, .
 def predict_drain_conversions(loads: Collection[Load], after: Layout) -> tuple[Load, ...]:
     """Predicts the conversions that draining devices requires, leaving out those that only add parity.
 
-    Those are optional. If there is no space for the added parity, blocks move unchanged and the drain still finishes.
+    Adding parity is optional. If there is no space for it, blocks move unchanged and the drain still finishes.
     """
     domains = layout_domains(after)
     return tuple(

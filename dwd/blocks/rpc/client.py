@@ -71,7 +71,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, eq=False)
 class StreamSet:
-    """The stream numbers and the per-node byte limit for one class of traffic."""
+    """The streams of one traffic class: their numbers, for small and large payloads, and the per-node byte limit."""
 
     small: int
     large: int
@@ -85,7 +85,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 
 class FragmentClient(ABC):
-    """Implements `NodeFragments` over streams that a subclass provides. Use it from a single event loop."""
+    """Sends fragment requests on streams that a subclass provides. Use it from a single event loop."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -28,7 +28,7 @@ and the rest depends on the op:
 A traced GET is answered with status 2, then [microseconds u32] that the device took, and then the usual GET response.
 Older releases answer it with status 0.
 
-In these layouts:
+In these formats:
 
 * `head` is the fragment's encoded header, and `index` is the fragment's number within its block.
 * `purpose` is the priority of the read or write: client, repair or urgent repair.
@@ -222,7 +222,7 @@ def encode_put_response(seconds: float) -> list[Buffer]:
 
 
 def encode_get_response(fetched: Fetched, seconds: float | None = None) -> list[Buffer]:
-    """Encodes a GET response. `seconds` is the device's time, and is given only for a traced request."""
+    """Encodes a GET response. `seconds` is the time spent on the device, given only for a traced request."""
     status = _OK if seconds is None else _TIMED + _encode_microseconds(seconds)
     return [status, _LENGTH.pack(fetched.head.size), fetched.head.raw, fetched.content]
 

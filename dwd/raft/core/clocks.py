@@ -38,7 +38,7 @@ class ClockSkew:
 def estimate_skew(own: float, others: Sequence[float], *, voters: int, error_ms: float) -> ClockSkew | None:
     """Estimates how far the local clock is from the median of all known clocks.
 
-    Returns None if `others` is empty, or if the known clocks, including the local one, are no majority of `voters`.
+    Returns None if `others` is empty, or if the known clocks, including the local one, are not a majority of `voters`.
 
     `error_ms` bounds how far the reading of another clock may be from the truth.
     """

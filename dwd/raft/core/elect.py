@@ -52,7 +52,7 @@ def campaign_delay_ticks(state: State) -> int:
 def reset_election_timer(state: State) -> None:
     """Restarts the election timer. The timeout is random so that candidates rarely collide (5.2).
 
-    It is short while the group is known to have no leader.
+    The timeout is short while the group is known to have no leader.
     """
     timers, options = state.timers, state.options
     timers.election = 0
@@ -198,19 +198,19 @@ def count_votes(state: State) -> None:
     A joint configuration needs a majority of both the old and the new voters (thesis 4.3).
     """
     halves = state.configurations.halves
-    if all(_is_won(state, half) for half in halves):
+    if all(_is_election_won(state, half) for half in halves):
         if state.role is Role.PRE_CANDIDATE:
             start_election(state)
         else:
             become_leader(state)
-    elif any(_is_lost(state, half) for half in halves):
+    elif any(_is_election_lost(state, half) for half in halves):
         state.role = Role.FOLLOWER
         state.votes = {}
         reset_election_timer(state)
 
 
-def _is_won(state: State, half: Half) -> bool:
-    """Returns whether the candidate has won among the voters in `half`.
+def _is_election_won(state: State, half: Half) -> bool:
+    """Returns whether the candidate has won among `half`, one of the voter sets that each need a majority.
 
     It needs either every vote, or a majority made up of voters whose logs are known to be complete. After a crash, a
     voter may have lost the end of its log (`unverified_tail`).
@@ -220,7 +220,7 @@ def _is_won(state: State, half: Half) -> bool:
     return bool(half) and (trusted >= majority(len(half)) or len(granted) == len(half))
 
 
-def _is_lost(state: State, half: Half) -> bool:
+def _is_election_lost(state: State, half: Half) -> bool:
     refused = sum(1 for vote in state.votes.values() if not vote.granted and vote.source in half)
     return refused > len(half) - majority(len(half))
 

@@ -19,7 +19,7 @@ from dwd.raft.core.types import HardState, WriteId
 _T = TypeVar("_T")
 
 COMMIT_LAG_MAX = 1024
-"""How many entries the commit index on disk may lag behind the actual one. It is then saved with the next entries.
+"""Once the commit index on disk lags by this many entries, the current one is saved with the next new entries.
 
 The lag is safe, because the saved commit index only speeds up restarts.
 """
@@ -36,7 +36,7 @@ def has_effects(state: State) -> bool:
 
 
 def _get_changed_soft_state(state: State) -> SoftState | None:
-    """Returns the soft state if it has changed since it was last reported."""
+    """Returns the role, leader and term if any of them has changed since they were last reported."""
     last = state.outbox.soft_state
     if last and last.role is state.role and last.leader == state.leader and last.term == state.term:
         return None

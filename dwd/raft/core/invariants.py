@@ -27,11 +27,11 @@ def check(state: State) -> None:
             earlier_term=state.checked_term,
         )
     if state.configurations.index != state.checked_configuration:
-        _check_role(state)
+        _check_witness_role(state)
     state.checked_commit, state.checked_term = state.commit, state.term
 
 
-def _check_role(state: State) -> None:
+def _check_witness_role(state: State) -> None:
     """Raises InvariantViolation if the configuration and this replica disagree on whether it is a witness.
 
     A witness is a voter that has no state machine.

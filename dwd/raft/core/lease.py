@@ -7,7 +7,7 @@ subtracted for clock drift.
 
 Three rules protect the promises:
 
-* A newly started replica neither promises nor votes for one timeout, since it may have promised before its restart.
+* A newly started replica neither campaigns nor votes for one timeout, since it may have promised before its restart.
 * A follower keeps its promise even if its stream to the leader breaks. A dead leader is therefore replaced only after
   the timeout.
 * A leader that has sent TimeoutNow has no lease for the rest of its term, because voters ignore their promises in a

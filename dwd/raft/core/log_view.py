@@ -29,12 +29,12 @@ from dwd.raft.core.types import Entry, SnapshotMeta
 
 
 def entry_bytes(entry: Entry) -> int:
-    """Returns the size that an entry counts against byte limits."""
+    """Returns an entry's size for the purpose of byte limits: its payload plus a fixed overhead."""
     return len(entry.payload) + APPEND_OVERHEAD_BYTES
 
 
 def total_bytes(entries: Sequence[Entry]) -> int:
-    """Returns the sum of `entry_bytes`."""
+    """Returns the total size of the entries, as `entry_bytes` measures it."""
     return sum([len(entry.payload) for entry in entries]) + len(entries) * APPEND_OVERHEAD_BYTES
 
 

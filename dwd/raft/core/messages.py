@@ -41,7 +41,7 @@ class VoteReply:
     pre: bool
     granted: bool
     doubtful: bool = False
-    """Whether the voter lost its log tail, and so may lack entries that it acknowledged.
+    """Whether the voter may have lost its log tail, and so may lack entries that it acknowledged.
 
     The `unverified_tail` module explains how such a vote counts.
     """
@@ -125,7 +125,7 @@ class ReadRequest:
     term: Term
     read: ReadId
     doubtful: bool = False
-    """Whether the sender lost its log tail.
+    """Whether the sender may have lost its log tail.
 
     If so, the leader discards the sender's acknowledgments and replies with the last index of the leader's log.
     """
@@ -138,8 +138,8 @@ class ReadReply:
     `refused` means that the leader could not confirm its leadership. `index` is then normally 0, and the reader
     retries.
 
-    In one case, a refusal does carry an index. The reader may have lost the end of its log, and in that state it voted
-    for this leader. The `unverified_tail` module explains how the reader uses the index.
+    A refusal does carry an index if the reader voted for this leader while unsure whether it had lost the end of its
+    log. The `unverified_tail` module explains how the reader uses the index.
     """
 
     source: ReplicaId
@@ -152,7 +152,7 @@ class ReadReply:
 
 @frozen
 class SnapshotOffer:
-    """Tells the target to fetch this snapshot from the sender's node, because the log cannot catch it up."""
+    """Tells the target to fetch this snapshot from the sender's node, because the entries it needs are unavailable."""
 
     source: ReplicaId
     target: ReplicaId

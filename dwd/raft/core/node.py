@@ -130,7 +130,8 @@ class Node:
     def read_index(self, read: ReadId) -> None:
         """Requests the index at which a linearizable read may be served. It works in any role.
 
-        Every read appears in `reads` or `reads_refused` (NotLeader, Busy, Unavailable) within an election timeout.
+        Within a few election timeouts, the read appears in `Effects.reads`, or in `Effects.reads_refused` with
+        NotLeader, Busy or Unavailable.
         """
         reading.read_index(self._state, read)
         check(self._state)
@@ -198,7 +199,7 @@ class Node:
         check(self._state)
 
     def supply_entries(self, target: ReplicaId, entries: Sequence[Entry]) -> None:
-        """Supplies the entries for one of `Effects.fetches`, starting at `first` and limited to `bytes_max`.
+        """Supplies the entries that a `Fetch` asked for, from `Fetch.first` and limited to `Fetch.bytes_max`.
 
         Pass no entries if they are compacted or unreadable. The peer then gets a snapshot.
         """
@@ -206,9 +207,9 @@ class Node:
         check(self._state)
 
     def report_snapshot_fetched(self, meta: SnapshotMeta) -> None:
-        """Reports that the file for `Effects.offer` is downloaded and verified. `meta` is the file's position.
+        """Reports that the file for `Effects.offer` is downloaded and verified. `meta` is its log position.
 
-        If it is still needed, the next effects carry it as `snapshot`. Otherwise the host deletes the file.
+        If the file is still needed, the next effects carry it as `snapshot`. Otherwise the host deletes the file.
         """
         snapshot.install_fetched(self._state, meta)
         check(self._state)

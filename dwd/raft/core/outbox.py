@@ -24,7 +24,7 @@ DROPPED_MAX = 64
 
 @dataclass(slots=True, kw_only=True)
 class PendingWrite:
-    """A write that the host has not yet reported durable. Truncating the log lowers `last`."""
+    """A write that the host has not yet reported durable. `last` is its last log index, which truncation lowers."""
 
     write: WriteId
     term: Term
@@ -49,7 +49,7 @@ class Outbox:
     tail_confirmed: bool = False
     dropped: dict[tuple[Refusal, ReplicaId], int] = field(default_factory=dict)
     soft_state: SoftState | None = None
-    """The soft state that was last published."""
+    """The role, leader and term that were last reported to the host."""
     writes: deque[PendingWrite] = field(default_factory=deque)
     last_write: WriteId = ZERO_WRITE
     durable_term: Term = ZERO_TERM

@@ -14,7 +14,7 @@ from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.status import ProgressState
 
 STALLED_ROUNDS_MAX = 2
-"""How many ticks a peer may answer heartbeats without making progress before its Append counts as lost.
+"""An Append counts as lost once the peer has answered heartbeats, but no Append, in more than this many ticks.
 
 Ticks are counted instead of replies, because reads cause many replies per tick.
 """
@@ -121,7 +121,7 @@ class Progress:
         self._switch_state(ProgressState.SNAPSHOT)
 
     def reset_match(self) -> None:
-        """Discards the peer's acknowledgments, because it lost its log tail."""
+        """Discards the peer's acknowledgments, because it may have lost its log tail."""
         self.match = LogIndex(0)
         self._switch_state(ProgressState.PROBE)
 

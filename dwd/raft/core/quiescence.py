@@ -2,7 +2,7 @@
 
 This module also resets a replica's timers when the group wakes.
 
-A leader may quiesce once nothing is in flight, and every member has applied the whole log, except those known to be
+A leader may quiesce once nothing is in flight, and every member has stored the whole log, except those known to be
 down. A lagging member must catch up first, because nobody would notice its lag without heartbeats. A follower agrees
 only if its log ends at the same position as the leader's. The host, which runs all groups of a node, does not call
 `tick` on a quiescent group. It watches the leader's liveness itself (`dwd.raft.host.hibernation`).
@@ -124,5 +124,5 @@ def record_leader_silence(state: State, ticks: int) -> None:
 
 
 def evict_applied_entries(state: State) -> None:
-    """Frees the cached entries. They are read from the log store when needed."""
+    """Frees the cached entries that are durable and applied. They are read from the log store when needed."""
     state.log.evict(state.applied, 0)

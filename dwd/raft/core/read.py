@@ -37,7 +37,7 @@ SLOW_LEADER_TIMEOUTS = 4
 
 
 def read_index(state: State, read: ReadId) -> None:
-    """Starts a local read."""
+    """Requests a read index for a linearizable read on this replica. The outcome appears in later effects."""
     local_read = WaitingRead(state.replica, read, LogIndex(0))
     if state.witness:
         _refuse_reads(
@@ -240,10 +240,10 @@ def _forward_read(state: State, waiting: WaitingRead) -> None:
         _refuse_reads(state, (waiting,), _make_full_error())
     else:
         reads.waiting.append(waiting)
-        _start_request(state)
+        _start_upstream_request(state)
 
 
-def _start_request(state: State) -> None:
+def _start_upstream_request(state: State) -> None:
     """Sends one request upstream for all waiting reads, unless a request is in flight.
 
     The request uses the ID of a local read, or a random ID if all reads came from learners. It must not use a learner's
@@ -286,7 +286,7 @@ def receive_read_reply(state: State, reply: ReadReply) -> None:
         reads.told = reply.index
         for waiting in joined:
             _answer_read(state, waiting, reply.index)
-    _start_request(state)
+    _start_upstream_request(state)
 
 
 def tick_peer(state: State) -> None:
@@ -298,7 +298,7 @@ def tick_peer(state: State) -> None:
     reads = state.peer_reads
     reads.asked_lately = False
     if reads.request is None:
-        _start_request(state)
+        _start_upstream_request(state)
         return
     reads.request_ticks += 1
     timeout = state.options.election_ticks_min

@@ -36,7 +36,7 @@ def _replicate_to(state: State, replica: ReplicaId, progress: Progress) -> None:
     log, options, end = state.log, state.options, state.last_sendable_index
     while progress.may_send(options):
         if progress.next > end:
-            _send_empty(state, replica, progress)
+            _send_empty_append(state, replica, progress)
             return
         previous_term = log.term_of(progress.next - 1)
         if previous_term is None:
@@ -56,7 +56,7 @@ def _replicate_to(state: State, replica: ReplicaId, progress: Progress) -> None:
         _send(state, replica, progress, previous_term, entries, size)
 
 
-def _send_empty(state: State, replica: ReplicaId, progress: Progress) -> None:
+def _send_empty_append(state: State, replica: ReplicaId, progress: Progress) -> None:
     """Sends an empty Append if one is needed to probe the peer, or to tell an idle peer the new commit index."""
     commit = min(state.commit, progress.match)
     if progress.state is ProgressState.PROBE or (progress.commit_sent < commit and not progress.inflight):

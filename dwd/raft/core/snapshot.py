@@ -112,7 +112,7 @@ def finish_transfer(state: State, replica: ReplicaId, *, ok: bool) -> None:
 
 
 def compact_log(state: State, meta: SnapshotMeta) -> None:
-    """Discards the log up to `meta`. Raises InvariantViolation if that is unapplied or does not match the log."""
+    """Discards the log up to `meta`. Raises InvariantViolation if that entry is unapplied or has another term."""
     if meta.index > state.applied:
         raise InvariantViolation(
             "the log would be compacted past the applied index", index=meta.index, applied=state.applied

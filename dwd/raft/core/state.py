@@ -71,7 +71,7 @@ class Timers:
     gone: ReplicaId = NO_REPLICA
     """The most recently lost leader. Candidates do not wait for it to campaign first."""
     quiet: int = 0
-    """The ticks left after startup until this replica may vote.
+    """The ticks left after startup until this replica may vote or campaign.
 
     Before the restart, it may have promised a leader not to vote for another candidate yet (`lease.py`).
     """
@@ -97,11 +97,11 @@ class State:
     witness: bool = False
     """Whether this replica is a witness, which has no state machine (`witness.py`)."""
     needed: bool = False
-    """Whether this witness may campaign, because a regular voter needs entries from its log to win an election."""
+    """Whether this witness or priority-0 voter may campaign, because its log has entries that a candidate lacks."""
     held: LogIndex = ZERO_INDEX
     """The index up to which this witness may discard entries, because enough voters with a state machine have them."""
     clock: Clock | None = None
-    """Used only for leases."""
+    """The clock that times leader leases (`lease.py`). Nothing else uses it."""
     role: Role = Role.FOLLOWER
     may_lead: bool = True
     """Whether this replica may lead. It may not while the host distrusts its state or clock, but it still votes."""

@@ -31,10 +31,7 @@ from dwd.runtime.journal.scan import ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEALED_SHARE = 1 / 8
-"""The share of a full volume's size that must be dead before the newest volume is sealed to free space.
-
-This applies only when space is low.
-"""
+"""When space is low, the newest volume is sealed once its dead bytes reach this share of the target volume size."""
 DEAD_BYTES_MIN = MIB // 4
 """The fewest dead bytes that justify sealing a volume, or compacting one that is more than half live."""
 TOMBSTONES_MIN = 256
@@ -45,7 +42,7 @@ Further tombstones are dropped, so they cannot pile up or make the next volume s
 may reappear as orphans when the index is rebuilt.
 """
 COPY_BYTES = 4 * MIB
-"""The bytes copied per step, for volumes of the usual size."""
+"""The bytes copied per step. If a quarter of the target volume size is less, that is used instead."""
 TOMBSTONES_MAX = 4_096
 LEFT_MAX = 64
 """The most fragments that one step reads individually, after the sequential scan of the volume missed them."""
@@ -78,7 +75,7 @@ async def choose_sparse_volume(
     must_seal = live_share_min > LIVE_SHARE and written - live >= volumes.policy.segment_bytes * SEALED_SHARE
     if not must_seal and not (is_quiet and written - live >= DEAD_BYTES_MIN):
         sizes.pop(tail.segment, None)
-    segment = await volumes.run(lambda: _choose_emptiest(sizes, live_share_min))
+    segment = await volumes.run(lambda: _choose_emptiest_volume(sizes, live_share_min))
     if (must_seal or segment == tail.segment) and tail.segment == volumes.tail.segment:
         await volumes.seal()
     return segment
@@ -98,7 +95,7 @@ def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]
     return sizes
 
 
-def _choose_emptiest(sizes: dict[int, tuple[int, int]], live_share_min: float) -> int | None:
+def _choose_emptiest_volume(sizes: dict[int, tuple[int, int]], live_share_min: float) -> int | None:
     all_live, all_written = sum(live for live, _ in sizes.values()), sum(written for _, written in sizes.values())
     is_wasteful = all_live < min(all_written * LIVE_SHARE_DEVICE, all_written - DEAD_BYTES_MIN)
     share, segment = min(((live / written, segment) for segment, (live, written) in sizes.items()), default=(1.0, 0))
@@ -182,7 +179,7 @@ class Compaction:
         volumes = self._volumes
         await volumes.flush()
         async with volumes.maintenance:
-            piece, bad = await volumes.run(self._read_remaining)
+            piece, bad = await volumes.run(self._read_missed_fragments)
             await _append(volumes, piece)
             if bad:
                 _ = await volumes.delete([key for key, _ in bad])
@@ -190,7 +187,7 @@ class Compaction:
             self._on_bad(key, cause)
         return piece.scanned
 
-    def _read_remaining(self) -> tuple[_Piece, list[tuple[FragmentKey, str]]]:
+    def _read_missed_fragments(self) -> tuple[_Piece, list[tuple[FragmentKey, str]]]:
         volumes, piece, bad = self._volumes, _Piece(copies=[], tombstones=[], scanned=0), []
         for key, place in volumes.index.list_in_volume(self.segment, 0, LEFT_MAX):
             piece.scanned += place.bytes

@@ -107,7 +107,7 @@ class Place:
 
 @frozen
 class Checkpoint:
-    """The position up to which all batches are indexed. `sequence` is the number of the batch that starts there."""
+    """The volume position up to which the index is complete. `sequence` is the number of the next write batch."""
 
     segment: int
     offset: int
@@ -130,8 +130,8 @@ class FragmentIndex:
     def __init__(self, path: str, journal: bytes, *, vfs: str = "") -> None:
         """Opens or creates the index for the volumes with the given journal id.
 
-        `vfs` names a registered SQLite VFS, or is empty for the default. Raises IndexDamaged if the file has any other
-        content, StorageFailed, or Busy if file descriptors run out.
+        `vfs` names a registered SQLite VFS, or is empty for the default. Raises IndexDamaged if the file is not a valid
+        index of these volumes, StorageFailed on an I/O error, and Busy if file descriptors run out.
         """
         self._lock = threading.Lock()
         self._journal = journal
@@ -166,7 +166,7 @@ class FragmentIndex:
             return [(key.index, place) for key, place in map(_decode_entry, rows)]
 
     def page(self, after: FragmentKey, limit: int, before: bytes) -> list[tuple[FragmentKey, Place]]:
-        """Returns the fragments that follow `after`, oldest first, whose block ids sort below `before`."""
+        """Returns up to `limit` fragments with a key above `after` and a block id below `before`, oldest first."""
         with self._lock_database():
             rows: list[Any] = self._db.execute(
                 f"{_ROW} WHERE (block, idx) > (?, ?) AND block < ? ORDER BY block, idx LIMIT ?",

@@ -52,7 +52,7 @@ class OpenFiles:
                     entry.file.close()
 
     def read_cached(self, segment: int, offset: int, length: int) -> Buffer | None:
-        """Calls `File.read_cached` without blocking. Returns None if the volume is not open or the lock is taken."""
+        """Reads from the page cache. Returns None on a miss, if the volume is not open, or if the lock is taken."""
         if not self._lock.acquire(blocking=False):
             return None
         try:

@@ -17,9 +17,9 @@ from dwd.runtime.journal.frames import Frame
 
 @dataclass(slots=True)
 class Note:
-    """Tells a caller that appends to the journal where the batch with its data ended.
+    """Accompanies an append to the journal, and receives the resulting write position.
 
-    The journal's writer thread sets `tail` to that position.
+    The journal's writer thread sets `tail` to the end of the batch that contains the appended data.
     """
 
     tail: Tail | None = None

@@ -44,7 +44,7 @@ class Recovered:
     tail: Tail
     scanned_batches: int
     damaged: int
-    """The number of locations where fragments were lost."""
+    """The number of faults found, such as damaged ranges and fragments lost to truncation."""
     from_nothing: bool
     """True if the index had no checkpoint, so the device's expected contents are unknown."""
 

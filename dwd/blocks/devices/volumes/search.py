@@ -24,7 +24,7 @@ from dwd.runtime.journal.scan import Gap, ScannedBatch, SegmentScan
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 SEARCH_BYTES = 16 * MIB
-"""The number of bytes after which one step of the search stops. A step always reads whole batches."""
+"""The number of bytes after which one step of the search stops. A step never stops in the middle of a write batch."""
 
 
 class VolumeSearch:

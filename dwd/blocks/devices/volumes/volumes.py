@@ -189,7 +189,7 @@ class Volumes:
         landed: Callable[[Sequence[Position]], None],
         failed: Callable[[], None] | None = None,
     ) -> asyncio.Future[Sequence[Position]]:
-        """Appends frames, and returns a future for their positions.
+        """Appends journal records (frames), and returns a future for their positions.
 
         Once the frames are durable, the callback `landed` runs on the event loop, in submission order, even if no
         caller is waiting. If the write fails, `failed` runs instead.
@@ -285,7 +285,7 @@ class Volumes:
         _ = await self.delete(unchanged)
 
     async def find_by_blocks(self, blocks: Sequence[BlockId]) -> list[list[tuple[int, Place]]]:
-        """Returns, for each block, the (index, place) of its fragments on this device."""
+        """Returns, for each block, the fragment number and location of each of its fragments on this device."""
         wanted = set(blocks)
         unflushed: dict[BlockId, dict[int, Place | None]] = {}
         for key, place in self._overlay.items():
@@ -348,7 +348,7 @@ class Volumes:
     def find_and_read(
         self, key: FragmentKey, offset: int, length: int, *, cache: bool = True
     ) -> tuple[FragmentHead, memoryview]:
-        """Performs `read` on a worker thread, and retries if compaction moves the fragment during the read."""
+        """Locates and reads a fragment range, retrying if compaction moves the fragment. Runs on a worker thread."""
         place = self.find_place(key)
         for _ in range(MOVES_MAX):
             try:

@@ -127,7 +127,7 @@ def cluster_state_of(
 
 
 def is_dead(view: DeviceView, now_ms: int, dead_after_ms: int) -> bool:
-    """Returns whether the device's fragments must be rebuilt: it is lost, or down too long outside maintenance."""
+    """Returns whether the device is lost, or down too long outside maintenance. Its fragments must then be rebuilt."""
     if view.health is DeviceHealth.LOST:
         return True
     return view.health is DeviceHealth.DOWN and now_ms >= max(view.down_since_ms + dead_after_ms, view.spared_until_ms)

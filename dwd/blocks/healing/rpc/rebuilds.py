@@ -22,7 +22,7 @@ WORK_SHARE = 0.9
 
 
 class GrpcRebuilds:
-    """Implements `dwd.blocks.healing.rebuild_messages.Rebuilds` over the channels of the node."""
+    """Sends rebuild requests to other nodes over gRPC. Implements `dwd.blocks.healing.rebuild_messages.Rebuilds`."""
 
     def __init__(self, channels: Channels, clock: Clock) -> None:
         self._channels, self._clock = channels, clock

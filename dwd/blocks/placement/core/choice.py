@@ -120,7 +120,7 @@ def choose_profile(policy: Policy, domains: Domains, tier: Tier = TIER_DEFAULT) 
     if policy.profile in {"", AUTO}:
         profile, reasons = _choose_auto(policy.tier or tier or TIER_DEFAULT, policy, domains)
     else:
-        profile, reasons = parse_profile(policy.profile), _explain_request(policy.profile)
+        profile, reasons = parse_profile(policy.profile), _explain_requested_profile(policy.profile)
     if policy.thrifty:
         profile, reasons = _choose_cheapest(profile, policy.goal, domains, reasons)
     missing = describe_shortfall(profile, domains)
@@ -218,7 +218,7 @@ def choose_fallback(profile: Profile, domains: Domains, *, allow_fallback: bool)
     return next((candidate for candidate in candidates if not describe_shortfall(candidate, domains)), None)
 
 
-def _explain_request(name: str) -> tuple[str, ...]:
+def _explain_requested_profile(name: str) -> tuple[str, ...]:
     scheme = parse_profile(name).scheme
     return (f"{name} was requested explicitly",) if scheme == name else (f"{name} is an alias for {scheme}",)
 

@@ -124,9 +124,9 @@ def compute_tolerance(domains: Domains, *, data: int, parity: int) -> Survived:
     """Returns the failures that a block with these fragment counts tolerates on the domains."""
     counts = compute_spread(domains, data + parity)
     return Survived(
-        devices=_count_tolerated(counts.devices, parity),
-        nodes=_count_tolerated(counts.nodes, parity),
-        zones=_count_tolerated(counts.zones, parity),
+        devices=_count_tolerated_failures(counts.devices, parity),
+        nodes=_count_tolerated_failures(counts.nodes, parity),
+        zones=_count_tolerated_failures(counts.zones, parity),
     )
 
 
@@ -139,7 +139,7 @@ def meets_goal(goal: Goal, domains: Domains, *, data: int, parity: int) -> bool:
     return goal is Goal.NONE or losses > 0
 
 
-def _count_tolerated(held: tuple[int, ...], parity: int) -> int:
+def _count_tolerated_failures(held: tuple[int, ...], parity: int) -> int:
     """Returns how many domains can fail, fullest first, without losing more than `parity` fragments."""
     lost = 0
     for number, fragments in enumerate(held):

@@ -45,7 +45,11 @@ class WhatIf:
         return bool(self.added or self.removed_nodes or self.removed_devices or self.weights)
 
     def apply_to(self, members: Sequence[LayoutDevice]) -> list[LayoutDevice]:
-        """Returns the changed members. Raises NotFound for an unknown device, InvalidArgument or AlreadyExists."""
+        """Returns the device list that results from applying these changes to `members`.
+
+        Raises NotFound for an unknown device, InvalidArgument for a bad weight or node, and AlreadyExists for a node
+        that is added twice.
+        """
         member_ids = {device.device for device in members}
         for device in (*self.removed_devices, *self.weights):
             if device not in member_ids:

@@ -143,7 +143,7 @@ class Movement:
 
     @cached_property
     def least_bytes(self) -> int:
-        """The minimum bytes that must move to reach the new shares: the sum of the devices' net gains."""
+        """A lower bound on the bytes that must move: the total net growth of the devices that gain data."""
         if self._before is None:
             return 0
         weights, gains = self._bytes_by_fragment_index, Counter[DeviceId]()
@@ -164,13 +164,13 @@ class Movement:
 
     @cached_property
     def survivals(self) -> tuple[Survival, ...]:
-        """The failure tolerance of each profile, in the order of the loads."""
+        """The failure tolerance of each profile, in the order of the constructor's `loads`."""
         changes = dict.fromkeys((load.profile, load.converted) for load in self._loads)
         return tuple(self._compute_conversion_survival(profile, converted) for profile, converted in changes)
 
     @cached_property
     def bytes_after(self) -> dict[DeviceId, int]:
-        """What each device stores once all blocks are moved and converted."""
+        """The bytes that each device stores once all blocks are moved and converted."""
         stored = Counter[DeviceId]()
         for load in self._loads:
             profile = load.converted or load.profile
@@ -182,11 +182,11 @@ class Movement:
         """Returns the failure tolerance of the profile's blocks before, during and after the change."""
         pairs = list(set(self._iter_placements(profile.fragments)))
         parity = profile.parity
-        after = self._compute_losses(parity, ((new,) for _, new in pairs))
+        after = self._compute_tolerated_losses(parity, ((new,) for _, new in pairs))
         if self._before is None:
             return Survival(profile=profile, before=None, during=None, at_worst=None, after=after)
-        before = self._compute_losses(parity, ((old,) for old, _ in pairs))
-        mixed = self._compute_losses(parity, ((old, new) for old, new in pairs if old != new))
+        before = self._compute_tolerated_losses(parity, ((old,) for old, _ in pairs))
+        mixed = self._compute_tolerated_losses(parity, ((old, new) for old, new in pairs if old != new))
         during = before.min_with(after)
         return Survival(profile=profile, before=before, during=during, at_worst=mixed.min_with(during), after=after)
 
@@ -197,8 +197,10 @@ class Movement:
         """
         if converted is None or self._before is None:
             return self.compute_survival(profile)
-        before = self._compute_losses(profile.parity, {(old,) for old, _ in self._iter_placements(profile.fragments)})
-        after = self._compute_losses(
+        before = self._compute_tolerated_losses(
+            profile.parity, {(old,) for old, _ in self._iter_placements(profile.fragments)}
+        )
+        after = self._compute_tolerated_losses(
             converted.parity, {(new,) for _, new in self._iter_placements(converted.fragments)}
         )
         during = before.min_with(after)
@@ -234,13 +236,13 @@ class Movement:
                 _list_devices(self._after, partition, self._partitions, fragments),
             )
 
-    def _compute_losses(self, parity: int, stripes: Iterable[tuple[Sequence[DeviceId], ...]]) -> Losses:
+    def _compute_tolerated_losses(self, parity: int, stripes: Iterable[tuple[Sequence[DeviceId], ...]]) -> Losses:
         least = [parity] * len(_LEVELS)
         for stripe in stripes:
             for level, domains in enumerate(self._domains):
                 choices = [{domains[d] for d in places} for places in zip(*stripe, strict=True)]
                 if least[level]:
-                    least[level] = _count_tolerated(choices, parity, least[level])
+                    least[level] = _count_tolerated_failures(choices, parity, least[level])
         return Losses(zones=least[0], racks=least[1], nodes=least[2], devices=least[3])
 
 
@@ -254,7 +256,7 @@ def _list_devices(layout: Layout | None, partition: int, partitions: int, fragme
     return tuple(devices[i % len(devices)] for i in range(fragments))
 
 
-def _count_tolerated(choices: Sequence[set[Hashable]], parity: int, limit: int) -> int:
+def _count_tolerated_failures(choices: Sequence[set[Hashable]], parity: int, limit: int) -> int:
     """Returns how many domains can fail in the worst case without losing more than `parity` fragments.
 
     The result is at most `limit`. `choices[i]` holds the domains in which fragment i may be.

@@ -63,7 +63,7 @@ def plan_layout(
         partitions=partitions,
         width=width,
         held_for=tuple(held_for) or HELD_FOR_DEFAULT,
-        kept=_remap_previous(previous, table, partitions, width),
+        kept=_remap_previous_lists(previous, table, partitions, width),
     )
     return Layout(epoch=epoch, partitions=partitions, width=width, devices=table, slots=pack_slots(planner.run()))
 
@@ -90,7 +90,7 @@ def choose_partition_count(table: Sequence[LayoutDevice], width: int, present: i
     return partitions
 
 
-def _remap_previous(
+def _remap_previous_lists(
     previous: Layout | None, table: Sequence[LayoutDevice], partitions: int, width: int
 ) -> list[list[int]]:
     """Returns the previous device lists as indexes into the new table, with NONE for removed devices."""

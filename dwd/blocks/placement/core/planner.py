@@ -34,7 +34,7 @@ CANDIDATES_MAX = 128
 The planner looks for a device that does not force a later entry of the same list to move.
 """
 VAIN_MAX = 64
-"""The number of consecutive devices below their share that may fail to gain a slot before a pass stops."""
+"""A balancing pass stops after it fails to find a slot for this many underfull devices in a row."""
 CHAIN_CHECKS_MAX = 60_000
 """The maximum number of moves examined in one search for an augmenting path.
 
@@ -80,14 +80,14 @@ class Planner:
         self._lower: list[int] = []
         self._upper: list[int] = []
         self._underfull_count = 0
-        """The number of devices below their share while open slots are filled."""
+        """The number of devices below their share. It is used while empty slots are being filled."""
 
     def run(self) -> list[list[int]]:
         for rank in range(self._width):
             self._lower = [math.floor(t * (1 - SLACK) + _ROUNDING) for t in self._targets[rank]]
             self._upper = [math.ceil(t * (1 + SLACK) - _ROUNDING) for t in self._targets[rank]]
             self._underfull_count = 0
-            self._keep_previous(rank)
+            self._keep_previous_devices(rank)
             self._underfull_count = sum(have < low for have, low in zip(self._used, self._lower, strict=True))
             for partition in range(self._partitions):
                 if self._lists[partition][rank] == NONE:
@@ -95,14 +95,14 @@ class Planner:
             self._balance(rank)
         return self._lists
 
-    def _keep_previous(self, rank: int) -> None:
+    def _keep_previous_devices(self, rank: int) -> None:
         for partition, kept in enumerate(self._kept):
             device = kept[rank]
             if device != NONE and self._fits(partition, rank, device):
                 self._assign_device(partition, rank, device)
 
     def _choose_device(self, partition: int, rank: int) -> int:
-        """Picks a device for an open slot.
+        """Picks a device for an empty slot.
 
         It prefers the device that displaces the fewest later entries of the list, and then a device that is below its
         share.
@@ -120,7 +120,7 @@ class Planner:
         return best if best != NONE else self._choose_least_full(partition, rank)
 
     def _iter_candidates(self, partition: int, rank: int) -> Iterator[int]:
-        """Returns the devices that fit and are not full, in order of preference."""
+        """Yields the devices that the failure domains allow and that can take another slot, in order of preference."""
         inside, domains, used, upper = self._inside[partition], self._domains.all, self._used, self._upper
         fits: dict[int, bool] = {}
         for node in self._preference.nodes(partition):
@@ -151,7 +151,7 @@ class Planner:
         self._fill_underfull_devices(rank)
         used, lower, upper = self._used, self._lower, self._upper
         unbalanced = [device for device in range(self._count) if not lower[device] <= used[device] <= upper[device]]
-        holders = self._map_holders(rank) if unbalanced else []
+        holders = self._list_partitions_by_device(rank) if unbalanced else []
         failures = 0
         for device in unbalanced:
             while failures < CHAIN_FAILURES_MAX and not lower[device] <= used[device] <= upper[device]:
@@ -171,7 +171,10 @@ class Planner:
             self._transfer_slots(rank, lower, lower, harmless=False)
 
     def _transfer_slots(self, rank: int, floors: Sequence[int], enough: Sequence[int], *, harmless: bool) -> None:
-        """Moves slots from devices that have more than `floors` to devices that have fewer than `enough`."""
+        """Moves slots from devices with more than `floors[device]` slots to those with fewer than `enough[device]`.
+
+        With `harmless`, a move is skipped if it would displace a later entry of the same list.
+        """
         used, lists = self._used, self._lists
         spare = sum(max(0, have - floor) for have, floor in zip(used, floors, strict=True))
         misses = 0
@@ -200,7 +203,10 @@ class Planner:
         return fits
 
     def _move_along_path(self, start: int, rank: int, holders: list[set[int]], *, gives: bool) -> bool:
-        """Moves one slot from or to `start` along an augmenting path, and returns whether it found one."""
+        """Moves one slot along an augmenting path, and returns whether such a path was found.
+
+        The device `start` loses the slot if `gives` is true, and gains it otherwise.
+        """
         parents: dict[int, tuple[int, int]] = {start: (NONE, NONE)}
         queue = [start]
         budget = iter(range(CHAIN_CHECKS_MAX))
@@ -253,7 +259,7 @@ class Planner:
             holders[taker].add(partition)
             device, (parent, partition) = parent, parents[parent]
 
-    def _map_holders(self, rank: int) -> list[set[int]]:
+    def _list_partitions_by_device(self, rank: int) -> list[set[int]]:
         holders: list[set[int]] = [set() for _ in range(self._count)]
         for partition, row in enumerate(self._lists):
             holders[row[rank]].add(partition)
@@ -279,7 +285,7 @@ class Planner:
         inside = dict(self._inside[partition])
         displaced, held = 0, rank
         for entry in (device, *later):
-            if entry != NONE and self._fits_in(inside, held, entry):
+            if entry != NONE and self._fits_domain_limits(inside, held, entry):
                 for domain in self._domains.paths[entry]:
                     inside[domain] = inside.get(domain, 0) + 1
             elif entry != NONE:
@@ -289,9 +295,9 @@ class Planner:
         return min(displaced, HARM_MAX)
 
     def _fits(self, partition: int, rank: int, device: int) -> bool:
-        return self._fits_in(self._inside[partition], rank, device)
+        return self._fits_domain_limits(self._inside[partition], rank, device)
 
-    def _fits_in(self, inside: dict[int, int], held: int, device: int) -> bool:
+    def _fits_domain_limits(self, inside: dict[int, int], held: int, device: int) -> bool:
         """Returns whether adding the device to a list of `held` entries keeps every domain within its limit."""
         domains, parent = self._domains.all, ROOT
         for domain in self._domains.paths[device]:

@@ -16,7 +16,7 @@ _HARD = frozenset({"nodes", "devices"})
 
 
 def list_refusal_reasons(movement: Movement) -> tuple[str, ...]:
-    """Returns the reasons why the change requires force."""
+    """Returns the reasons to reject the layout change unless an operator forces it."""
     return tuple(text for survival in movement.survivals for text in _describe_tolerance_drops(survival, hard=True))
 
 

@@ -31,7 +31,7 @@ def survives_one_more_loss(
         return not missing
     if count_on_fullest_node(intended, nodes) <= parity:
         return count_on_fullest_node(present, nodes) + missing <= parity
-    return _count_in_fullest(present) + missing <= parity
+    return _count_in_fullest_domain(present) + missing <= parity
 
 
 def mask_repeated_devices(intended: Iterable[DeviceId]) -> list[DeviceId | None]:
@@ -77,8 +77,8 @@ def choose_substitute(
 
 def count_on_fullest_node(places: Iterable[DeviceId], nodes: Mapping[DeviceId, NodeId]) -> int:
     """Returns the largest number of the block's fragments on any single node."""
-    return _count_in_fullest(nodes.get(device, NodeId(0)) for device in places)
+    return _count_in_fullest_domain(nodes.get(device, NodeId(0)) for device in places)
 
 
-def _count_in_fullest(domains: Iterable[int]) -> int:
+def _count_in_fullest_domain(domains: Iterable[int]) -> int:
     return max(Counter(domains).values(), default=0)
