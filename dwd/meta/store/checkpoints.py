@@ -7,8 +7,10 @@ the WAL, which holds their only copy.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+import os
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
 import apsw
 
@@ -22,6 +24,7 @@ class Checkpointer:
 
     def __init__(self, connection: apsw.Connection, wal_bytes_max: Callable[[], float]) -> None:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max
+        self._wal = Path(connection.filename_wal)
         self._failure: StorageFailed | None = None
         self._wal_pages = self._pages_at_last_attempt = 0
         connection.set_wal_hook(self._record_wal_size)
@@ -56,12 +59,28 @@ class Checkpointer:
         """
         if (self._wal_pages - self._pages_at_last_attempt) * PAGE_BYTES > self._wal_bytes_max():
             self._pages_at_last_attempt = self._wal_pages
-            self.try_empty_wal()
+            with suppress(NoSpace, Busy):
+                self.run(truncate=True)
 
-    def try_empty_wal(self) -> None:
-        """Empties the WAL, unless a reader or a full disk prevents it. Raises Corrupt or StorageFailed."""
-        with suppress(NoSpace, Busy):
-            self.run(truncate=True)
+    @contextmanager
+    def release_space_on_failure(self) -> Iterator[None]:
+        """Wraps exactly one transaction. If it raises NoSpace, shrinks the WAL to its earlier size and checkpoints it.
+
+        SQLite leaves rolled-back pages at the end of the WAL, where they hold the disk's last free space. A checkpoint
+        alone cannot remove them, because it first needs space to grow the database. The rest of the file stays
+        allocated, so that the next transaction can reuse it.
+        """
+        size_before = self._measure_wal()
+        try:
+            yield
+        except NoSpace:
+            if not self._connection.in_transaction:
+                if size_before is not None and size_before < (self._measure_wal() or 0):
+                    with suppress(OSError):
+                        os.truncate(self._wal, size_before)
+                with suppress(NoSpace, Busy):
+                    self.run()
+            raise
 
     def record_failure(self, error: StorageFailed) -> None:
         """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""
@@ -78,6 +97,12 @@ class Checkpointer:
             if not is_durable:
                 skip_closing_checkpoint(self._connection)
             self._connection.close()
+
+    def _measure_wal(self) -> int | None:
+        try:
+            return self._wal.stat().st_size
+        except OSError:
+            return None
 
     def _record_wal_size(self, _connection: apsw.Connection, _schema: str, wal_pages: int) -> int:
         self._wal_pages = wal_pages

@@ -158,15 +158,13 @@ class SqliteMachine:
         self._batch.clear()
         try:
             self._open.checkpointer.limit_wal()
-            with translate_db_errors("applying"):
+            with self._open.checkpointer.release_space_on_failure(), translate_db_errors("applying"):
                 self._connection.execute("BEGIN IMMEDIATE")
                 try:
                     position, outcomes = self._apply_all(entries)
                     self._connection.execute("COMMIT")
-                except BaseException as error:
+                except BaseException:
                     self._roll_back()
-                    if isinstance(error, apsw.FullError) and self._damaged is None:
-                        self._open.checkpointer.try_empty_wal()  # the batch's pages would hold the last free space
                     raise
         except Corrupt as error:
             self._damaged = error

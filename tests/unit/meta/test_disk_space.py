@@ -26,7 +26,6 @@ from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.vacuum import vacuum
 from dwd.runtime.os_files import OsFiles
 from dwd.testing.files import MemoryFiles
-from dwd.testing.full_vfs import FullVfs
 from tests.support.fakes.meta_group import SHARD, Group
 from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
 from tests.support.node.rows import node_row, topology
@@ -143,22 +142,6 @@ async def test_node_goes_on_when_work_on_a_database_lacks_space(
         with pytest.raises(NoSpace):
             await node.host.examine(SHARD, refuse)
     assert not fatal
-
-
-def test_batch_that_lacks_space_leaves_the_wal_empty(tmp_path: Path) -> None:
-    wal = None
-    vfs = FullVfs(lambda: wal is not None and wal.stat().st_size >= 2 * len(BODY), name=tmp_path.name)
-    with closing(Group(tmp_path, vfs=tmp_path.name)) as shard:
-        shard.machine.checkpoint()
-        wal = Path(f"{shard.machine.live.path}-wal")
-        entries = [shard.entry(put(key), after=number, sequence=number + 1) for number, key in enumerate("abc")]
-        with pytest.raises(NoSpace):
-            shard.machine.apply(entries)
-        assert wal.stat().st_size == 0
-        (receipt,) = shard.machine.apply(entries[:1])
-        assert receipt.index == entries[0].index
-        wal = None
-    vfs.unregister()
 
 
 def test_vacuum_empties_the_wal_when_the_disk_has_space(shard: Group) -> None:

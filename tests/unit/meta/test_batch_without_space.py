@@ -1,0 +1,80 @@
+"""A batch of entries that fails on a full disk gives back the space that it took."""
+
+from __future__ import annotations
+
+import math
+import shutil
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from dwd.base.errors import NoSpace
+from dwd.base.units import KIB, MIB
+from dwd.meta.core.shard.commands import DeleteObject, PutObject
+from dwd.testing.full_vfs import FullVfs
+from tests.support.fakes.meta_group import Group, content_hash
+
+BODY = b"x" * 200 * KIB
+
+
+def put(key: str) -> PutObject:
+    return PutObject(bucket="b", key=key, bucket_epoch=1, size=len(BODY), etag="e", inline=BODY)
+
+
+class Shard(Group):
+    """A shard whose files cannot grow beyond `capacity` bytes in total."""
+
+    capacity = math.inf
+
+    def __init__(self, directory: Path) -> None:
+        self.vfs = FullVfs(lambda: self.measure_used() >= self.capacity, name=str(directory))
+        super().__init__(directory, vfs=str(directory))
+
+    def measure_used(self) -> int:
+        return sum(path.stat().st_size for path in self.directory.glob("*/state.db*"))
+
+    def fail_large_batch(self) -> None:
+        entries = [self.entry(put(f"k{n}"), after=n, sequence=self.sequence + 1 + n) for n in range(8)]
+        with pytest.raises(NoSpace):
+            self.machine.apply(entries)
+
+
+@pytest.fixture
+def shard(tmp_path: Path) -> Iterator[Shard]:
+    (tmp_path / "shard").mkdir()
+    with closing(Shard(tmp_path / "shard")) as shard:
+        shard.send(put("earlier"))
+        yield shard
+        shard.capacity = math.inf
+    shard.vfs.unregister()
+
+
+def test_free_space_returns_when_the_wal_holds_earlier_commits(shard: Shard) -> None:
+    shard.capacity = shard.measure_used() + MIB
+    shard.fail_large_batch()
+    assert shard.capacity - shard.measure_used() > MIB - 2 * len(BODY)
+
+
+def test_delete_reuses_the_wal_when_another_program_takes_all_free_space(shard: Shard) -> None:
+    shard.capacity = shard.measure_used() + MIB
+    shard.fail_large_batch()
+    shard.capacity = 0
+    assert shard.send(DeleteObject(bucket="b", key="earlier", bucket_epoch=1)).existed
+
+
+@pytest.mark.parametrize("free_bytes", [0, 50 * KIB, MIB])
+@pytest.mark.parametrize("is_wal_empty", [False, True])
+def test_earlier_and_later_commits_survive_a_crash(shard: Shard, tmp_path: Path, free_bytes, is_wal_empty) -> None:
+    if is_wal_empty:
+        shard.machine.rest()
+        shard.machine.checkpoint()
+    shard.capacity = shard.measure_used() + free_bytes
+    shard.fail_large_batch()
+    shard.capacity = math.inf
+    shard.send(put("later"))
+    shutil.copytree(shard.directory, tmp_path / "crashed", ignore=shutil.ignore_patterns("*-shm"))
+    with closing(Group(tmp_path / "crashed")) as recovered:
+        assert recovered.machine.position() == shard.machine.position()
+        assert content_hash(recovered.machine.live.path) == content_hash(shard.machine.live.path)
