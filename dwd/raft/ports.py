@@ -56,7 +56,8 @@ class StateMachine(Protocol):
         """Applies the entries in one transaction. NOOP and CONFIGURATION entries also advance the position.
 
         Returns one result per entry, for its local proposer. A command's own error is returned as its result. Raises
-        InvariantViolation or Corrupt, which stops the group on this node.
+        InvariantViolation or Corrupt, which stops the group on this node. After NoSpace or Busy, the next call starts
+        at the same entry, and may have fewer or more entries.
         """
         ...
 

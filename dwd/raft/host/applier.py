@@ -49,7 +49,8 @@ _log = structlog.get_logger("dwd.raft")
 class Applier:
     """Applies entries in batches, and calls `on_applied` and `on_failed` on the event loop.
 
-    A batch that runs out of disk space or file descriptors is retried. `refusal` holds the error until it succeeds.
+    A batch that lacks disk space is retried at once in smaller parts. If a single entry does not fit, or a resource
+    such as file descriptors runs out, it is retried after a pause, and `refusal` holds the error meanwhile.
     """
 
     def __init__(
@@ -202,6 +203,12 @@ class Applier:
         error = done.exception()
         if self._closed:
             return
+        if isinstance(error, NoSpace):
+            self._batch_limit = max(1, len(batch) // 4)
+            if len(batch) > 1:
+                self._queue.extendleft(reversed(batch))
+                self.apply_now()
+                return
         if isinstance(error, (NoSpace, Busy)):
             self._retry_batch_later(batch, error)
             return
@@ -233,8 +240,6 @@ class Applier:
                 error=error.message,
             )
         self.refusal = error
-        if isinstance(error, NoSpace):
-            self._batch_limit = max(1, len(batch) // 4)
         self._queue.extendleft(reversed(batch))
         self._pausing = True
         _ = self._loop.call_later(SPACE_RETRY_SECONDS, self._on_retry_due)

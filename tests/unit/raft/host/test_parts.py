@@ -389,7 +389,7 @@ class TestApplier:
             return apply(machine, entries)
 
         monkeypatch.setattr(DictMachine, "apply", apply_if_it_fits)
-        monkeypatch.setattr("dwd.raft.host.applier.SPACE_RETRY_SECONDS", 0.001)
+        monkeypatch.setattr("dwd.raft.host.applier.SPACE_RETRY_SECONDS", 3_600)
         async with _applying(ManualClock(), applied) as applier:
             applier.add([entry(index, 1, b"a=1") for index in range(1, 16)])
             await until(lambda: applier.applied == 15, "all entries to be applied")
