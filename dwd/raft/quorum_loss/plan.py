@@ -6,7 +6,7 @@ up-to-date replica, by (last term, last index), becomes the only voter under a n
 usual. That replica's whole log is kept, committed or not, and everything else is lost.
 
 The plan cannot tell exactly what is lost, because the missing voters may have committed entries that no survivor has.
-However, if the missing voters were not a majority of any voter set, no acknowledged entry can be missing.
+`GroupPlan.losses_possible` says whether an acknowledged entry can be missing.
 
 Source: Ongaro & Ousterhout 2014, 5.4.1 (which of two logs is more up-to-date).
 Hazard: nodes that are presumed dead but only partitioned may continue as the old cluster. They stop as soon as they
@@ -96,7 +96,8 @@ class GroupPlan:
     losses_possible: bool
     """Whether entries after `kept` may have been committed. The recovery would lose such entries.
 
-    This is possible if the missing voters and those with unverified log tails together form a majority.
+    This is possible if a majority of the voters are missing, have an unverified log tail, or are ahead of the chosen
+    log. A witness or a quarantined replica can be ahead, because it is never chosen.
     """
 
 
@@ -210,7 +211,12 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
         voters = tuple(member for member in newest.members if member.votes or member.replica in newest.outgoing)
     eligible = [s for s in survivors if not s.unfit and s.last_index > 0]
     best = max(eligible, key=lambda s: (s.last_term, s.last_index, not s.doubtful, s.commit, -s.node), default=None)
-    verified = {s.replica for s in survivors if not s.doubtful and not s.unfit.startswith(BROKEN)}
+    kept_end = (best.last_term, best.last_index) if best else (0, 0)
+    covered = {
+        s.replica
+        for s in survivors
+        if not s.doubtful and not s.unfit.startswith(BROKEN) and (s.last_term, s.last_index) <= kept_end
+    }
     return GroupPlan(
         group=group,
         voters=voters,
@@ -218,7 +224,7 @@ def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]
         chosen=NodeId(0) if best is None else best.node,
         committed=max((s.commit for s in survivors), default=LogIndex(0)),
         kept=LogIndex(0) if best is None else best.last_index,
-        losses_possible=not halves or any(len(half - verified) > len(half) // 2 for half in halves),
+        losses_possible=not halves or any(len(half - covered) > len(half) // 2 for half in halves),
     )
 
 

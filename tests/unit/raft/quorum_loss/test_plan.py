@@ -116,6 +116,14 @@ def test_losses_are_possible_unless_too_few_voters_are_gone() -> None:
     assert not found.losses_possible, "two of four are no majority: what they committed, a survivor has"
 
 
+@pytest.mark.parametrize(("last", "can_lose"), [((2, 9), False), ((2, 10), False), ((2, 11), True), ((3, 9), True)])
+def test_losses_are_possible_when_a_survivor_whose_log_is_discarded_is_ahead(last, can_lose) -> None:
+    members = seats((1, 2, 3, 4))
+    witness = report(2, last, unfit="a witness", members=members)
+    (group,) = plan(report(1, (2, 10), members=members), witness, known=(1, 2, 3, 4)).groups
+    assert (group.chosen, group.losses_possible) == (1, can_lose)
+
+
 def test_losses_are_possible_when_those_gone_were_a_majority_of_half_of_a_joint_configuration() -> None:
     joint = {"members": seats((1, 2, 3), (4,)), "outgoing": (101, 102, 104)}
     (found,) = plan(report(3, **joint), report(4, **joint), known=(1, 2, 3, 4)).groups
