@@ -49,5 +49,6 @@ def post_sign_in_form(origin: str, tls: ssl.SSLContext, form: Mapping[str, str])
     if isinstance(answer, dict) and response.status == HTTPStatus.OK:
         return answer
     details = answer if isinstance(answer, dict) else {}
-    kind: type[DwError] = Unavailable if response.status in {429, 503} else Unauthenticated
+    is_outage = response.status == HTTPStatus.TOO_MANY_REQUESTS or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    kind: type[DwError] = Unavailable if is_outage else Unauthenticated
     raise kind(str(details.get("code", "login.refused")), str(details.get("message", f"status {response.status}")))
