@@ -22,7 +22,8 @@ from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, DwError, NotFound, 
 from dwd.base.ids import DeviceId
 from dwd.blocks.codec import Piece, map_range_to_fragments, rebuild
 from dwd.blocks.devices.fragments import Fetched, Fragments, Purpose
-from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
+from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
 from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme
@@ -49,29 +50,6 @@ _DEGRADED = metrics.counter(
     "1",
     needed_by=Audience.ON_CALL,
 )
-
-
-def locate_fragments(topology: Topology, block: StoredBlock) -> dict[int, DeviceId]:
-    """Returns each fragment's device, by fragment index. Raises Unavailable if this node lacks the block's layout."""
-    layout = topology.layout_of(block.layout_epoch)
-    if layout is None:
-        raise Unavailable("blocks.layout_unknown", f"this node does not have layout {block.layout_epoch}")
-    where = dict(enumerate(layout.assigned_devices(block.block, parse_scheme(block.profile).fragments)))
-    for handoff in block.handoffs:
-        where[handoff.index] = handoff.device
-    for index in block.missing:
-        where.pop(index, None)
-    return where
-
-
-def contradicts_row(head: FragmentHead, block: StoredBlock) -> bool:
-    """Returns whether the header contradicts the block's metadata, so the fragment is stale, swapped or misplaced."""
-    return (
-        head.key.block != block.block
-        or head.scheme != block.profile
-        or head.block_length != block.length
-        or head.block_crc32c != block.crc32c
-    )
 
 
 class BlockReader:

@@ -23,6 +23,7 @@ from dwd.blocks import telemetry
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey, checksum_block, encode_head, page_checksums
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.latency import Latencies, UnhedgedLatencies
 from dwd.blocks.leftovers import Leftovers
 from dwd.blocks.placement.core.choice import (
@@ -41,7 +42,7 @@ from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme, sche
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.policies import device_domains, layout_domains
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import BlockReader, locate_fragments
+from dwd.blocks.reader import BlockReader
 from dwd.blocks.remote_tiers import AWAY, TierStore
 from dwd.blocks.reports import Reports
 from dwd.blocks.write_faults import NO_PLACEMENT, NoPlacement, WriteFault

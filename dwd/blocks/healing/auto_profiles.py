@@ -13,6 +13,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.settings.declaration import TIER
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.choice import choose_profile, describe_shortfall
 from dwd.blocks.placement.core.conversion import choose_cheaper_profile, choose_required_profile, is_auto
 from dwd.blocks.placement.core.domains import Domains, compute_tolerance
@@ -21,7 +22,6 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import class_policy, device_domains
 from dwd.blocks.placement.settings import AUTO_CONVERT
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.state import Part

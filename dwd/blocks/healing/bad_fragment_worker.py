@@ -17,9 +17,9 @@ from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragment, BadFragments
 from dwd.blocks.devices.fragments import Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.drain_progress import Shards
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock

@@ -16,10 +16,10 @@ from typing import Protocol, TypeVar
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.query import Query
 from dwd.meta.core.shard.queries import FROM_THE_START, CountPlaced, PlacedCounts, RepairPage
 from dwd.meta.core.shard.rows import ShardCounts

@@ -36,8 +36,8 @@ from dwd.base.ids import BlockId, DeviceId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_keys, encode_keys
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.shard_time import PROVEN_SHARE
 from dwd.runtime.concurrency import fan_out
 from dwd.runtime.isolated_steps import IsolatedSteps

@@ -21,11 +21,11 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.base.units import DAY_SECONDS
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.salvage import Salvager
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock

@@ -27,6 +27,7 @@ from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
 from dwd.blocks.codec import rebuild
 from dwd.blocks.devices.fragments import Fragments, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
+from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
 from dwd.blocks.healing.rebuild_messages import (
     ORDER_BLOCKS_MAX,
     BlockOrder,
@@ -38,7 +39,7 @@ from dwd.blocks.healing.rebuild_messages import (
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import BlockReader, contradicts_row, locate_fragments
+from dwd.blocks.reader import BlockReader
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer

@@ -15,12 +15,12 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, GroupId, LayoutEpoch
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.drain_progress import NOWHERE, PAGE, Shards
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.queries import EVERY_BUCKET, FROM_THE_START, CountPlaced, GetHoldings, RepairPage
 
 PROBE_SECONDS = 3.0

@@ -10,9 +10,9 @@ from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments, HeldFragment
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.runtime.concurrency import fan_out
 
 ASKS_AT_ONCE = 16

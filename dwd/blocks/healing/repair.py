@@ -29,6 +29,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.converter import Converter
 from dwd.blocks.healing.core.needs import ClusterState, choose_rebuild_target, cluster_state_of
@@ -48,7 +49,6 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import choose_substitute
 from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import NEVER, UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock

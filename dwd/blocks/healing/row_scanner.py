@@ -16,6 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, NodeId
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.core.needs import (
     BlockNeeds,
@@ -32,7 +33,6 @@ from dwd.blocks.healing.presence import Presence
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock

@@ -22,11 +22,12 @@ from dwd.base.blocks import Handoff, Owner, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.ids import BlockId, DeviceId, GroupId
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
-from dwd.blocks.reader import BlockReader, locate_fragments
+from dwd.blocks.reader import BlockReader
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.concurrency import fan_out

@@ -23,10 +23,10 @@ from dwd.base.units import DAY_SECONDS
 from dwd.blocks.codec import encode, rebuild
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import contradicts_row, locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import estimate_block_memory
 from dwd.meta.catalogue import BlockCatalogue

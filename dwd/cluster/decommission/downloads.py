@@ -12,11 +12,11 @@ from dataclasses import replace
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import BlockId, DeviceId, Stamp
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.pins.messages import AskPins, PinQuery
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from dwd.cluster.decommission.gather import ASK_SECONDS, Survey
 from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GcPage
 from dwd.meta.jobs.kinds import RunningJob

@@ -25,6 +25,7 @@ from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, Stamp,
 from dwd.base.limits import ORPHAN_GRACE_SECONDS
 from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.gc import GcOptions, GcWorker
 from dwd.blocks.healing.orphans import OrphanWorker
 from dwd.blocks.healing.rebuild import Rebuilder
@@ -35,7 +36,7 @@ from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
-from dwd.blocks.reader import BlockReader, locate_fragments
+from dwd.blocks.reader import BlockReader
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import encode_block
 from dwd.meta.core.migrations.commands import SetVersion

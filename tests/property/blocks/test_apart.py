@@ -18,11 +18,11 @@ from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks import latency
 from dwd.blocks.devices.fragments import PutFragment
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.choice import describe_shortfall, list_equivalent_profiles
 from dwd.blocks.placement.core.domains import domains_of
 from dwd.blocks.placement.core.profiles import Profile, parse_profile, parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.runtime.clock import SystemClock
 from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology, SeededRng

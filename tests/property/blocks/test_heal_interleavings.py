@@ -12,12 +12,12 @@ import pytest
 
 from dwd.base.ids import Stamp
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import repair
 from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.orphans import OrphanWorker
 from dwd.blocks.healing.repair import Repairer
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.queries import GcPage
 from tests.property.blocks.heal_world import GRACE, KEYS, LawBroken, World

@@ -13,10 +13,10 @@ from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import NodeId
 from dwd.base.policy import Criticality, Goal, Policy
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.choice import choose_profile, validate
 from dwd.blocks.placement.core.domains import Domains, build_even_domains
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locate_fragments
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 
 OWNER = Owner(bucket="b", key="k")

@@ -15,8 +15,8 @@ from dwd.base.policy import Policy
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.fragments import PutFragment
 from dwd.blocks.devices.volumes.fragment import PAGE_BYTES, FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import encode_block
 from dwd.blocks.writer import Encoded
 from tests.support.fakes.memory_blocks import MemoryCluster

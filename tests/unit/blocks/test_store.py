@@ -14,8 +14,8 @@ from dwd.base.ids import LayoutEpoch, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locate_fragments
 from tests.support.blocks.fragments import OWNER, put
 from tests.support.fakes.memory_blocks import MemoryCluster
 

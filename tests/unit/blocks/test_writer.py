@@ -14,8 +14,8 @@ from dwd.base.errors import Busy
 from dwd.base.ids import NodeId
 from dwd.base.policy import Policy
 from dwd.blocks import latency, writer
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from tests.support.fakes.memory_blocks import MemoryCluster
 
 OWNER = Owner(bucket="b", key="k")

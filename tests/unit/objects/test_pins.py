@@ -12,12 +12,12 @@ from structlog.testing import capture_logs
 
 from dwd.base.errors import Busy, DeadlineExceeded, DwError, Unavailable
 from dwd.base.ids import Stamp
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.members import read_member
 from dwd.blocks.pins import registry
 from dwd.blocks.pins.block_list import BlockList
 from dwd.blocks.pins.guard import PinGuard
 from dwd.blocks.pins.messages import PinAnswer, PinQuery
-from dwd.blocks.reader import locate_fragments
 from dwd.cluster.decommission import device_retire
 from dwd.cluster.decommission.downloads import wait_for_downloads
 from dwd.features.compliance.classification.disposal.erasure import wait_for_collector

@@ -10,9 +10,9 @@ from dwd.base.blocks import StoredBlock, is_remote_tier_profile
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id
 from dwd.base.versions import CURRENT
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.core.needs import BlockNeeds
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.objects.context import require_object

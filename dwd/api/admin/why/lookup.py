@@ -14,8 +14,8 @@ from dwd.base.blocks import is_remote_tier_profile
 from dwd.base.errors import DwError, NotFound
 from dwd.base.ids import BlockId, GroupId, hex_id
 from dwd.base.units import counted, format_bytes
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.queries import FindBlocks, GetObject
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.objects.context import require_object

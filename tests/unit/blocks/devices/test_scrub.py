@@ -26,10 +26,10 @@ from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.devices.scrubber import DeviceScrub
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.bad_fragment_worker import BadFragmentWorker
 from dwd.blocks.healing.sample import find_mismatched_fragments
 from dwd.blocks.placement.core.profiles import parse_profile
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.reports import Reports
 from dwd.meta.core.shard.queries import BlockPageAnswer, FindBlocks
 from dwd.meta.core.shard.rows import OwnedBlock

@@ -11,6 +11,7 @@ import pytest
 
 from dwd.base.blocks import Owner, get_placement_bits
 from dwd.base.policy import Policy
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.converter import Converter
 from dwd.blocks.healing.heal_queue import HealQueue
@@ -20,7 +21,6 @@ from dwd.blocks.healing.repair import DEAD_AFTER_MS, Repairer
 from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.walker import Walker
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.shard.queries import Holding, HoldingsAnswer
 from dwd.runtime.passes import Passes

@@ -17,12 +17,12 @@ from dwd.blocks.devices.fragments import PutFragment
 from dwd.blocks.devices.scrub_worker import ScrubWorker
 from dwd.blocks.devices.scrubber import PIECE_BYTES
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import gc
 from dwd.blocks.healing.recount import FragmentState
 from dwd.blocks.healing.repair import DEAD_AFTER_MS, Outcome
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import estimate_block_memory
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.budget import ByteBudget

@@ -13,6 +13,7 @@ import pytest
 from dwd.base.blocks import Handoff, Owner, StoredBlock, get_placement_bits
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, stamp_from_unix_ms
 from dwd.base.policy import Policy
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import drain_progress
 from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.healing.rebuildable import RebuildCheck, RebuildChecker
@@ -20,7 +21,6 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AdvanceBlocks, PutObject
 from dwd.meta.core.shard.queries import GetCounts

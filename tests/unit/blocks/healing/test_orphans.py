@@ -18,9 +18,9 @@ from dwd.blocks.devices.volume_workers import SweptHere
 from dwd.blocks.devices.volumes.compaction import compact
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.recovery import volume_paths
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress

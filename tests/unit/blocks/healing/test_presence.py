@@ -7,10 +7,10 @@ from pathlib import Path
 from dwd.base.blocks import StoredBlock
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.presence import AGAIN_SECONDS
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from dwd.runtime.clock import SystemClock
 from tests.support.blocks.healing import BIG, NODE, Heal
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology

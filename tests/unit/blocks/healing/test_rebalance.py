@@ -14,11 +14,11 @@ from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.volume_workers import SweptHere
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.orphans import OrphanOptions, OrphanWorker
 from dwd.blocks.healing.repair_log import RepairFilter, RepairState
 from dwd.blocks.placement.topology import DeviceHealth
-from dwd.blocks.reader import locate_fragments
 from dwd.runtime.worker import Progress
 from tests.support.blocks.healing import BIG, NODE, Heal, LaterClock
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology

@@ -14,9 +14,9 @@ from dwd.base.errors import Busy, Conflict, DwError, InvariantViolation, NotFoun
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.placement.core.profiles import parse_scheme
-from dwd.blocks.reader import locate_fragments
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import LeaseLost

@@ -9,10 +9,10 @@ from dwd.base.blocks import Handoff, Owner
 from dwd.base.ids import DeviceId, GroupId, NodeId
 from dwd.base.policy import Policy
 from dwd.blocks.devices.fragments import Purpose
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.salvage import Salvager
-from dwd.blocks.reader import locate_fragments
 from dwd.meta.core.shard.rows import OwnedBlock
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.memory_catalogue import MemoryCatalogue

@@ -15,11 +15,11 @@ from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, BlockId, DeviceId, GroupId, LayoutEpoch, NodeId, hex_id, stamp_from_unix_ms
 from dwd.base.policy import Policy
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import layout_devices
-from dwd.blocks.reader import locate_fragments
 from dwd.cluster.decommission.core.facts import Space
 from dwd.cluster.decommission.device_drain import DeviceDrainKind, DeviceUndrainKind
 from dwd.cluster.decommission.device_facts import ScrubProgress
