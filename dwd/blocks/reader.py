@@ -72,9 +72,19 @@ class BlockReader:
         """The priority (client or repair) sent with each request. Devices throttle repair reads."""
 
     async def read(
-        self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
+        self,
+        block: StoredBlock,
+        *,
+        owner: Owner,
+        offset: int,
+        length: int,
+        deadline: float,
+        used: set[int] | None = None,
     ) -> list[memoryview]:
-        """Returns a verified byte range of the block, in pieces. Raises Unavailable, Corrupt or DeadlineExceeded."""
+        """Returns a verified byte range of the block, in pieces. Raises Unavailable, Corrupt or DeadlineExceeded.
+
+        The indexes of the fragments that were fetched are added to `used`.
+        """
         if length <= 0 or offset >= block.length:
             return []
         if self.topology.layout_of(block.layout_epoch) is None:
@@ -85,6 +95,8 @@ class BlockReader:
         for suspect in suspects:
             attempt = _BlockRead(self, block, owner, profile, pieces, suspect, InFlight(self.tasks, self.clock))
             views = await attempt.run(deadline)
+            if used is not None:
+                used.update(attempt.fetched_indexes)
             if offset > 0 or length < block.length or _checksum(views) == block.crc32c:
                 if suspect >= 0:
                     self.reports.add(block, owner, suspect, "wrong")

@@ -197,14 +197,15 @@ class Rebuilder:
         row = block.owned.stored
         if report.unread:
             row = replace(row, missing=tuple(sorted({*row.missing, *report.unread})))
+        used: set[int] = set()
         views = await self._readers[run.purpose].read(
-            row, owner=_get_owner(block), offset=0, length=row.length, deadline=run.deadline
+            row, owner=_get_owner(block), offset=0, length=row.length, deadline=run.deadline, used=used
         )
         profile, places = parse_scheme(row.profile), locate_fragments(self._topology, row)
         size = profile.fragment_length(row.length)
         report.decoded = True
         report.read_bytes += profile.data * size
-        report.read += tuple(FragmentAt(index=i, device=device) for i, device in places.items() if i < profile.data)
+        report.read += tuple(FragmentAt(index=index, device=places[index]) for index in sorted(used))
         columns = {index: _slice_zero_padded(views, index * size, size) for index in range(profile.data)}
         return [
             (data, page_checksums(data)) for data in rebuild(profile, columns, [target.index for target in block.make])

@@ -50,6 +50,20 @@ async def test_fragments_are_copied_as_they_are_when_a_node_joins(tmp_path: Path
         assert [await heal.get(b) for b in blocks] == [BIG] * 12
 
 
+async def test_repair_log_names_the_parity_that_replaced_a_dead_data_fragment(tmp_path: Path) -> None:
+    async with MemoryCluster(tmp_path, nodes=7) as cluster:
+        heal = Heal(cluster)
+        await heal.put()
+        (row,) = heal.catalogue.rows.values()
+        devices = locate_fragments(NodeTopology(cluster.topology, NODE), row)
+        cluster.topology.set_health(devices[0], DeviceHealth.LOST)
+        await heal.heal()
+        heal.ledger.flush(heal.ledger.take(), 0)
+        (entry,) = heal.ledger.find(RepairFilter())
+        assert len(entry.read) >= 4
+        assert set(entry.read) <= devices.items() - {(0, devices[0])}
+
+
 async def test_nothing_is_left_on_a_node_when_its_devices_drain(tmp_path: Path) -> None:
     async with MemoryCluster(tmp_path, nodes=7) as cluster:
         heal = Heal(cluster)
