@@ -54,7 +54,7 @@ def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
     Raises NotFound aws.no_such_profile. Raises InvalidArgument aws.profile if a file cannot be parsed, or if the
     profile has no stored keys.
     """
-    settings = {**_parse_section(config, _config_name(profile)), **_parse_section(credentials, profile)}
+    settings = {**_parse_section(config, _config_section_name(profile)), **_parse_section(credentials, profile)}
     if not settings:
         raise NotFound(
             "aws.no_such_profile",
@@ -77,7 +77,7 @@ def keys_in_profile(credentials: str, config: str, profile: str) -> AwsKeys:
     )
 
 
-def _config_name(profile: str) -> str:
+def _config_section_name(profile: str) -> str:
     return profile if profile == DEFAULT_PROFILE else f"profile {profile}"
 
 

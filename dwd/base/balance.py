@@ -29,7 +29,7 @@ class Strategy(Enum):
     LATENCY_BASED = "latency-based"
     """Prefers the lowest recent latency. Unmeasured candidates come first, so that all get measured."""
     ADAPTIVE = "adaptive"
-    """Prefers the smallest product of latency and requests in flight, relative to weight."""
+    """Prefers the smallest product of latency and requests in flight (counting the new one), relative to weight."""
 
 
 @frozen(kw_only=False)

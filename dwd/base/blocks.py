@@ -55,12 +55,12 @@ class StoredBlock:
 
     @property
     def plain_length(self) -> int:
-        """Bytes of the object in this block."""
+        """The size of the block's data before compression and encryption."""
         return self.plain if self.packing else self.length
 
     @property
     def needs_repair(self) -> bool:
-        """Whether any fragment is missing or on a handoff device."""
+        """Whether any fragment is missing, or stored on a device other than its assigned one (`Handoff`)."""
         return bool(self.handoffs or self.missing)
 
     @property

@@ -13,7 +13,7 @@ _release_buffer = ctypes.PYFUNCTYPE(None, ctypes.c_void_p)(("PyBuffer_Release", 
 
 
 def address_of(view: memoryview) -> int:
-    """Returns the address of a view, also of a read-only one. Raises BufferError unless it is contiguous.
+    """Returns the address of a view, even a read-only one. Raises BufferError unless the view is contiguous.
 
     Hazard: the address is valid only while the caller keeps the view.
     """

@@ -43,7 +43,7 @@ def install(routine: Routine) -> None:
 
 
 def crc32c(content: bytes | bytearray | memoryview, crc: int = 0) -> int:
-    """Returns the CRC32C of `content`. To continue a checksum, pass that of the bytes before as `crc`."""
+    """Returns the CRC32C of `content`. To continue a checksum, pass the checksum so far as `crc`."""
     if len(content) < PIECE_BYTES or (type(content) is bytes and _routine is extend_with_google_crc32c):
         return _extend(crc, bytes(content))
     view = memoryview(content)
@@ -64,7 +64,7 @@ def checksum_pages(content: bytes | bytearray | memoryview, page_bytes: int) -> 
 
 
 def combine_page_checksums(sums: Iterable[int], page_bytes: int, crc: int = 0) -> int:
-    """Continues `crc` over whole pages with these checksums, without reading their bytes.
+    """Extends `crc` over full pages, using their checksums in `sums` instead of reading their bytes.
 
     A CRC is linear: crc(A + B) = shift(crc(A)) ^ crc(B), where `shift` depends only on the length of B.
     """

@@ -13,7 +13,7 @@ class Clock(Protocol):
         ...
 
     def unix_ms(self) -> int:
-        """Milliseconds since 1970 UTC, as the machine believes; may jump."""
+        """Returns the milliseconds since 1970 UTC by the machine's wall clock, which may jump."""
         ...
 
 

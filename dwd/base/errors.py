@@ -62,7 +62,7 @@ class Unauthenticated(DwError):
 
 
 class PermissionDenied(DwError):
-    """The caller is known and may not do this."""
+    """The caller is authenticated, but is not allowed to perform the operation."""
 
 
 class SafetyRefused(DwError):

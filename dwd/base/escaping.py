@@ -26,7 +26,7 @@ _BEYOND_ASCII = re.compile(r"[^ -~]")
 
 
 def escape_code_points(text: str) -> str:
-    r"""Writes characters as Python does: `\n`, `\x1b`, `\u202e`."""
+    r"""Returns the text with Python escape sequences, such as `\n`, `\x1b`, `\u202e`."""
     return text.encode("unicode_escape").decode()
 
 
@@ -64,7 +64,7 @@ def is_visible_at(text: str, position: int) -> bool:
 
 
 def has_controls(text: str) -> bool:
-    """Returns whether the text holds a command to a terminal, other than a tab or a line feed."""
+    """Returns whether the text has a terminal or bidirectional control character other than a tab or line feed."""
     return _CONTROLS.search(text) is not None
 
 

@@ -74,7 +74,7 @@ class Failover:
     returned_unix_ms: int = 0
     """When the source region recovered from a forced failover, by its own clock, or 0 if it has not.
 
-    It has recovered once it has delivered its unreplicated writes.
+    The region counts as recovered once it has delivered its unreplicated writes.
     """
 
     @property

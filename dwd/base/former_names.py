@@ -19,7 +19,7 @@ UNWANTED = "rich"
 
 
 def require_in_window(version: int, what: str, *, series: str = "") -> None:
-    """Raises VersionRefused unless the active version belongs to this series or the previous one."""
+    """Raises VersionRefused unless the cluster's format `version` is of this or the previous release series."""
     require_not_later(version, what, series=series)
     if (finalized := series_for_active_version(version)) not in {PREVIOUS_SERIES, THIS_SERIES}:
         step = next(later.name for later in SERIES if later.follows == finalized.name)

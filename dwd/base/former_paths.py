@@ -29,7 +29,7 @@ class FormerNameLoader(SourceFileLoader):
         """Runs the module, and then adds aliases for its names that were moved or renamed."""
         super().exec_module(module)
         if module.__name__ in _list_modules_with_moved_names():
-            _offer_moved_names(module, module.__name__)
+            _add_lazy_aliases_for_moved_names(module, module.__name__)
         for former, current in _list_renames(module.__name__):
             class_name, _, method = former.rpartition(".")
             if class_name:
@@ -71,7 +71,7 @@ class FormerPathFinder:
         former_names = {former: getattr(current, name) for former, name in _list_renames(module.__name__)}
         if any(vars(current).get(name, value) is not value for name, value in former_names.items()):
             vars(module).update(vars(current) | vars(module) | former_names)
-            _offer_moved_names(module, path)
+            _add_lazy_aliases_for_moved_names(module, path)
             return
         vars(current).update(former_names)
         # `from package import name` looks for a module of that name last, and takes what stands in its place.
@@ -86,7 +86,7 @@ def current_path(name: str) -> str:
     return f"{current_path(package)}.{last}" if package else name
 
 
-def _offer_moved_names(module: ModuleType, origin: str) -> None:
+def _add_lazy_aliases_for_moved_names(module: ModuleType, origin: str) -> None:
     """Makes `module` provide the names that were moved from the module `origin` to other modules.
 
     Each name is imported only when it is used.
@@ -105,7 +105,7 @@ def _offer_moved_names(module: ModuleType, origin: str) -> None:
 
 
 def _add_former_method(owner: type[Any], former: str, current: str) -> None:
-    """Makes the former name an alias. A subclass that overrides it also overrides the current name."""
+    """Adds `former` as an alias of the method `current`. A subclass that overrides the alias overrides both."""
     setattr(owner, former, vars(owner)[current])
     earlier_hook = vars(owner).get("__init_subclass__")
 

@@ -17,7 +17,7 @@ HELP = ("--help", "-h")
 _EXAMPLE = "Example: "
 
 Rows = tuple[tuple[str, str], ...]
-"""Terms with their explanations."""
+"""The rows of a help section: pairs of a command, argument or option and its help text."""
 
 
 @frozen

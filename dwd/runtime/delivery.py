@@ -1,6 +1,6 @@
 """Starts one delivery task per destination for a background worker, and tracks each destination's backoff.
 
-Each run of such a task is called a round. The worker decides what a round sends, and where it records its progress.
+Each run of such a task is called a round. The worker decides what a round sends, and where progress is recorded.
 
 Invariant: a destination has at most one round running, in its own task, so no destination waits for another.
 """

@@ -58,8 +58,9 @@ class IsolatedSteps(Generic[T]):
         return state is not None and state.task is not None and not state.task.done()
 
     async def run(self, targets: Collection[T], step: Callable[[T], Awaitable[bool | None]]) -> Progress:
-        """Starts `step` for each target that is due and has no step running. Waits for the targets that have been fast
-        so far.
+        """Starts `step` for each target that is due and has no step running.
+
+        Waits up to WAIT_SECONDS for the steps. It waits for a target known to be slow only if all targets are slow.
 
         A step returns whether it has more to do, or None to be called on every run. The result is THROTTLED if only
         unfinished or paused steps remain. If a step fails, this method raises the error once. That target then backs

@@ -20,7 +20,7 @@ PROBE_SECONDS = 0.25
 QUIET_SKIPPED_PROBES = 3
 """The number of probes that an idle node skips for each probe that it runs."""
 RECENT_PROBES = 20
-"""The number of probes that `LoopLag.seconds` covers, which span five seconds."""
+"""The number of recent probes that `LoopLag.seconds` considers. They span five seconds."""
 BLOCKED_SECONDS = 1.0
 """The shortest event loop delay that is logged as a warning. It is comparable to an election timeout."""
 
@@ -48,7 +48,7 @@ class LoopLag:
         return sorted([0.0] * 5 + list(self._recent)[-5:])[-3]
 
     async def run(self) -> None:
-        """Measure until cancelled."""
+        """Measures the loop's delay periodically until canceled."""
         while True:
             skipped = QUIET_SKIPPED_PROBES * self.pulse.is_quiet
             seconds = (1 + skipped) * self._probe_seconds

@@ -1,6 +1,6 @@
 """Notifies systemd that the daemon is ready, stopping or alive. Does nothing unless systemd started the daemon.
 
-Source: sd_notify(3): datagrams of NAME=VALUE lines to the unix socket in NOTIFY_SOCKET ("@" opens an abstract name).
+Source: sd_notify(3): datagrams of NAME=VALUE lines to the unix socket in NOTIFY_SOCKET ("@" marks an abstract name).
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import InvariantViolation
 
 PACE_FULL = 0.0
-"""No pauses."""
+"""The pace (seconds of pause per second of work) that disables pauses."""
 PACE_DEFAULT = 2.0
 """The default pace: two seconds of pause per second of work. Background work then uses at most a third of a core."""
 PACE_MAX = 1_000.0

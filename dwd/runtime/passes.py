@@ -129,7 +129,7 @@ class Passes:
     async def add_finding(self, name: str, finding: object) -> None:
         """Stores a finding that the pass must check again later. `read_due_finding` returns it.
 
-        `finding` is a frozen value. Raises NoSpace, StorageFailed and Busy.
+        `finding` is a frozen dataclass, which is stored as JSON. Raises NoSpace, StorageFailed and Busy.
         """
         findings, content = self._findings[name], to_json(finding)
         finding_id = self._clock.unix_ms(), 1 + max((number for _, number in findings), default=0)

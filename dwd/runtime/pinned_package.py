@@ -24,7 +24,7 @@ _PACKAGE = "dwd"
 _PARENT = str(Path(__file__).parents[2])
 
 _pinned: dict[str, tuple[int, bytes]] = {}
-"""The time of each file's last change, and its compressed content, by its path."""
+"""Maps each pinned file's path to its ctime in nanoseconds and its compressed content."""
 
 
 def pin_package() -> None:

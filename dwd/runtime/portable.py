@@ -65,8 +65,7 @@ def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> i
 
 
 def read_direct(descriptor: int, offset: int, length: int) -> memoryview | None:
-    """Reads a range, which need not be aligned, with O_DIRECT. Returns None if O_DIRECT is unavailable or the read is
-    short.
+    """Reads a possibly unaligned range with O_DIRECT. Returns None if O_DIRECT is unavailable or the read is short.
 
     The file is opened a second time. Setting O_DIRECT on the shared descriptor would break the unaligned reads of other
     threads.
@@ -129,7 +128,7 @@ def preallocate(descriptor: int, offset: int, length: int) -> None:
 
 
 def drop_cache(descriptor: int, offset: int, length: int) -> bool:
-    """Asks the kernel to forget cached pages, and returns whether it took the request. A length of 0 means all."""
+    """Asks the kernel to evict cached pages, and returns whether the call succeeded. Length 0 means to the end."""
     try:
         _fadvise(descriptor, offset, length, _DONT_NEED)
     except OSError:

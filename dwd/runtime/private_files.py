@@ -18,7 +18,7 @@ PRIVATE_DIRECTORY = 0o700
 def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tuple[int, int] | None = None) -> None:
     """Replaces `path` atomically and durably. A missing parent directory is created with owner-only access.
 
-    `owner` is a user and a group. Raises StorageFailed, NoSpace.
+    `owner` is a (UID, GID) pair. Raises StorageFailed or NoSpace.
     """
     try:
         path.parent.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)

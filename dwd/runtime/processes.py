@@ -98,7 +98,7 @@ def exit_if_out_of_memory() -> None:
 
 
 def die_with_parent() -> None:
-    """Has the kernel kill this process when its parent ends, even while it is stopped or hangs. Source: prctl(2)."""
+    """Has the kernel kill this process, even if stopped or hung, when its parent exits. Source: prctl(2)."""
     ctypes.CDLL(None).prctl(_SET_PARENT_DEATH_SIGNAL, ctypes.c_ulong(signal.SIGKILL))
 
 

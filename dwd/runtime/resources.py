@@ -43,7 +43,7 @@ def choose_worker_count(root: Path = ROOT) -> int:
 def can_fit_device_processes(devices: int, root: Path = ROOT) -> bool:
     """Returns whether this machine has enough resources to serve each of `devices` disks from its own process.
 
-    It must be large enough for gateway workers, and still have the minimum memory for SQL queries left.
+    The machine must be large enough for gateway workers, and still have the minimum memory for SQL queries left.
     """
     workers = choose_worker_count(root)
     return workers > 0 and count_spare_bytes(workers, devices, root) >= SQL_BYTES_MIN

@@ -1,4 +1,4 @@
-"""Supervises background tasks. Each task has a name and an owner, which is told when it fails and which stops it.
+"""Supervises background tasks. Each has a name and an owner, which is told of failures and stops the task.
 
 For work that ends with a `with` block, use `asyncio.TaskGroup`. `Tasks` is for work that outlives the call that starts
 it, such as a stream to a peer or a repair. The owner keeps a `Tasks` object and closes it at shutdown.
@@ -50,7 +50,7 @@ class Tasks:
         return len(self._tasks)
 
     def spawn(self, coro: Coroutine[Any, Any, T], *, name: str) -> asyncio.Task[T]:
-        """Start `coro`. Raises Unavailable once closed and Busy at the limit; `coro` then never runs."""
+        """Starts `coro` as a task. Raises Unavailable once closed, and Busy at the task limit, without running it."""
         if self._closed:
             coro.close()
             raise Unavailable("runtime.tasks_closed", f"{self._name} is shutting down; {name} was not started")

@@ -49,7 +49,7 @@ class Shaper:
         await pieces.put((0.0, b""))
 
     async def deliver(self, pieces: Pieces, writer: asyncio.StreamWriter, hold: Hold) -> None:
-        """Writes each piece when it is due. Raises EOFError after the last."""
+        """Writes each queued chunk at its delivery time. Raises EOFError after the last chunk."""
         loop = asyncio.get_running_loop()
         while True:
             due, piece = await pieces.get()

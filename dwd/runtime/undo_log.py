@@ -102,7 +102,10 @@ class FileUndo:
 
 
 class UndoLog:
-    """An undo log. Its directory must be empty at first, and on the data's file system, ideally in memory."""
+    """Records how to undo unsynced changes to the content and names of files.
+
+    The undo directory must be empty at first, and on the data's file system, ideally in memory.
+    """
 
     def __init__(self, directory: Path, roots: Sequence[Path], *, ignoring: Sequence[Path] = ()) -> None:
         """Opens the undo log in `directory`, which must be outside `roots`.

@@ -116,7 +116,7 @@ class WorkerRunner:
         self.quiet.add_condition(lambda: not self._failing)
 
     def add(self, worker: Worker, *, pace: float = PACE_DEFAULT) -> None:
-        """Start running `worker`. Raises InvariantViolation when the name is taken."""
+        """Starts running `worker`. Raises InvariantViolation when the name is taken."""
         if worker.name in self._runs:
             raise InvariantViolation(f"duplicate worker name {worker.name}")
         run = _Run(worker=worker, pacer=Pacer(pace))
@@ -124,46 +124,46 @@ class WorkerRunner:
         self._runs[worker.name] = run
 
     async def remove(self, name: str) -> None:
-        """Stop and forget a worker; returns once it has ended. Raises NotFound."""
+        """Stops a worker, waits for it to end and unregisters it. Raises NotFound."""
         await self.stop(name)
         self._runs.pop(name, None)
 
     async def stop(self, name: str) -> None:
-        """Stop a worker; returns once it has ended. Waking it then does nothing. Raises NotFound."""
-        if (task := self._get_run(name).task) is not None:
+        """Stops a worker and waits for it to end. Waking it then does nothing. Raises NotFound."""
+        if (task := self._get_scheduling_state(name).task) is not None:
             task.cancel()
             await asyncio.wait({task})
         self._failing.discard(name)
 
     def wake(self, name: str) -> None:
         """Ends the worker's idle wait, because it may have work. Raises NotFound."""
-        run = self._get_run(name)
+        run = self._get_scheduling_state(name)
         run.woken = True
         run.signal.set()
 
     def pause(self, name: str) -> None:
         """Pauses the worker until `resume`. A run in progress finishes normally. Raises NotFound."""
-        run = self._get_run(name)
+        run = self._get_scheduling_state(name)
         run.paused = True
         changes.notify()
         run.signal.set()
 
     def resume(self, name: str) -> None:
         """Resumes a paused worker immediately. Raises NotFound."""
-        run = self._get_run(name)
+        run = self._get_scheduling_state(name)
         run.paused = False
         changes.notify()
         run.signal.set()
 
     def set_pace(self, name: str, pace: float) -> None:
         """Sets the seconds of pause per second of work. 0 is full speed. Raises NotFound."""
-        self._get_run(name).pacer.set_pace(pace)
+        self._get_scheduling_state(name).pacer.set_pace(pace)
 
     def snapshot(self) -> tuple[WorkerStatus, ...]:
         """Returns the status of all workers, sorted by name."""
         return tuple(self._runs[name].status() for name in sorted(self._runs))
 
-    def _get_run(self, name: str) -> _Run:
+    def _get_scheduling_state(self, name: str) -> _Run:
         """Returns the named worker's scheduling state. Raises NotFound."""
         run = self._runs.get(name)
         if run is None:
@@ -191,17 +191,17 @@ class WorkerRunner:
                 self._failing.discard(run.worker.name)
             match progress:
                 case None:
-                    await self._sleep_until_woken(
+                    await self._sleep_between_runs(
                         run, WorkerState.BACKING_OFF, self._compute_backoff_seconds(run.failures_in_row)
                     )
                 case Progress.BUSY:
-                    await self._sleep_until_woken(run, WorkerState.RESTING, run.pacer.compute_pause(seconds))
+                    await self._sleep_between_runs(run, WorkerState.RESTING, run.pacer.compute_pause(seconds))
                 case Progress.THROTTLED:
-                    await self._sleep_until_woken(
+                    await self._sleep_between_runs(
                         run, WorkerState.THROTTLED, THROTTLED_SECONDS * self._rng.uniform(0.5, 1.5)
                     )
                 case Progress.IDLE:
-                    await self._sleep_until_woken(run, WorkerState.IDLE, run.worker.idle_seconds)
+                    await self._sleep_between_runs(run, WorkerState.IDLE, run.worker.idle_seconds)
 
     async def _work_once(self, run: _Run) -> Progress | None:
         """Calls `work` once. Returns None if it failed."""
@@ -239,7 +239,7 @@ class WorkerRunner:
             run.signal.clear()
             await run.signal.wait()
 
-    async def _sleep_until_woken(self, run: _Run, state: WorkerState, seconds: float) -> None:
+    async def _sleep_between_runs(self, run: _Run, state: WorkerState, seconds: float) -> None:
         """Sleeps for `seconds`, or until the worker is paused, or woken while idle. Always yields to the loop."""
         run.state = state
         until = quiet_until = self._compute_wake_time(state, seconds)

@@ -177,7 +177,7 @@ class Website(S3Document):
 
 
 def format_xml(name: str, value: object) -> str:
-    """Returns the element for a value, or one for each item of a list."""
+    """Formats a value as an XML element called `name`. A list becomes one element per item."""
     if name == "RoutingRules":
         content = format_xml("RoutingRule", value)
     elif isinstance(value, list | tuple):

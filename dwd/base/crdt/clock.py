@@ -30,7 +30,7 @@ Vector = tuple[Stamp, ...]
 
 
 def dot_at(stamp: int, region: RegionId) -> Stamp:
-    """Converts a plain timestamp to a write ID (dot) of `region`, for example for a write made before dots existed."""
+    """Converts a plain timestamp to a write timestamp (dot) of `region`, such as for a write that has no dot."""
     return Stamp(stamp & ~REGION_ID_MAX | region)
 
 

@@ -25,7 +25,7 @@ MODULUS = 1 << 8 * DIGEST_BYTES
 
 
 def leaf_of(key: bytes) -> int:
-    """Returns the leaf of a key, below LEAVES."""
+    """Returns the index of an object key's leaf, from 0 to LEAVES - 1."""
     return zlib.crc32(key) % LEAVES
 
 

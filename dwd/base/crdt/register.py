@@ -87,8 +87,8 @@ class Register:
     def lacked_quorum(self) -> bool:
         """Whether this conflict record exists because its write lacked a quorum, and not because another write won.
 
-        This happens if a region runs on outdated disks, and so accepts a write to a strongly consistent bucket without
-        a vote of the regions.
+        This happens if a region runs on disks that were rolled back, and so accepts a write to a strongly consistent
+        bucket without a vote of the regions.
         """
         return self.lost_to == lowest_dot(region_of(self.dot))
 

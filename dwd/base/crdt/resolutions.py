@@ -54,7 +54,7 @@ def build_expiry_tombstone(current: Register, dot: Stamp) -> Register:
 
 
 def mark_for_deletion(current: Register) -> Register:
-    """Returns `current` with an entry in its version vector that says that it is being deleted.
+    """Returns `current` with a version vector entry that marks this write as being deleted.
 
     Call it before the deletion. The tombstone and all later writes inherit the entry.
     """

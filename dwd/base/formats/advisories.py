@@ -10,7 +10,7 @@ DATABASE_DAYS_MAX = 14
 
 
 class Severity(StrEnum):
-    """The bands of CVSS, in rising order."""
+    """The CVSS severity ratings, from lowest to highest."""
 
     LOW = "low"
     MEDIUM = "medium"

@@ -127,7 +127,7 @@ class Classification:
         return seconds and written_unix_ms + seconds * 1_000
 
     def retention_seconds(self, data_class: DataClass) -> int:
-        """Returns the retention of a class; 0 where it has none."""
+        """Returns a data class's retention period in seconds, or 0 if it has none."""
         return next((retention.seconds for retention in self.retentions if retention.data_class is data_class), 0)
 
     def find_hold(self, classes: Classes) -> Hold | None:

@@ -88,7 +88,7 @@ class Finder:
         return Progress.IDLE
 
     def moved(self) -> tuple[Hint, ...]:
-        """Returns the nodes whose address differs from the one in the control group."""
+        """Returns the addresses announced by other nodes that differ from those stored in the control group."""
         return self._table.hints.list_uncommitted()
 
     async def round(self, also: Sequence[str] = ()) -> frozenset[NodeId]:

@@ -29,7 +29,7 @@ from dwd.net.discovery.ports import GossipReply
 from dwd.runtime.files import Files
 
 HINTS_MAX = 1_000
-"""The maximum number of nodes in a cluster."""
+"""The most hints that are loaded from the file. It is the maximum number of nodes in a cluster."""
 HEARD_MAX = 256
 """The maximum number of addresses in one gossip reply. If more are known, successive replies rotate through them."""
 _log = structlog.get_logger("dwd.addresses")

@@ -17,7 +17,7 @@ _AES_128, _AES_256, _CHACHA = "TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384"
 
 
 def prefer_aes_128(context: ssl.SSLContext) -> None:
-    """Reorders the suites. It does nothing where Python's OpenSSL is not a shared library."""
+    """Puts AES-128-GCM first among the TLS 1.3 suites. Does nothing if Python's OpenSSL is not a shared library."""
     suites = [suite["name"] for suite in context.get_ciphers() if suite["protocol"] == "TLSv1.3"]
     if suites != [_AES_256, _CHACHA, _AES_128]:
         return

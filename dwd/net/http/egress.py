@@ -144,7 +144,8 @@ async def send_guarded_request(
 ) -> AsyncIterator[aiohttp.ClientResponse]:
     """Sends a request on a new connection and yields the response. `seconds` also covers reading the body.
 
-    `authority` (PEM) replaces the system's CA certificates. Raises what `resolve_permitted` raises.
+    `authority` (PEM) replaces the system's CA certificates. Raises the errors of `resolve_permitted`, and
+    Unavailable if the request fails or times out.
     """
     sent = {"Accept-Encoding": "identity", **(headers or {})}
     try:
@@ -176,7 +177,7 @@ async def fetch_json(
     seconds: float,
     bytes_max: int,
 ) -> tuple[int, dict[str, Any] | None]:
-    """Sends GET, or POST with a body. Returns the status, and the response if it is a JSON object within the limit."""
+    """Sends GET, or POST with a body. Returns the status, and the response body as `receive_json` parses it."""
     method = "GET" if body is None else "POST"
     async with send_guarded_request(
         method, url, body, headers=headers, reach=reach, authority=authority, seconds=seconds
@@ -185,7 +186,7 @@ async def fetch_json(
 
 
 async def receive_json(response: aiohttp.ClientResponse, bytes_max: int) -> dict[str, Any] | None:
-    """Returns the body if it is a JSON object within the limit."""
+    """Returns the parsed body if it is a JSON object of at most `bytes_max` bytes, and None otherwise."""
     received = bytearray()
     async for piece in response.content.iter_any():
         received += piece

@@ -6,7 +6,7 @@ between requests. Otherwise it is *busy*.
 At a limit, a new connection evicts an existing one. If none can be evicted, the new connection is refused. A busy
 connection that has nearly stalled is evicted first. Otherwise a waiting connection is chosen in two steps:
 
-1. The address is that of the new connection, if that address is at its own limit. Otherwise it is the address with the
+1. The limiter picks the new connection's address if that is at the per-address limit, or else the address with the
    most connections. So a client with thousands of half-open connections loses only its own.
 2. Within that address, the oldest connection that never completed a head goes first. Next are connections that have had
    their last response, and then the one that has been idle longest.
@@ -119,7 +119,7 @@ class Permit:
             self._limiter.add_head_bytes(self, size)
 
     def taken(self) -> None:
-        """Notes that a request has consumed all received bytes."""
+        """Resets the count of buffered header bytes, because a request has consumed them all."""
         self._limiter.release_head_bytes(self)
 
     def mark_busy(self) -> None:
@@ -284,12 +284,12 @@ class ConnectionLimiter:
     def _evict_from_address(self, address: _Address) -> bool:
         for waiting in filter(None, (address.fresh, address.closing, address.resting)):
             oldest = next(iter(waiting.values()))
-            if oldest.is_closing or self._clock.monotonic() - oldest.since >= self._choose_grace(address):
+            if oldest.is_closing or self._clock.monotonic() - oldest.since >= self._choose_grace_seconds(address):
                 self._evict(oldest, CROWDED_OUT)
                 return True
         return False
 
-    def _choose_grace(self, address: _Address) -> float:
+    def _choose_grace_seconds(self, address: _Address) -> float:
         is_small = (
             address.count < self.limits.per_address and address.count * TLS_GRACE_SHARE <= self.limits.connections
         )

@@ -37,7 +37,7 @@ from dwd.runtime.tasks import Tasks
 
 HANDSHAKE_SECONDS = 10.0
 TLS_HANDSHAKE = b"\x16"
-"""The first byte that a client of TLS sends (RFC 8446, 5.1). No request of HTTP begins with it."""
+"""The first byte that a TLS client sends (RFC 8446, 5.1). No HTTP request begins with it."""
 SHUTDOWN_SECONDS = 5.0
 SWEEP_SECONDS = 1.0
 BATCH_MAX = 32
@@ -317,7 +317,7 @@ class Listener:
             )
 
     def _reject_with_reserve(self, listening: socket.socket) -> bool:
-        """Uses the reserve descriptor to accept one connection and close it."""
+        """Accepts and closes one connection with a reserved descriptor. Returns False if even that fails."""
         try:
             accepted, address = RESERVED.call_with_reserve(listening.accept)
         except (BlockingIOError, InterruptedError, ConnectionAbortedError):
@@ -342,7 +342,7 @@ class Listener:
         loop.call_later(seconds, resume)
 
     def _close_gracefully(self, accepted: socket.socket) -> None:
-        """Sends the error response and closes. It drains input first, or a TCP reset could hide the response."""
+        """Closes the socket. Without TLS, first sends the error and drains input, so that no reset hides the error."""
         with contextlib.suppress(OSError):
             if self._refusal and self._tls is None:
                 _ = accepted.send(self._refusal)
@@ -390,7 +390,7 @@ class _Connecting:
         self.task: asyncio.Task[None] | None = None
 
     def close_if_unstarted(self, task: asyncio.Task[None]) -> None:
-        """Closes the socket of a task that was cancelled before its first step. Later, the task closes it itself."""
+        """Closes the socket if the task was canceled before it started. A started task closes the socket itself."""
         if task.cancelled():
             self._accepted.close()
 

@@ -41,7 +41,7 @@ class Sender:
     """The client of a request."""
 
     address: str = ""
-    """The address without its port. It is empty if a proxy does not know it."""
+    """The client's IP address without a port, or an empty string if a proxy does not know the address."""
     tls_version: str = ""
     """The TLS version of the connection to this node, such as 1.3.
 
@@ -109,7 +109,7 @@ def _parse_version_2(size: int, body: bytes) -> Sender:
 
 
 def _find_field(fields: bytes, kind: int) -> bytes:
-    """Returns the value of the first type-length-value field of that type, or nothing."""
+    """Returns the value of the first type-length-value field of type `kind`, or empty bytes."""
     offset = 0
     while offset + 3 < len(fields):
         end = offset + 3 + int.from_bytes(fields[offset + 1 : offset + 3])

@@ -37,7 +37,7 @@ class ResponseWriter:
         close: bool,
         reason: str = "",
     ) -> None:
-        """Prepares the head, adding the date and the framing. Raises InvariantViolation for a control character."""
+        """Builds the headers, adding the date and body framing. Raises InvariantViolation for a control character."""
         is_http_11, keep_alive = request.version >= HttpVersion11, request.keep_alive and not close
         self._request = request
         self.has_body = status not in _BODILESS and request.method != "HEAD"
@@ -62,12 +62,10 @@ class ResponseWriter:
         if len(head) - len(head.translate(None, _CONTROLS)) != 2 * len(lines):
             raise InvariantViolation("a response header contains a control character")
         self.outcome = KEPT if keep_alive else CLOSED
-        """The placeholder response that the handler must return to aiohttp. It says whether to keep the connection
-        open.
-        """
+        """The placeholder response that the handler must return, telling aiohttp whether to keep the connection."""
 
     def write(self, pieces: Sequence[Buffer]) -> int:
-        """Writes the head if it is unsent, then the pieces, and returns their size. Raises ConnectionError."""
+        """Writes any unsent headers and then `pieces`, and returns the size of `pieces`. Raises ConnectionError."""
         size = sum(map(len, pieces))
         if self.left is not None:
             if size > self.left:

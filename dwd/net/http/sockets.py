@@ -64,7 +64,7 @@ def is_silent_for(connection: socket.socket, seconds: float) -> bool:
 
 
 def _measure_input(connection: socket.socket) -> tuple[int, int]:
-    """Returns the milliseconds of silence and the bytes received. Both are 0 if the kernel does not tell."""
+    """Returns the milliseconds since data last arrived and the bytes received, or zeros if the kernel cannot tell."""
     try:
         silence_ms, size = _RECEIVED.unpack(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RECEIVED.size))
     except (OSError, struct.error):

@@ -49,7 +49,7 @@ _DEPOT_LABEL = b"dwd depot 1\0"
 
 
 class Scheme(IntEnum):
-    """Who holds the key that wraps an object's data key."""
+    """The kind of key that wraps an object's data key."""
 
     NONE = 0
     BUCKET = 1

@@ -176,7 +176,7 @@ class Keyring:
             ) from error
 
     def encode(self) -> bytes:
-        """Serializes all keys in plaintext. Use the result only to encrypt it for a node."""
+        """Serializes all keys in plaintext. The result may be used only as input to encryption for a node."""
         keys = self._shared.keys
         rows = [_RING_KEY.pack(version, key) for version, key in sorted(keys.of_version.items())]
         return _RING.pack(FORMAT, keys.active, len(rows)) + b"".join(rows)

@@ -15,7 +15,7 @@ from dwd.runtime.private_files import write_private
 
 
 def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
-    """Writes a new key, and returns its public key in hex. Raises AlreadyExists with `code`, and StorageFailed."""
+    """Writes a new key, and returns its public key in hex. Raises AlreadyExists (with `code`) or StorageFailed."""
     if path.is_symlink() or portable.exists(path):
         raise AlreadyExists(code, f"{path} already exists", hint="specify another file")
     key, form = Ed25519PrivateKey.generate(), serialization.PrivateFormat.PKCS8
@@ -24,7 +24,7 @@ def write_signing_key(path: Path, *, code: str = "security.key_exists") -> str:
 
 
 def read_signing_key(path: Path, *, keygen: str) -> Ed25519PrivateKey:
-    """Reads an Ed25519 private key in PEM. Raises InvalidArgument, with a hint to run the command `keygen`."""
+    """Reads an Ed25519 private key in PEM. Raises InvalidArgument, with a hint to run the command in `keygen`."""
     try:
         key = serialization.load_pem_private_key(read_keys(path), password=None)
     except (OSError, ValueError, TypeError, UnsupportedAlgorithm):

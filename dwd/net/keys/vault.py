@@ -135,7 +135,7 @@ async def unwrap(wrapped: VaultKey, tokens: TokenSource | None = None) -> bytes:
 
 
 async def check_reachable(transit: Transit) -> None:
-    """Raises Unavailable unless Vault is unsealed and allows the token to decrypt. It changes nothing in Vault.
+    """Raises Unavailable unless Vault is unsealed and allows the token, if any, to decrypt. Changes nothing in Vault.
 
     The check sends an empty decrypt request, because Vault checks permissions before it rejects the request as invalid.
     It does not encrypt, which could create the transit key. It does not log in with an AppRole, which could use up a
@@ -265,7 +265,7 @@ class VaultKeys:
 async def _call_transit(
     transit: Transit, operation: str, body: Mapping[str, str], wanted: str, tokens: TokenSource | None
 ) -> str:
-    path, tokens = f"{transit.mount}/{operation}/{transit.key}", tokens or _get_unshared_token
+    path, tokens = f"{transit.mount}/{operation}/{transit.key}", tokens or _get_token_without_cache
     token = await tokens(transit, "")
     for _ in range(2):  # the first replacement may come from another process, and have expired too
         try:
@@ -277,7 +277,7 @@ async def _call_transit(
     return _read_text(transit, path, await _call(transit, path, body, token, "data"), wanted)
 
 
-async def _get_unshared_token(transit: Transit, rejected: str) -> str:
+async def _get_token_without_cache(transit: Transit, rejected: str) -> str:
     return rejected or ((await log_in(transit))[0] if transit.role_id else transit.secret)
 
 

@@ -27,7 +27,7 @@ Check = Callable[[Request], Awaitable[None] | None]
 It may return an awaitable, in order to delay the request or make a remote call.
 """
 Demand = Callable[[Request], Audit]
-"""A hook that returns the audit level that the request's bucket and key require. The highest result applies."""
+"""A hook that returns the audit level that the request's bucket and object key require. The highest result applies."""
 Observer = Callable[[Request], None]
 """A hook that receives each finished request. It must not block, and should not keep the request."""
 

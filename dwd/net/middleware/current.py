@@ -55,7 +55,7 @@ def get_writing_request() -> Request | None:
 
 
 def record_audit_change(name: str, before: object, after: object) -> None:
-    """Notes that the request has changed a setting or a policy. Neither value may hold a secret."""
+    """Adds a setting's or policy's old and new value to the request's audit record. Neither may hold a secret."""
     if (current := _current.get(None)) is None:
         return
     request = current[1]

@@ -50,7 +50,7 @@ AUTHORITY_DAYS = 7300
 NODE_LIFE = timedelta(days=90)
 """The default lifetime of a node's certificate. The node renews it itself (dwd.node.identity.certificate)."""
 OPERATOR_LIFE = timedelta(days=30)
-"""How long an operator's certificate lasts; dwctl renews it by itself."""
+"""The default lifetime of an operator's certificate. dwctl renews the certificate automatically."""
 JOIN_MINUTES_MAX = 7 * 24 * 60
 NODE_NAMES_MAX = 32
 COMMON_NAME_CHARS_MAX = 64
@@ -84,14 +84,14 @@ class Authority:
         if len(names) > NODE_NAMES_MAX:
             raise InvalidArgument("security.too_many_names", f"a node can have at most {NODE_NAMES_MAX} names")
         general = [x509.DNSName(node_server_name(node_id)), x509.DNSName(NODE_DOMAIN), *map(_parse_alt_name, names)]
-        key = _verify_request(request)
+        key = _verify_signing_request(request)
         return self._sign_certificate(
             key, PeerKind.NODE, hex_id(node_id), general, clock=clock, lasting=lasting, since=since
         )
 
     def sign_operator(self, request: bytes, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> bytes:
         """Returns an operator's certificate in PEM."""
-        key = _verify_request(request)
+        key = _verify_signing_request(request)
         return self._sign_certificate(key, PeerKind.OPERATOR, name, [], clock=clock, lasting=lasting)
 
     def issue_operator(self, name: str, *, clock: Clock, lasting: timedelta = OPERATOR_LIFE) -> Credential:
@@ -173,7 +173,7 @@ def create_authority(cluster_id: ClusterId, *, clock: Clock, days: int = AUTHORI
     return Authority(cluster_id=cluster_id, certificate=certificate_pem(certificate), key=private_key_pem(key))
 
 
-def _verify_request(request: bytes) -> ec.EllipticCurvePublicKey:
+def _verify_signing_request(request: bytes) -> ec.EllipticCurvePublicKey:
     try:
         parsed = x509.load_pem_x509_csr(request)
         proven = parsed.is_signature_valid

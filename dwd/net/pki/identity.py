@@ -96,7 +96,7 @@ def create(directory: Path, identity: Identity) -> None:
     write_private(directory / AUTHORITY_FILE, identity.credential.authority, mode=0o644)
     write_private(directory / NODE_FILE, _encode_node_file(identity.credential))
     write_private(directory / SEALING_FILE, identity.sealing.private.hex().encode() + b"\n")
-    write_private(directory / IDENTITY_FILE, _encode_description(identity), mode=0o644)
+    write_private(directory / IDENTITY_FILE, _encode_identity_file(identity), mode=0o644)
 
 
 def renew(directory: Path, identity: Identity, *, certificate: bytes, key: bytes, clock: Clock) -> Identity:
@@ -136,7 +136,7 @@ def load(
     """Loads and validates the identity, against `cluster_id` if given. `although_expired` skips the date checks.
 
     Raises NotFound (no identity), PermissionDenied (a key others can read), VersionRefused (another cluster, a later
-    format), Corrupt (damaged or not belonging together), Unauthenticated (certificate expired or not yet valid).
+    format), Corrupt (damaged or mismatched files), Unauthenticated (certificate expired or not yet valid).
     """
     if not exists(directory):
         raise NotFound(
@@ -144,7 +144,7 @@ def load(
             f"{directory} contains no node identity",
             hint="run `dwd init` on the first node of a cluster, and `dwd join TOKEN` on the others",
         )
-    node_id, node_name, own_cluster = _parse_description(directory / IDENTITY_FILE)
+    node_id, node_name, own_cluster = _read_identity_file(directory / IDENTITY_FILE)
     if cluster_id is not None and own_cluster != cluster_id:
         raise VersionRefused(
             "identity.wrong_cluster",
@@ -218,7 +218,7 @@ def issuer_name(identity: Identity) -> str:
     return authority_name(issuer)
 
 
-def _encode_description(identity: Identity) -> bytes:
+def _encode_identity_file(identity: Identity) -> bytes:
     description = {
         "format": FORMAT,
         "cluster_id": identity.cluster_id,
@@ -228,7 +228,7 @@ def _encode_description(identity: Identity) -> bytes:
     return json.dumps(description, indent=2).encode() + b"\n"
 
 
-def _parse_description(path: Path) -> tuple[NodeId, str, ClusterId]:
+def _read_identity_file(path: Path) -> tuple[NodeId, str, ClusterId]:
     try:
         description = json.loads(_read(path, secret=False))
         form = description["format"]

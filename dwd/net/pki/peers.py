@@ -105,7 +105,7 @@ def check_cluster_id(cluster_id: str) -> ClusterId:
 def parse_identity(certificate: bytes | x509.Certificate, cluster_id: ClusterId) -> Peer:
     """Returns the peer that a certificate identifies. Accepts DER, PEM or a parsed certificate.
 
-    Raises VersionRefused for another cluster's certificate, Unauthenticated for one that names nobody.
+    Raises VersionRefused for another cluster's certificate, Unauthenticated for one without a valid identity.
     """
     parsed = certificate if isinstance(certificate, x509.Certificate) else load_certificate(certificate)
     try:

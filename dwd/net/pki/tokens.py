@@ -4,8 +4,8 @@
     [16 cluster id][8 expiry, Unix ms][1 count] count x [1 length][address]
     [2 length][authority certificate, DER][2 length][join certificate, DER][32 private scalar][4 CRC32C of it all]
 
-The token lets even the first call use mutual TLS. It gives the joining machine the cluster's CA certificate, so that
-no impostor can deceive it, and a short-lived client certificate of kind `join`.
+The token lets even the first call use mutual TLS. It holds the cluster's CA certificate, with which the joining
+machine verifies the server, and a short-lived client certificate of kind `join`.
 Hazard: whoever has the token can join until it expires. It is a secret: shown once, never logged.
 """
 

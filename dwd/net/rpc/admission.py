@@ -47,7 +47,7 @@ class CallInterceptor(Protocol):
     async def refuse(
         self, method: str, context: Any, peer: Peer | None, error: DwError, message: Any = None
     ) -> DwError:
-        """Reports a rejected call, with its message if that was read. Returns the error to send."""
+        """Reports a rejected call, with the request `message` if it was read. Returns the error to send."""
         ...
 
 

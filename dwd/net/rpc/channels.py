@@ -155,7 +155,7 @@ class Channels:
         return cached is None or cached.channel is not channel
 
     async def close(self) -> None:
-        """Close all channels; calls in progress are cancelled. Safe to call twice."""
+        """Closes all channels and cancels the calls in progress. Safe to call twice."""
         self._closed = True
         cache, self._kept = self._kept, {}
         for cached in cache.values():

@@ -72,7 +72,7 @@ def status_of(error: DwError) -> grpc.StatusCode:
 
 
 async def abort(context: grpc.aio.ServicerContext[Any, Any], error: DwError) -> NoReturn:
-    """End a call with `error`. Raises gRPC's own AbortError, which must not be swallowed."""
+    """Ends a call with `error`. Raises gRPC's own AbortError, which must not be swallowed."""
     details = f"{error.code}: {error.message}"[:DETAILS_CHARS_MAX]
     metadata = ((wire.METADATA_KEY, wire.encode(error)),)
     await context.abort(status_of(error), details, metadata)

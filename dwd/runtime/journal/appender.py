@@ -108,7 +108,7 @@ class Appender:
         return positions
 
     def begin_segment(self) -> None:
-        """Starts the next segment now, and writes its opening frames. Raises as `append` does."""
+        """Starts the next segment now, with the frames from `SegmentPolicy.opening`. Raises as `append` does."""
         if self.failed is not None:
             raise self.failed
         self._begin_segment()
@@ -164,8 +164,7 @@ class Appender:
     def _allocate(self, file: File, wanted: int, needed: int) -> int:
         """Preallocates `wanted` bytes, and returns the allocated size. Raises NoSpace or StorageFailed.
 
-        If the disk is full, it tries again with only `needed` bytes. It does not do so for a journal whose segments are
-        preallocated whole.
+        If the disk is full, retries with only `needed` bytes, unless the policy preallocates whole segments.
         """
         try:
             file.allocate(wanted)
@@ -197,7 +196,7 @@ class Appender:
 
     def _begin_segment(self) -> None:
         number = self._segment if self._file is None else self._segment + 1
-        file, allocated = self._make_file(number)
+        file, allocated = self._create_segment_file(number)
         self._sync(file)
         try:
             self._files.sync_directory(self.policy.path(number).parent)
@@ -214,7 +213,7 @@ class Appender:
         self._seed = segment_seed(self._journal, number)
         self._opening_due = True
 
-    def _make_file(self, number: int) -> tuple[File, int]:
+    def _create_segment_file(self, number: int) -> tuple[File, int]:
         header = SegmentHeader(
             journal=self._journal,
             segment=number,

@@ -2,7 +2,7 @@
 
 A frame is one record. A batch is a group of frames that is written and synced together.
 
-All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT. A last frame of zeros extends it to a
+All numbers are big-endian. A batch starts at a multiple of BATCH_ALIGNMENT. A padding frame extends the batch to a
 multiple of SECTOR_BYTES, so that an append never touches a sector that holds an acknowledged batch. Releases before 1.3
 wrote no such frame.
 

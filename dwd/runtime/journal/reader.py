@@ -48,7 +48,7 @@ class JournalReader:
         return content
 
     def close_segment(self, segment: int) -> None:
-        """Close the file of a segment that is about to be removed."""
+        """Closes the file of a segment that is about to be removed."""
         with self._lock:
             file = self._open.pop(segment, None)
             if file is not None:

@@ -95,7 +95,7 @@ class SegmentScan:
                 yield batch
                 self.offset, self.sequence = batch.head.end, batch.head.sequence + 1
                 continue
-            if self._is_blank():
+            if self._is_rest_all_zeros():
                 return
             later, gap = self._inspect_gap(batch)
             yield gap
@@ -155,7 +155,7 @@ class SegmentScan:
         )
         return later, gap
 
-    def _is_blank(self) -> bool:
+    def _is_rest_all_zeros(self) -> bool:
         """Returns whether the rest of the segment is all zeros, and thus unwritten."""
         offset = self.offset
         while offset < self._size:

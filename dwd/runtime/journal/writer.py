@@ -125,7 +125,7 @@ class GroupCommitWriter:
         return future
 
     async def close(self) -> None:
-        """Write what is queued, stop the thread, close the file. Later appends raise StorageFailed."""
+        """Writes the queued frames, stops the thread and closes the file. Later appends raise StorageFailed."""
         if self._closed is None:
             self._closed = self._loop.create_future()
             self._terminal_error = self._terminal_error or StorageFailed(

@@ -57,7 +57,7 @@ class IncrementTracker:
 
 
 class IncrementMerger:
-    """Adds the increments of one other process to the local metrics. Its gauges get `labels`."""
+    """Adds the increments of one other process to the local metrics. Adds `labels` to that process's gauges."""
 
     def __init__(self, **labels: Label) -> None:
         self._labels = labels

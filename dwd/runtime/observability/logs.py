@@ -182,7 +182,7 @@ def _build_rate_limiter(budget: LogBudget, processors: list[Processor]) -> Proce
 
 
 def redact(_logger: WrappedLogger, _method: str, event: EventDict) -> EventDict:
-    """Replace the values of secret-bearing keys."""
+    """Redacts the values of log fields whose names mark them as secrets, including nested fields."""
     for key, value in event.items():
         event[key] = _redact_value(key, value, 0)
     return event
@@ -201,9 +201,7 @@ def _redact_value(key: object, value: object, depth: int) -> object:
 
 
 class _LineWriter:
-    """Writes rendered log lines. If the disk is full or the pipe is closed, it drops and counts them instead of
-    raising.
-    """
+    """Writes rendered log lines. On a full disk or closed pipe, drops and counts the lines instead of raising."""
 
     def __init__(self, stream: TextIO, name: str) -> None:
         self.name = name
@@ -313,9 +311,7 @@ def _mask_cards_in_line(_logger: WrappedLogger, _method: str, line: Any) -> str:
 
 
 def _mask_cards_in_json(_logger: WrappedLogger, _method: str, line: Any) -> str:
-    """Masks payment card numbers in a JSON line, but only inside strings. Masking a JSON number would make the line
-    invalid.
-    """
+    """Masks payment card numbers in a JSON line's strings only, because a masked JSON number would be invalid."""
     masked = mask_card_numbers(line)
     return masked if masked == line else _STRING.sub(_mask_cards_in_string, line)
 

@@ -177,9 +177,7 @@ class Counter(Cumulative[_Sum]):
         cell.total += amount
 
     def include_totals(self, totals: Callable[[], Reading]) -> None:
-        """Sets a callback that supplies totals counted elsewhere, such as in the kernel. `values` adds them to its
-        result.
-        """
+        """Makes `values` add the totals from a callback, for counts that are kept elsewhere, such as in the kernel."""
         self._followed = totals
 
     def values(self) -> dict[Key, float]:
@@ -211,7 +209,7 @@ class Histogram(Cumulative[Distribution]):
             cell.exemplars[bucket] = exemplar
 
     def merge(self, key: Key, more: Distribution) -> None:
-        """Adds what another process has recorded."""
+        """Adds a distribution from another process to the series with the label set `key`."""
         cell = self._as_written.get(key) or self._get_or_create_cell(key)
         for bucket, count in enumerate(more.counts):
             cell.counts[bucket] += count

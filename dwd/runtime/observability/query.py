@@ -77,7 +77,7 @@ class Match(StrEnum):
 
 @frozen(kw_only=False)
 class Matcher:
-    """A condition on one label. A series that lacks the label has the empty value. Raises InvalidArgument."""
+    """A condition on one label. A missing label is compared as an empty string. Raises InvalidArgument."""
 
     label: str
     value: str

@@ -21,7 +21,7 @@ KEPT_PER_SECOND_MAX = 20
 """The maximum number of traces exported per second for each `Reason`.
 
 During an outage, many requests fail. The limit keeps their traces from overloading the collector. Because each reason
-has its own limit, they cannot displace the traces of slow requests either.
+has its own limit, those traces cannot displace the traces of slow requests either.
 """
 TRACE_ID_DIGITS = 32
 

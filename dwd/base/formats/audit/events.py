@@ -44,7 +44,7 @@ class Kind(StrEnum):
 class Outcome(StrEnum):
     OK = "ok"
     REFUSED = "refused"
-    """The caller was not known, or was not allowed."""
+    """The caller was not authenticated or not authorized."""
     FAILED = "failed"
     BEGUN = "begun"
     """The action was allowed and is about to run. A later record with the same request id gives its outcome."""
@@ -55,7 +55,7 @@ class AuditEvent:
     """One action or attempt. A field that does not apply is empty."""
 
     at_ms: int
-    """Unix milliseconds, by the clock of the node that saw it."""
+    """The event's time in Unix milliseconds, by the clock of the node that observed the event."""
     kind: Kind
     outcome: Outcome
     action: str

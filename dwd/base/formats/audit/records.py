@@ -59,7 +59,7 @@ def build_chained_record(sequence: int, stamp: Stamp, node: NodeId, previous: by
 
 
 def decode_record(encoded: bytes, digest: bytes) -> Record:
-    """Decodes a record from its hashed bytes and their already verified digest."""
+    """Decodes a record from the bytes that its hash covers. `digest` is that hash, which must be verified already."""
     _, sequence, stamp, node, previous = _LEAF_HEAD.unpack_from(encoded)
     body = encoded[_LEAF_HEAD.size :]
     return Record(sequence=sequence, stamp=stamp, node=node, previous=previous, body=body, hash=digest)

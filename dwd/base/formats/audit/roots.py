@@ -54,5 +54,5 @@ class Root:
         return sha256(self.message).digest()
 
     def is_signed_by(self, public_key: bytes) -> bool:
-        """Tells whether the signature is that of the key, which is given as its 32 raw bytes."""
+        """Returns whether the root's signature is valid for `public_key`, which is 32 raw Ed25519 bytes."""
         return is_valid_signature(public_key, self.signature, self.message)

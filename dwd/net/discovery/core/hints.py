@@ -27,7 +27,8 @@ INCARNATION_MAX = (1 << 62) - 1
 OUTBID_MAX = 1 << 45
 """The most that gossip may raise this node's incarnation, which is the version number of its announced address.
 
-It equals a thousand years in milliseconds. The limit keeps a lying member from exhausting the numbers.
+Incarnations are derived from Unix milliseconds, so this is about a thousand years. The limit keeps a lying member from
+exhausting the numbers.
 """
 ASKED_MAX = 32
 """The maximum number of addresses probed in one discovery round. The rest follow in later rounds."""
@@ -109,7 +110,7 @@ class Hints:
         self._leads.clear()
 
     def list_other_nodes(self) -> tuple[NodeId, ...]:
-        """The other nodes, in order."""
+        """Returns the sorted IDs of all known nodes except this one."""
         return tuple(sorted(self._committed.keys() - {self._own}))
 
     def address(self, node: NodeId) -> str | None:

@@ -44,7 +44,7 @@ Detour = Callable[[NodeId, int], tuple[str, int]]
 Retire = Callable[[], None]
 """A callback for the owner of a stream that fell back to gRPC.
 
-It is called when bulk sockets work again, so that the owner can reopen the stream on one.
+It is called when bulk sockets work again, so that the owner can reopen the stream on a bulk socket.
 """
 
 _OPENED = metrics.counter(

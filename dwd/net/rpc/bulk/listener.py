@@ -128,7 +128,7 @@ class BulkListener:
 
 
 def _get_peer_host(context: Context) -> str:
-    """Return the caller's IP address. gRPC writes it as `ipv4:10.0.0.1:7` or `ipv6:%5B::1%5D:7`."""
+    """Returns the caller's IP address. gRPC writes it as `ipv4:10.0.0.1:7` or `ipv6:%5B::1%5D:7`."""
     return unquote(context.peer()).partition(":")[2].rpartition(":")[0].strip("[]")
 
 

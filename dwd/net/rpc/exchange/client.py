@@ -24,7 +24,7 @@ T = TypeVar("T")
 STALL_SECONDS = 10.0
 """How long a peer may go without reading before it counts as disconnected."""
 SWEEP_SECONDS_MIN = 0.01
-"""The shortest interval between two checks of deadlines. A deadline may be noticed this much late."""
+"""The shortest interval between two checks of deadlines. An expired deadline may go unnoticed for this long."""
 
 Request: TypeAlias = Pending[Q, T, asyncio.Future[A]]
 Unanswered: TypeAlias = Callable[[Request[Q, T, A], DwError], DwError]

@@ -38,7 +38,7 @@ class _Outgoing(Generic[Message]):
     async def connected(self, seconds: float) -> None:
         """Waits up to `seconds` for the call to connect. Raises Unavailable if it does not."""
         try:
-            await self._await_connected(_await_translated(self._call.wait_for_connection()), seconds)
+            await self._await_connected(_await_translating_errors(self._call.wait_for_connection()), seconds)
         except BaseException:
             self.cut()
             raise
@@ -55,7 +55,7 @@ class _Outgoing(Generic[Message]):
 
     async def finish(self) -> None:
         """Closes the sending side of the gRPC call."""
-        await _await_translated(self._call.done_writing())
+        await _await_translating_errors(self._call.done_writing())
 
     def cut(self) -> None:
         """Aborts the stream by canceling the gRPC call."""
@@ -82,13 +82,13 @@ class _Outgoing(Generic[Message]):
 
 
 class GrpcStream(_Outgoing[Message]):
-    """A call to another node whose messages go both ways."""
+    """A bidirectional streaming call to another node."""
 
     async def read(self) -> Message | None:
         try:
             message: Any = await self._call.read()
         except _ENDS as error:
-            raise _translate_end(error) from error
+            raise _translate_call_error(error) from error
         return None if message is grpc.aio.EOF else message
 
 
@@ -97,7 +97,7 @@ class GrpcOneWay(_Outgoing[Message]):
 
     async def read(self) -> Message | None:
         """Waits for the call to end, and returns None."""
-        _ = await _await_translated(self._call)
+        _ = await _await_translating_errors(self._call)
         return None
 
 
@@ -115,7 +115,7 @@ class GrpcServed(Generic[Message]):
         try:
             message: Any = await self._context.read()
         except _ENDS as error:
-            raise _translate_end(error) from error
+            raise _translate_call_error(error) from error
         return None if message is grpc.aio.EOF else message
 
     async def write(self, message: Message | Scattered) -> None:
@@ -129,14 +129,14 @@ def _flatten(message: Message | Scattered) -> Message | bytes:
     return bytes(message) if isinstance(message, Scattered) else message
 
 
-async def _await_translated(step: Awaitable[Any]) -> Any:
+async def _await_translating_errors(step: Awaitable[Any]) -> Any:
     try:
         return await step
     except _ENDS as error:
-        raise _translate_end(error) from error
+        raise _translate_call_error(error) from error
 
 
-def _translate_end(error: BaseException) -> BaseException:
+def _translate_call_error(error: BaseException) -> BaseException:
     """Converts the exception that ended a call to a DwError. The current task's own cancellation is unchanged."""
     if isinstance(error, asyncio.CancelledError):
         task = asyncio.current_task()
@@ -149,6 +149,6 @@ def _translate_end(error: BaseException) -> BaseException:
 
 
 def _translate_write_error(error: BaseException) -> BaseException:
-    """Converts the exception as `_translate_end` does, but reports an unclassified failure as Unavailable."""
-    ended = _translate_end(error)
+    """Converts the exception as `_translate_call_error` does, but reports an unclassified failure as Unavailable."""
+    ended = _translate_call_error(error)
     return Unavailable("rpc.over", ended.message) if type(ended) is DwError else ended

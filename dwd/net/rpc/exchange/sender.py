@@ -67,7 +67,7 @@ class OneWaySender(Generic[P, Message]):
         self._wake = asyncio.Event()
         self._carrier: Opened[Message] | None = None
         self._end_reason: DwError | None = None
-        """Why the current carrier ended."""
+        """Why the current stream ended."""
 
     @property
     def queued(self) -> int:
@@ -143,7 +143,7 @@ class OneWaySender(Generic[P, Message]):
             self._abort_carrier(carrier, reason)
 
     def _abort_carrier(self, carrier: Opened[Message], reason: DwError) -> None:
-        """Aborts the carrier, and records the reason unless a newer carrier has replaced it."""
+        """Aborts the stream `carrier`. If it is still the current stream, records why it ended."""
         carrier.cut()
         if carrier is self._carrier and self._end_reason is None:
             self._end_reason = reason

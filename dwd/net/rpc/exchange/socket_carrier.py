@@ -76,9 +76,9 @@ class SocketCarrier(asyncio.BufferedProtocol):
         return message
 
     async def write(self, message: Buffer | Scattered, *, prefix: bytes = b"") -> None:
-        """Send `prefix` and `message` as one message. Large pieces are not copied."""
+        """Sends `prefix` and `message` as one message. Large buffers are not copied."""
         pieces = get_buffers(message)
-        await self._send(_join_small(_LENGTH.pack(len(prefix) + count_bytes(pieces)) + prefix, pieces))
+        await self._send(_join_small_buffers(_LENGTH.pack(len(prefix) + count_bytes(pieces)) + prefix, pieces))
 
     async def finish(self) -> None:
         """Sends the end-of-stream marker, after which nothing more can be written."""
@@ -168,7 +168,7 @@ class SocketCarrier(asyncio.BufferedProtocol):
             self._wake_reader()
 
 
-def _join_small(head: bytes, pieces: Pieces) -> Pieces:
+def _join_small_buffers(head: bytes, pieces: Pieces) -> Pieces:
     joined: list[Buffer] = [head]
     for piece in pieces:
         if len(joined[-1]) + len(piece) <= JOINED_BYTES_MAX:

@@ -51,7 +51,7 @@ INTERMEDIARIES_AT_ONCE = 3
 LOSSY_TESTS = 3
 """The number of extra new connections to try before abandoning a route whose existing connection still works."""
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 16.0
-"""The pause between tests of an unresponsive node. It doubles while no route is found."""
+"""The pause between probes of an unresponsive node. It doubles while no route is found."""
 OVERLOADED_SECONDS = 30.0
 """The timeout for probing the existing connection while either node is overloaded.
 
@@ -72,7 +72,7 @@ _log = structlog.get_logger("dwd.rpc")
 
 @frozen
 class Route:
-    """How a node is reached. The default is directly."""
+    """How a node is reached: directly (the default), through the relay node `via`, or with small packets."""
 
     via: NodeId | None = None
     small_packets: bool = False
@@ -94,11 +94,11 @@ class _Peer:
     """The number of consecutive searches that found no working route."""
     tested_at: float = float("-inf")
     poor_at: float = float("-inf")
-    """When a detour was last faster than the present route."""
+    """When a detour was last faster than the current route."""
     is_suspected: bool = False
     is_urgent: bool = False
     tells: bool = False
-    """Whether the next test asks the peer to test the reverse route."""
+    """Whether the next probe asks the peer to probe the reverse route."""
     woken: asyncio.Event = field(default_factory=asyncio.Event)
     testing: asyncio.Lock = field(default_factory=asyncio.Lock)
     task: asyncio.Task[None] | None = None
@@ -154,14 +154,14 @@ class Routes:
         return lambda: self._watchers.remove(changed)
 
     def schedule_probe(self, node: NodeId, suddenly: bool, *, tells: bool = True) -> None:
-        """Schedules a test of the route to a node. `suddenly` shortens the backoff since the last test."""
+        """Schedules a probe of the route to a node. `suddenly` shortens the backoff since the last probe."""
         if node != self._own and self.channels.leads_to(node) is not None:
             peer = self._ensure_watched(node)
             peer.is_suspected, peer.is_urgent, peer.tells = True, peer.is_urgent or suddenly, peer.tells or tells
             peer.woken.set()
 
     async def probe_node(self, node: NodeId) -> Route | None:
-        """Tests the route to a node now, and changes it if need be. Returns None if none works. Raises NotFound."""
+        """Probes the route to a node now, switching if needed. Returns the working route or None. Raises NotFound."""
         _ = self._direct.address(node)
         peer = self._ensure_watched(node)
         await self._update_route(node, peer, suspected=False)
@@ -291,7 +291,7 @@ class Routes:
         return [route for route in (DIRECT, Route(small_packets=True), *chosen) if route != present]
 
     def _expand_route(self, route: Route) -> tuple[Route, ...]:
-        """Returns the route, followed by the current route to each of its intermediaries."""
+        """Returns the route, followed by the current route to each of its relay nodes."""
         return route, *(
             self._peers[hop].route if hop in self._peers else DIRECT for hop in self._list_relay_nodes(route)
         )

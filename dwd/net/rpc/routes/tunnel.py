@@ -164,7 +164,7 @@ async def splice_pipes(one: Pipe, other: Pipe) -> None:
 
 
 def log_failure(task: str, error: BaseException) -> None:
-    """Reports a defect in a task of this package."""
+    """Logs an unexpected exception from a routing or tunnel task."""
     _log.error("routing around a link failed", task=task, exc_info=error)
 
 

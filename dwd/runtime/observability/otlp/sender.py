@@ -4,7 +4,7 @@ Invariant: at most QUEUE_BYTES_MAX of traces and one snapshot of the metrics are
 
 A collector may reject some data in a call that succeeds, so the exporters check its response.
 Source: opentelemetry-proto, `ExportTracePartialSuccess` and `ExportMetricsPartialSuccess`.
-Hazard: the OpenTelemetry SDK does not expose that response, so the exporters override one of its private methods. A
+Hazard: the OpenTelemetry SDK does not expose that response, so the exporters override a private SDK method. A
 test fails if a new SDK version removes that method.
 """
 
@@ -108,9 +108,7 @@ class Sender:
             pass
 
     def _send_next(self) -> bool:
-        """Waits for queued telemetry and exports one batch. Returns False once the sender is closed and the queue is
-        empty.
-        """
+        """Waits for queued telemetry and exports one batch. Returns False once the sender is closed and drained."""
         with self._changed:
             self._changed.wait_for(lambda: self._traces or self._metrics or self._closing)
             batch, size = [], 0

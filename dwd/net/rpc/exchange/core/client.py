@@ -122,7 +122,7 @@ class ClientCore(Generic[Q, T, W]):
 
     @property
     def queued(self) -> int:
-        """Requests that wait to be sent."""
+        """The number of requests that wait to be sent."""
         return self._outbox.entries
 
     @property

@@ -78,7 +78,7 @@ class ServerCore(Generic[R, A]):
         self._answers: deque[tuple[int, A, int]] = deque()
         self._held = 0
         self._sending: int | None = None
-        """The size of the message that the carrier has not yet accepted, or None if there is no such message."""
+        """The size of the message that the transport has not yet accepted, or None if there is no such message."""
 
     @property
     def state(self) -> State:
@@ -86,7 +86,7 @@ class ServerCore(Generic[R, A]):
 
     @property
     def held_bytes(self) -> int:
-        """The memory that the peer now occupies on this node."""
+        """The bytes held for the peer's requests and responses, including those reserved for responses."""
         return self._held
 
     @property
