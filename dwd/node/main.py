@@ -67,7 +67,7 @@ def run_daemon(
 
 
 def _exit_if_a_disk_hangs(code: int) -> None:
-    """Exits at once if a device's thread is stuck, because Python would wait for it without end."""
+    """Exits at once if a device's thread is stuck, because Python would wait for that thread forever."""
     for thread in threading.enumerate():
         if thread.name.startswith("dwd-device"):
             thread.join(DEVICE_THREAD_SECONDS)

@@ -251,7 +251,7 @@ class NodeRegions:
     def why_not_ready(self) -> str:
         """Returns why the node is not ready, or an empty string.
 
-        The node is ready only after a check with the reachable regions shows that this region's disks are not outdated.
+        The node is ready only after the reachable regions have confirmed that this region's disks were not rolled back.
         """
         if self._view.topology_or_none() is None or (federation := self._view.federation()) is None:
             return ""

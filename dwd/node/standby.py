@@ -30,7 +30,7 @@ def stand_by() -> None:
         sys.exit(Exit.FAILED)
 
 
-def _run_first_series(config: Path | None) -> int:
+def _run_release_1_0_daemon(config: Path | None) -> int:
     """Runs the daemon of release 1.0 in standby mode, as `dwd run --standby` does in later releases."""
     from dwd.runtime.importing import importing  # type: ignore[attr-defined]  # the name in 1.0
 
@@ -48,4 +48,4 @@ def _run_first_series(config: Path | None) -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(_run_first_series(Path(sys.argv[-1]) if "--config" in sys.argv else None))
+    sys.exit(_run_release_1_0_daemon(Path(sys.argv[-1]) if "--config" in sys.argv else None))

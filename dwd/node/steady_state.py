@@ -29,8 +29,8 @@ After that, another node may have become the leader, or the leader may not know 
 class SteadyState:
     """Detects the steady state.
 
-    It also watches the Raft groups that it has checked. After an election in one, it calls `changes.notify` to wake the
-    sleeping workers.
+    It also watches the Raft groups that it has checked. After an election in any of them, it calls `changes.notify` to
+    wake the sleeping workers.
     """
 
     def __init__(self, host: HostView, view: ControlView, directories: Sequence[DeviceDir]) -> None:

@@ -144,7 +144,7 @@ class BlockReports(Protocol):
     """What the block store of this node can tell operators."""
 
     async def devices(self, *, recount: bool = True) -> tuple[DeviceReport, ...]:
-        """Reports on each local device. Without `recount`, it writes nothing and returns the last counted usage."""
+        """Reports on each local device. If `recount` is false, writes nothing and returns the last counted usage."""
         ...
 
     def list_unused_directories(self) -> dict[str, str]:

@@ -32,7 +32,7 @@ class GatewayWorker:
 
 @frozen
 class ChildProcesses:
-    """The combined resource use and last failure of a daemon's gateway workers and device processes."""
+    """The combined resource use and last failure of a daemon's gateway workers, device and shard processes."""
 
     memory_bytes: int = 0
     largest_bytes: int = 0

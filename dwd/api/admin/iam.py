@@ -72,7 +72,7 @@ def build_references(kind: Entity, names: Iterable[str]) -> dict[str, str]:
 
 
 def build_link_edits(kind: Entity, names: Iterable[str], attribute: str, *, present: bool) -> list[IamEdit]:
-    """Returns the edits that set the reference `attribute` on each named entity, or clear it unless `present`."""
+    """Returns the edits that set a reference attribute on each named entity, or clear it if `present` is false."""
     return [build_edit(kind, name, {attribute: YES if present else ""}) for name in dict.fromkeys(names)]
 
 

@@ -73,7 +73,7 @@ async def admit_node(context: AdminContext, token_id: str, joining: JoiningNode)
     """
     joining.check()
     await context.meta.freshness.ensure()
-    _require_version(context, joining)
+    _require_compatible_release(context, joining)
     topology = context.meta.view.topology()
     authority = open_cluster_authority(context, topology)
     hosts = _list_host_names(joining.addresses)
@@ -97,7 +97,7 @@ async def admit_node(context: AdminContext, token_id: str, joining: JoiningNode)
     return JoinGrant(certificate=certificate, authority=trusted, sealed_keyring=sealed, topology=topology)
 
 
-def _require_version(context: AdminContext, node: JoiningNode) -> None:
+def _require_compatible_release(context: AdminContext, node: JoiningNode) -> None:
     """Raises VersionRefused unless the joining node's release is compatible with the cluster.
 
     The node must support the version of Raft commands that the cluster uses. Its release must also be close enough to

@@ -44,7 +44,7 @@ _log = structlog.get_logger("dwd.admin")
 class Planned:
     """A proposed layout and its effects.
 
-    `digest` is the hash of the encoded layout. `changes` is true if it differs from the current layout.
+    `digest` is the hash of the encoded layout. `changes` is true if the proposed layout differs from the current one.
     """
 
     before: Layout | None
@@ -96,7 +96,7 @@ async def plan_revert(context: AdminContext, epoch: LayoutEpoch, *, dry_run: boo
         )
     older = decode_layout(row.layout)
     present = set(layout_devices(list(context.topology.devices().values())))
-    _require_present(older.devices, {device.device for device in present})
+    _require_usable_devices(older.devices, {device.device for device in present})
     if AUTOMATIC_LAYOUT.effective_value(topology) and set(older.devices) != present:
         raise SafetyRefused(
             "layout.automatic_on",
@@ -252,7 +252,7 @@ def _list_movement_warnings(context: AdminContext) -> tuple[str, ...]:
     )
 
 
-def _require_present(devices: tuple[LayoutDevice, ...], present: set[int]) -> None:
+def _require_usable_devices(devices: tuple[LayoutDevice, ...], present: set[int]) -> None:
     gone = [device.device for device in devices if device.device not in present]
     if gone:
         raise SafetyRefused(

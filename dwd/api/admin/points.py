@@ -30,7 +30,7 @@ CLUSTER_REASONS: ExtensionPoint[Callable[[AdminContext], Iterable[Reason]]] = Ex
 SETTINGS_CHECKS: ExtensionPoint[Callable[[AdminContext, Proposal], None]] = ExtensionPoint()
 """Checks that raise to refuse a change of cluster settings."""
 NOT_ROLLED_BACK: ExtensionPoint[Callable[[str], bool]] = ExtensionPoint()
-"""Predicates that return whether a settings rollback must skip a key."""
+"""Predicates that return whether a settings rollback must skip the given setting."""
 REMOTE_CHECKS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()
 """Checks that raise if a feature still uses the remote S3 server with the given name."""
 KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = ExtensionPoint()

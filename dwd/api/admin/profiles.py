@@ -52,7 +52,7 @@ def get_failure_domains(context: AdminContext) -> Domains:
 
 
 def tier(context: AdminContext) -> Tier:
-    """Returns the cluster's customer tier."""
+    """Returns the cluster's customer tier, a setting that guides the automatic choice of redundancy profiles."""
     return TIER.effective_value(context.meta.view.topology())
 
 

@@ -39,7 +39,7 @@ class RegionSpec:
 async def resolve_own_endpoints(context: AdminContext, given: tuple[str, ...], *, untried: bool) -> tuple[str, ...]:
     """Validates and returns this region's endpoints. Raises InvalidArgument or SafetyRefused.
 
-    If the cluster is not in a federation yet, it also probes each endpoint unless `untried` is set.
+    If the cluster is not in a federation yet, each endpoint is also probed. `untried` skips the probes.
     """
     if not given and not context.regions.address():
         raise InvalidArgument(

@@ -95,7 +95,7 @@ class DaemonState(_Message):
     """
     suspects_generation: int = 0
     stopping: Admission | None = None
-    """Whether to keep answering clients or to refuse them while the daemon is stopping. It is None until then."""
+    """Whether to keep answering clients or to refuse them while the daemon stops, or None if it is not stopping."""
     is_overloaded: bool = False
     sampling_secret: bytes = Field(default=b"", repr=False)
 
@@ -166,7 +166,7 @@ class Forwarded:
 
 
 def encode_head(reply: Reply, record: AccessRecord, spans: bytes) -> bytes:
-    """Encodes a reply without its body, with the request's details for logs and traces."""
+    """Encodes a reply's status and headers, and the request's details for logs and traces."""
     facts = record.facts or RequestFacts()
     head = {"status": reply.status, "length": reply.length, "object_bytes": reply.object_bytes}
     fields = [record.caller, record.error, record.s3_error, facts.auth_type, facts.signature_version]

@@ -46,7 +46,10 @@ _UNSEEN = counter(
 
 @dataclass(slots=True)
 class _Record:
-    """One request, or an aggregate that has the `values` of its first request. Samples are in hex."""
+    """One request, or an aggregate that has the `values` of its first request.
+
+    `sample` is the first bytes of the request's data, in hex. `followed` has a sample for each tracked object key.
+    """
 
     values: tuple[object, ...]
     effect: Effect
@@ -69,7 +72,7 @@ class FinishedRequests:
         self._overwrites: Overwrites | None = None
         self._open_sums: dict[object, _Record] = {}
         self._effects: dict[str, Effect] = {}
-        """The effect, such as a read or write, that the open aggregates record for each tracked key."""
+        """The effect, such as a read or write, on each tracked object key in the aggregates that can still grow."""
 
     def __bool__(self) -> bool:
         return bool(self._waiting)

@@ -126,7 +126,7 @@ class RotateAuthorityKind:
         minutes = _parse_minutes(arguments)
         topology = await self._nodes.topology()
         signing = authority_name(_require_cluster(topology).authority_certificate)
-        if (row := _find_staged(topology)) is not None:
+        if (row := _find_staged_ca(topology)) is not None:
             raise Conflict(
                 "authority.rotating", f"a rotation to CA {row.name} is already in progress", hint="see `dwctl job list`"
             )
@@ -187,14 +187,14 @@ class RotateAuthorityKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Drops the new CA, unless it is already signing certificates."""
         topology = await self._nodes.topology()
-        row = _find_staged(topology)
+        row = _find_staged_ca(topology)
         if row is not None:
             await job.control(DropAuthority(name=row.name, nodes=tuple(node.node for node in topology.nodes)))
 
     async def _find_new_ca(self, old: str) -> str | None:
         """Returns the name of the CA that replaces `old`, or None if there is none. It need not be signing yet."""
         topology = await self._nodes.topology()
-        row = _find_staged(topology)
+        row = _find_staged_ca(topology)
         if row is not None:
             return row.name
         signing = authority_name(_require_cluster(topology).authority_certificate)
@@ -213,7 +213,7 @@ class RotateAuthorityKind:
 
     async def _wait_for_operators(self, job: RunningJob, old: str) -> None:
         minutes = int(json.loads(job.plan.details)["minutes"])
-        while (row := _find_staged(await self._nodes.topology())) is not None:
+        while (row := _find_staged_ca(await self._nodes.topology())) is not None:
             left = stamp_ms(row.since) / 1000 + minutes * 60 - self._clock.unix_ms() / 1000
             if left <= 0:
                 return
@@ -305,7 +305,7 @@ class DropAuthorityKind:
 
 
 async def _propose(job: RunningJob, command: SwitchAuthority | DropAuthority) -> None:
-    """Proposes the command. Raises Unavailable if the nodes have changed, so that the step is retried."""
+    """Proposes the command. Raises Unavailable if a node has joined meanwhile, so that the step is retried."""
     try:
         await job.control(command)
     except Conflict as error:
@@ -322,7 +322,7 @@ def _require_cluster(topology: Topology) -> ClusterRow:
     return topology.cluster
 
 
-def _find_staged(topology: Topology) -> AuthorityRow | None:
+def _find_staged_ca(topology: Topology) -> AuthorityRow | None:
     return next((row for row in topology.authority_rows if row.state is AuthorityState.NEW), None)
 
 

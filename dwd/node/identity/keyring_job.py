@@ -170,7 +170,7 @@ class RotateKind:
 
 
 async def _propose(job: RunningJob, command: RotateKeyring | RetireKeys) -> None:
-    """Proposes the command. Raises Unavailable if the nodes have changed, so that the step is retried."""
+    """Proposes the command. Raises Unavailable if the nodes or keys have changed, so that the step is retried."""
     try:
         await job.control(command)
     except Conflict as error:

@@ -75,7 +75,7 @@ async def issue_operator_certificate(
 
 
 def _list_own_addresses(settings: Settings) -> dict[str, str]:
-    """Returns this node's addresses from its settings. If they just changed, the cluster still lists the old ones."""
+    """Returns this node's addresses from its settings, which may be newer than those that the cluster lists."""
     addresses = {"grpc": settings.advertise, "s3": settings.listen.s3, "admin": settings.listen.admin}
     return {name: str(address) for name, address in addresses.items() if address.port}
 

@@ -74,7 +74,7 @@ class StoppedControl:
 def recover_identity(
     settings: Settings, *, clock: Clock, files: Files, clock_is_right: bool = False
 ) -> RecoveredIdentity:
-    """Issues a one-day certificate for this node, subject to the module's invariants.
+    """Issues a one-day certificate for this node, whose own certificate has expired.
 
     Raises NotFound (no node, no data here), Conflict (the daemon runs, the certificate is valid), SafetyRefused (the
     node was removed, the clock looks wrong), Corrupt, VersionRefused, StorageFailed.
@@ -90,7 +90,7 @@ def recover_identity(
     try:
         stopped = read_offline_control(paths, files, identity.cluster_id)
         _require_member(stopped.topology, identity, paths)
-        checked = _require_expired(identity, stopped, clock, clock_is_right=clock_is_right)
+        checked = _require_expired_certificate(identity, stopped, clock, clock_is_right=clock_is_right)
         authority = _load_authority(identity, stopped.topology, files, paths)
         return _issue_certificate(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
     finally:
@@ -135,7 +135,7 @@ def _require_member(topology: Topology, identity: Identity, paths: Paths) -> Non
         raise removed_self_error(identity.node_id, paths)
 
 
-def _require_expired(
+def _require_expired_certificate(
     identity: Identity, stopped: StoppedControl, clock: Clock, *, clock_is_right: bool
 ) -> tuple[str, ...]:
     """Checks that the certificate has really expired, and describes the times that were compared.

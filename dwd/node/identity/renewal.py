@@ -43,7 +43,7 @@ from dwd.runtime.worker import Progress
 LOOK_SECONDS_MAX = 60.0
 LOOKS_PER_LIFE = 12
 RECOVERED_SECONDS_MIN = 6 * 3_600.0
-"""A certificate from `dwd recover-identity` is renewed this long before expiry, even if the cluster is out of reach."""
+"""This long before a certificate from `dwd recover-identity` expires, its renewal stops waiting for the cluster."""
 
 RENEWALS = counter(
     "dwd.node.certificate.renewals",
@@ -100,7 +100,7 @@ class CertificateWorker:
                 return Progress.THROTTLED
             await self._sync_trusted_cas(topology)
             if self._is_due(topology.cluster.authority_certificate):
-                if self._should_delay():
+                if self._should_delay_renewal():
                     return Progress.THROTTLED
                 await self._renew(topology.cluster)
         except DwError as error:
@@ -108,7 +108,7 @@ class CertificateWorker:
             RENEWALS.add(1, outcome="failed")
             raise
         finally:
-            self._log_alarm()
+            self._log_expiry_alarm()
         self._own.failing = ""
         return Progress.IDLE
 
@@ -148,7 +148,7 @@ class CertificateWorker:
         life = standing.authorities[name]
         return standing.issuer != name or is_renewal_due(standing.life, life, self._lasting, self._clock.unix_ms())
 
-    def _should_delay(self) -> bool:
+    def _should_delay_renewal(self) -> bool:
         """Returns whether to delay the renewal, because a wrong clock would produce an unusable certificate.
 
         Unless expiry is near, renewal waits until the node has compared its clock with its peers' clocks. After an
@@ -201,7 +201,7 @@ class CertificateWorker:
         """
         return self._recovered_since(self._own.identity.credential)
 
-    def _log_alarm(self) -> None:
+    def _log_expiry_alarm(self) -> None:
         """Logs an error once for each alarm level that the approaching expiry reaches."""
         life = identities.get_node_validity_period(self._own.identity)
         now = self._clock.unix_ms()

@@ -107,7 +107,7 @@ class AnnounceWorker:
                 if before is not None and before.node == self._node and before.state not in FINAL_STATES:
                     gone = SetDeviceState(device=lost, state=DeviceState.LOST, reason="its disk was replaced")
                     await self._meta.control(gone, deadline=deadline)
-        await self._fail_unlisted(
+        await self._fail_unlisted_devices(
             topology, {known for device in local for known in (device.device, *device.given_up)}, deadline
         )
         return Progress.IDLE
@@ -130,7 +130,7 @@ class AnnounceWorker:
         if device.suspect and not device.failed:
             self._believe(device.device)
 
-    async def _fail_unlisted(self, topology: ControlState, known: set[DeviceId], deadline: float) -> None:
+    async def _fail_unlisted_devices(self, topology: ControlState, known: set[DeviceId], deadline: float) -> None:
         """Marks this node's registered devices as failed if the settings no longer list them."""
         for row in topology.devices:
             if (
@@ -142,7 +142,7 @@ class AnnounceWorker:
                 await self._meta.control(gone, deadline=deadline)
 
     async def _report_health(self, device: LocalDevice, row: DeviceRow, deadline: float) -> None:
-        """Reports the device's health to the control group. It does not decide whether the device is draining."""
+        """Reports changes in the device's health to the control group. A draining device counts as active here."""
         known = DeviceState.ACTIVE if row.state is DeviceState.DRAINING else row.state
         if device.suspect and not device.failed and known is device.state:
             # Out and in again: whoever leads the shards sees the change and recounts what the device holds.
@@ -155,7 +155,7 @@ class AnnounceWorker:
 
 
 def _get_placement(device: LocalDevice) -> tuple[int, str, str]:
-    """Returns the device's placement settings. Capacity is left out, so that growth alone moves no data."""
+    """Returns the device's placement settings. Capacity is left out, so a change in capacity alone moves no data."""
     return device.weight, device.zone, device.rack
 
 

@@ -61,7 +61,7 @@ class RemovalWorker:
         self._next = 0
 
     async def work(self) -> Progress:
-        """Checks whether this node was removed, and asks its peers if they have all gone silent."""
+        """Checks the local state for this node's removal. When no peer has been in contact, also asks the peers."""
         topology = self._topology()
         if topology is not None and any(row.node == self._node for row in topology.removed):
             await self._on_removed(self._node)

@@ -1,6 +1,7 @@
 """Writes the files of the metadata copy on one device. The copy is a backup of metadata that no other node has.
 
-If the device is served by a child process of its own, this code runs there. It has no encryption keys.
+If the device is served by a child process of its own, this code runs there. Records arrive already encrypted, so this
+code has no encryption keys.
 """
 
 from __future__ import annotations
@@ -98,7 +99,8 @@ class CopyDirectory:
     def _load(self) -> Manifest | None:
         """Returns the manifest, or None if it is absent, is corrupt or lists a missing file.
 
-        Removes the files that a valid manifest does not list, which a crash may have left behind.
+        Removes the segment files that the manifest does not list, which a crash may have left behind. Without a valid
+        manifest, removes the whole copy.
         """
         try:
             if (manifest := read_manifest(self._files, self._device)) is not None:
@@ -112,7 +114,7 @@ class CopyDirectory:
         return manifest
 
     def _append(self, segment: Segment, records: Sequence[Record]) -> int:
-        """Appends one batch durably. After a failure, nothing may be appended to this segment again."""
+        """Appends one batch durably, and returns the segment's size. Never append to the segment after a failure."""
         frames = [Frame(kind=RECORD_KIND, group=group, replica=0, pieces=(box,)) for group, box in records]
         self._ensure_directory()
         self._require_space(sum(len(frame.pieces[0]) for frame in frames))

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 class DiskCalls:
-    """The calls to one disk."""
+    """Runs blocking calls to one disk, with a timeout and a limit on how many may be unfinished."""
 
     def __init__(self) -> None:
         self._calls: list[Future[Any]] = []
@@ -40,7 +40,7 @@ class DiskCalls:
 
 
 def run_in_new_thread(work: Callable[[], T]) -> Future[T]:
-    """Starts `work` on a new thread. Raises Busy if the system has none left."""
+    """Starts `work` on a new thread. Raises Busy if the system cannot create one."""
     call = Future[T]()
     call.set_running_or_notify_cancel()
 

@@ -22,7 +22,7 @@ _log = structlog.get_logger("dwd.node")
 
 
 def discard_copies_if_fenced(context: NodeContext) -> None:
-    """Marks this node's metadata copies as unusable if its cluster was recovered without it.
+    """Marks this node's metadata copies as unusable if the cluster was recovered without this node.
 
     This call blocks. Call it only after the copy worker has stopped.
     """

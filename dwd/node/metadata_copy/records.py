@@ -29,7 +29,7 @@ def encrypt_record(key: NodeKeyPair, segment: Segment, group: GroupId, content: 
 
 
 def read_records(files: Files, device: Path, segment: Segment, key: NodeKeyPair) -> Iterator[Record]:
-    """Yields the verified records of a segment. Raises Corrupt, also if it cannot be read."""
+    """Yields the verified records of a segment. Raises Corrupt if the file is damaged or unreadable."""
     path, decompressor, sequence = device / DIRECTORY / str(segment.number), zstandard.ZstdDecompressor(), 0
     try:
         with closing(files.open(path, writable=False)) as file:

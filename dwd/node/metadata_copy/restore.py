@@ -50,8 +50,8 @@ ACTION = "node:RestoreMetadata"
 OUTDATED_SECONDS = 3600.0
 """How much older than the devices' last write a copy may be before restoring it requires --force.
 
-Such a restore is risky, because the node deletes fragments that its metadata does not list. A backup may also be newer
-than the copy.
+Such a restore is risky, because the node deletes fragments that its metadata does not list. A cluster backup (see
+`dwd init --from-backup`) may also be newer than the copy.
 """
 _KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
 

@@ -73,7 +73,7 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
     has_identity = identities.exists(paths.identity)
     if has_identity and list_stored_groups(files, paths.groups):
         return
-    for device, manifest in _find_usable(settings, files, CALL_SECONDS).items():
+    for device, manifest in _find_restorable_manifests(settings, files, CALL_SECONDS).items():
         if not has_identity or (manifest.groups and not _belongs_to_peer(manifest, paths)):
             lost = f"{paths.data} contains no metadata" if has_identity else f"{paths.identity} contains no identity"
             key = "" if has_identity else f" --key FILE` with your copy of `{identities.SEALING_FILE}"
@@ -102,7 +102,7 @@ def require_not_behind(
     paths = paths_of(settings)
     ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}
     tolerated_ms = max((stamp_ms(end.stamp) for end in ends.values()), default=0) + int(LOSS_SECONDS_MAX * 1000)
-    usable = _find_usable(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS)
+    usable = _find_restorable_manifests(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS)
     own = {device: manifest for device, manifest in usable.items() if manifest.node == node and manifest.groups}
     for device, manifest in own.items():
         ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
@@ -121,11 +121,11 @@ def build_outdated_error(paths: Paths, device: Path) -> SafetyRefused:
     )
 
 
-def _find_usable(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
+def _find_restorable_manifests(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
     """Returns the manifests that can be restored, newest first.
 
-    A manifest marked `superseded` is skipped, as are all older ones from the same node. Manifests on disks that came
-    from other nodes are unaffected.
+    A manifest marked `superseded` is skipped, as are all older ones from the same node, but not those from other nodes.
+    A manifest is also skipped if nodes have joined since it was written.
     """
     manifests, _ = find_manifests(settings, files, seconds)
     usable, superseded = {}, set[NodeId]()

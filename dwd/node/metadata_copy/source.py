@@ -129,7 +129,7 @@ class CopySource:
                     await asyncio.to_thread(connection.close)
 
     def measure(self, group: GroupId) -> int:
-        """Returns the bytes of a database and its WAL, without opening it. Blocks. Raises DwError, OSError."""
+        """Returns the total file size of the group's database and WAL, with blocking I/O. Raises DwError or OSError."""
         return sum(path.stat().st_size for path in self._find_database(group).parent.iterdir())
 
     def release_removed(self) -> None:

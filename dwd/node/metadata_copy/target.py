@@ -174,7 +174,7 @@ class CopyTarget:
         try:
             stored = (await self._send(Action.LOAD)).manifest
             if stored is not None:
-                await self._require_not_newer(stored)
+                await self._require_copy_not_ahead(stored)
         finally:  # a device becomes a candidate only when it is known whether it has a copy
             self.scope = scope
         self._writer = CopyWriter(self._context, self._source, self._send, stored)
@@ -184,8 +184,8 @@ class CopyTarget:
         if not self.is_active:
             self._update.reset()
 
-    async def _require_not_newer(self, stored: Manifest) -> None:
-        """Stops the node if a disk that was absent at the start shows that data_dir is outdated."""
+    async def _require_copy_not_ahead(self, stored: Manifest) -> None:
+        """Stops the node if the copy on a disk that was absent at startup has changes that data_dir lacks."""
         context = self._context
         check = partial(is_from_downtime, stored, context.files, context.paths)
         if stored.node == context.identity.node_id and await self._calls.run(check):

@@ -96,7 +96,7 @@ class MetadataCopy:
 
     @property
     def quiet_seconds(self) -> float:
-        """How long the worker may sleep. It is 0 while a copy is in use, because copies are checked every second."""
+        """How long the worker may sleep while nothing changes. It is 0 while a copy needs regular updates."""
         is_unneeded = all(target.scope is not None and not target.is_active for target in self._known.values())
         return UNTIL_CHANGE if is_unneeded and self.idle_seconds == UNNEEDED_TICK_SECONDS else 0.0
 
@@ -106,7 +106,7 @@ class MetadataCopy:
         return Progress.IDLE
 
     async def flush(self, seconds: float = LOSS_SECONDS_MAX) -> None:
-        """Waits up to `seconds` until every working copy has the applied entries. Call it before compacting the log."""
+        """Waits up to `seconds` until every healthy copy has the applied entries. Call it before compacting the log."""
         now = self._clock.monotonic()
         await self._wait(lambda: all(target.logged_at >= now for target in self._list_working_targets()), now, seconds)
 

@@ -82,7 +82,7 @@ class CopyWriter:
         self._unverified = set(self._groups)
         self._tail = self._make_segment()
         self._partial = 0
-        """The number of the snapshot that is being written."""
+        """The segment number of the snapshot that is being written, or 0 if there is none."""
         self._finished: dict[GroupId, tuple[Snapshot, int]] = {}
         """Snapshots that are not in use yet, each with the log segment that was newest when it began."""
         self._attempts: dict[GroupId, int] = {}
@@ -106,7 +106,7 @@ class CopyWriter:
                     await self._copy_entries(status, cut, records)
             await self._append(records)
             self._adopt_snapshots()
-            self._drop_unused(cut)
+            self._forget_unused_groups_and_segments(cut)
             is_complete = all(is_restorable(self._groups, group) for group in cut.groups)
             if is_complete:
                 await self._commit(cut)
@@ -193,7 +193,7 @@ class CopyWriter:
         return True
 
     async def _create_group_copy(self, status: GroupStatus, cut: Cut) -> GroupCopy:
-        """Creates the record for a group that the copy does not have yet.
+        """Creates the manifest entry for a group that the copy does not have yet.
 
         A new shard whose whole log is still available is recorded as derived from its parent shards. The copy then need
         not wait for a snapshot of the new shard.
@@ -240,7 +240,7 @@ class CopyWriter:
                     first_segment=max(first_segment, copy.first_segment) if has_entries else 0,
                 )
 
-    def _drop_unused(self, cut: Cut) -> None:
+    def _forget_unused_groups_and_segments(self, cut: Cut) -> None:
         needed = set(cut.groups)
         for group, copy in sorted(self._groups.items(), reverse=True):  # a child's ID is above those of its parents
             if group not in needed:

@@ -1,4 +1,4 @@
-"""The daemon's handle on one process that it has started."""
+"""Starts a child process of the daemon, drains it, and describes why it failed."""
 
 from __future__ import annotations
 

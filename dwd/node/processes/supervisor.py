@@ -33,8 +33,9 @@ START_SECONDS = 120
 SILENT_SECONDS = 3
 """How long a worker may leave a heartbeat unanswered before the daemon accepts new connections in its place."""
 SILENT_AT_STOP_SECONDS = 10
-"""How long a stopping daemon waits for a hung worker. It is short, so that the service manager does not kill the
-daemon.
+"""How long a stopping daemon waits for a hung worker.
+
+It is short, so that the service manager does not kill the daemon.
 """
 BACKOFF_SECONDS_MIN = 0.25
 BACKOFF_SECONDS_MAX = 60.0
@@ -81,7 +82,7 @@ class WorkerProcess:
         tasks: Tasks,
         kind: ProcessKind | None = None,
     ) -> None:
-        """`kind` defaults to a gateway worker."""
+        """Creates the supervisor. If `kind` is None, the process is logged and counted as a gateway worker."""
         self._kind = kind or ProcessKind(
             name="gateway worker", fields={"gateway_worker": number}, count_replacement=lambda: _REPLACED.add(1)
         )
@@ -91,14 +92,14 @@ class WorkerProcess:
         self._woken, self._stopping = asyncio.Event(), asyncio.Event()
         self.last_end = ""
         self.last_failure = (0.0, "")
-        """When and why a process last ended without being asked."""
+        """The monotonic time and the reason of the last process exit, not counting requested stops."""
         self.state = GatewayWorkerState.STARTING
         self.replaced = 0
         self._delays = deque([0.0] * 5, maxlen=5)
         self.lag_seconds: float = 0.0
         """The median response time of the last five heartbeats. A single pause does not raise a median."""
         self.on_crash: Callable[[int], None] = lambda _: None
-        """Called with the number of a worker that has served requests and then exits without being drained."""
+        """Called with the worker's number when a worker that had finished starting exits unexpectedly or hangs."""
 
     async def run(self) -> None:
         """Keeps the worker running until `stop` is called and the process has exited."""

@@ -1,1 +1,1 @@
-"""Opens the listeners, reports readiness, and drains requests at a stop. `listeners` starts them all."""
+"""Opens the listeners, reports readiness, and drains requests at shutdown. The entry point is `listeners`."""

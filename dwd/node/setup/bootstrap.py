@@ -41,7 +41,7 @@ async def create_initial_groups(host: Host, identity: Identity, bootstrap: Boots
 
 
 async def upgrade_group_versions(meta: MetaClient, bootstrap: Bootstrap, clock: Clock) -> None:
-    """Raises the new groups to the newest version, so that every feature works once the cluster is ready.
+    """Upgrades the new Raft groups to the newest version, so that every feature works once the cluster is ready.
 
     Call it before the workers start. If it is interrupted, the version worker continues at the next start, and `dwctl
     upgrade finalize` takes the last steps.
@@ -135,7 +135,7 @@ async def propose_cluster(
 async def _store_first_operator_setting(meta: MetaClient, setting: SetSetting, deadline: float) -> None:
     """Stores the setting that describes the first operator.
 
-    The control group reads the setting and creates the operator when it is upgraded to `VERSION`. If an interrupted run
+    The control group's upgrade to `VERSION` reads the setting and creates the operator. If an interrupted run
     has already made that upgrade, this function does nothing.
     """
     if meta.version(CONTROL_GROUP) < VERSION:

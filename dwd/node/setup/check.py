@@ -57,9 +57,8 @@ def _find_own_ports(settings: Settings, paths: Paths) -> Container[int]:
 def _check_data_dir(paths: Paths, files: Files, clock: Clock) -> Iterator[Fault]:
     """Yields a fault if `dwd run` would refuse the data directory.
 
-    It refuses data that has no owner marker, or that comes from another node, cluster or release.
-
-    Another check reports a broken identity.
+    `dwd run` refuses data that has no owner marker, or that comes from another node, another cluster or an incompatible
+    release. Another check reports a broken identity.
     """
     try:
         if not identity.exists(paths.identity) or not portable.is_dir(paths.data):

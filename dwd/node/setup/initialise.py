@@ -1,8 +1,8 @@
 """`dwd init`: creates a new cluster on its first node.
 
 It generates the cluster ID, the CA, the cluster's keys, the first operator and the first access key. It saves them in
-an encrypted file, and neither needs nor starts a daemon. The first `dwd run` commits them to the control group, a Raft
-group for cluster-wide state that it creates.
+an encrypted file, and neither needs nor starts a daemon. The first `dwd run` creates the control group (the Raft
+group for cluster-wide state) and commits them to it.
 """
 
 from __future__ import annotations
@@ -131,7 +131,7 @@ def initialise(
     credential = Credential(cluster_id=cluster, authority=authority.certificate, certificate=certificate, key=csr.key)
     _write_bootstrap_files(paths, sealing.public, bootstrap, restore)
     write_private(paths.keyring, sealed_ring)
-    _write_operator(operator_dir, settings, cluster_name, node, operator, key)
+    _write_operator_directory(operator_dir, settings, cluster_name, node, operator, key)
     identity = Identity(node_id=node, node_name=settings.node.name, credential=credential, sealing=sealing)
     identities.create(paths.identity, identity)
     return Initialised(cluster=cluster, node=node, operator_dir=operator_dir, access_key=key)
@@ -165,7 +165,7 @@ def _encode(bootstrap: Bootstrap) -> bytes:
     return json.dumps({"plain": plain, "bytes": blobs}).encode()
 
 
-def _write_operator(
+def _write_operator_directory(
     folder: Path, settings: Settings, name: str, node: NodeId, operator: Credential, key: AccessKey
 ) -> None:
     """Writes the operator's certificate, the first access key, and the cluster.json that dwctl reads."""

@@ -63,7 +63,7 @@ class Preparation:
                 await join(self.settings, await self._request_token(join_secret), clock=self.clock, rng=self.rng)
         cluster = identities.load(node.identity_dir, clock=self.clock, although_expired=True).cluster_id
         await self._claim_join_secret(join_secret, cluster)
-        await self._publish_key(_read_first_key(operator_dir / "s3.json"))
+        await self._publish_access_key(_read_first_key(operator_dir / "s3.json"))
         self.say(f"{node.name} is a node of cluster {cluster}, in zone {node.zone}")
 
     async def _request_token(self, join_secret: JoinSecret) -> str:
@@ -90,7 +90,7 @@ class Preparation:
         if self.settings.node.name in notices.tokens:
             await join_secret.remove_token(self.settings.node.name)
 
-    async def _publish_key(self, values: dict[str, str]) -> None:
+    async def _publish_access_key(self, values: dict[str, str]) -> None:
         """Stores the first access key in a Secret for applications, unless that Secret already has data."""
         name = f"{self.settings.kubernetes.stateful_set}-s3"
         if values and not (await self.api.get(Resource.SECRET, name)).get("data"):

@@ -92,7 +92,7 @@ def prepare_store(
 
 
 def read_env_key_id(folder: Path) -> str:
-    """Returns the ID of the key that the environment last specified, or an empty string."""
+    """Returns the ID of the access key that the environment last specified, or an empty string."""
     return (folder / GIVEN_KEY_ID).read_text() if portable.exists(folder / GIVEN_KEY_ID) else ""
 
 
@@ -151,7 +151,7 @@ def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
 
 
 def _write_env(folder: Path, settings: Settings) -> None:
-    """Rewrites the env file from the current settings, unless the owner has removed the first key's file."""
+    """Rewrites the env file from the current settings, unless the owner has removed operator/s3.json."""
     try:
         key = json.loads((folder / OPERATOR / "s3.json").read_text())
     except (OSError, ValueError):

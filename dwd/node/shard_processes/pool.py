@@ -128,9 +128,9 @@ class ShardProcesses:
         self._lock = threading.Lock()
 
     def assign_process(self, machine: int) -> MachineProcess | None:
-        """Assigns a state machine to the process that has the fewest. Returns None unless all processes are serving.
+        """Assigns a state machine to the process with the fewest state machines, and returns that process.
 
-        Implements `ChooseProcess`, and may be called on any thread.
+        Returns None unless all processes are serving. Implements `ChooseProcess`, and may be called on any thread.
         """
         with self._lock:
             if not self._choices or any(child.has_exited for child in self._choices):

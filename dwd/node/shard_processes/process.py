@@ -36,7 +36,7 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.workers import WorkerRunner
 
 KEY_CHARACTERS_MAX = 200_000
-"""The limit on the total length of the keys that one heartbeat reply lists in its write statistics."""
+"""The limit on the total length of the object keys that one heartbeat reply lists in its write statistics."""
 
 OpenServer = Callable[[], AbstractAsyncContextManager[MachineServer]]
 

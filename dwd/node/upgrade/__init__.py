@@ -1,1 +1,1 @@
-"""Applies upgrades to this node: installed releases (slots), trial runs on its data, and offline migrations."""
+"""Upgrades this node: activates installed releases (slots), tests them on its data, and runs offline migrations."""

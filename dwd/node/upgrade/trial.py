@@ -43,7 +43,7 @@ from dwd.runtime.files import Files
 from dwd.runtime.journal.segments import HEADER_BYTES
 
 ENTRIES_MAX = 10_000
-"""How many log entries are tested per group, starting at its database's position."""
+"""How many log entries are tested per Raft group, starting after the last one applied to the group's database."""
 VOLUMES_MAX = 8
 """How many of each device's newest volumes (the files that hold fragments) are tested."""
 FRAGMENTS_A_VOLUME = 16
@@ -61,7 +61,7 @@ class TrialResult:
 
 
 class Trial:
-    """One test of the node's data. Its methods block."""
+    """Tests whether this binary can open the node's data. All methods use blocking I/O."""
 
     def __init__(self, settings: Settings, files: Files, clock: Clock, rng: Rng) -> None:
         self._settings = settings

@@ -66,7 +66,7 @@ class RollbackCheck:
     """The error message, in which `{}` stands for the names that `find` returns."""
     hint: str = ""
     only_warns: bool = False
-    """Whether the rollback is still allowed, with the message shown as a warning in its plan."""
+    """Whether the rollback is still allowed, with the message shown as a warning in the rollback's plan."""
 
 
 @frozen
@@ -86,7 +86,7 @@ class Kind:
     replication: Replication = Replication.NONE
     rollback_checks: tuple[RollbackCheck, ...] = ()
     handler: str = ""
-    """The import path of the `Handler` subclass for this kind. Without one, it cannot appear in configuration files."""
+    """The import path of the `Handler` subclass for this kind. Configuration files support only kinds with one."""
     after: tuple[str, ...] = ()
     """The kinds that this kind depends on. Their entries are applied before this kind's, and deleted after them."""
 

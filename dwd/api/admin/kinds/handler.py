@@ -39,7 +39,7 @@ class Entry(BaseModel):
 
 
 class InvalidField(InvalidArgument):
-    """A field of an entry cannot be applied. `field_name` lets the caller find its line."""
+    """A field of an entry cannot be applied. `field_name` lets the caller find the field's line in the file."""
 
     def __init__(self, field_name: str, message: str, *, hint: str) -> None:
         super().__init__("config.invalid", message, hint=hint)
@@ -80,14 +80,14 @@ class Handler(ABC, Generic[E]):
     model: Any
     """The type of an entry, for pydantic's TypeAdapter. It is a subclass of `Entry`, or a string type for settings."""
     read_method: str
-    """The admin API method whose permission a caller needs to read the entries. It does not permit reading secrets."""
+    """The name of an admin API method. Whoever may call it may read the entries, but not necessarily their secrets."""
 
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view
         self.warnings: list[str] = []
         """Warnings to show with the export or the plan."""
         self.planned_settings: dict[str, str] = {}
-        """The edits of settings that this request has planned so far. Its handlers share them."""
+        """The changes to cluster settings that are planned so far. All handlers of a request share this mapping."""
         self.planned_system_buckets: set[str] = set()
         """The system buckets that the planned calls will create. All handlers of a request share this set."""
         self.planned: Mapping[str, Mapping[str, Any]] = {}
@@ -162,7 +162,7 @@ class Handler(ABC, Generic[E]):
 
 
 async def load_handlers(context: AdminContext) -> dict[str, Handler[Any]]:
-    """Returns new handlers by section, in the order in which they are applied. Raises Unavailable."""
+    """Returns a new handler for each section of a configuration file, in dependency order. Raises Unavailable."""
     await context.meta.refresh_view(deadline=context.deadline())
     handlers = {kind.name: (await lazy.load(kind.handler))(context) for kind in await load_kinds() if kind.handler}
     planned_settings: dict[str, str] = {}

@@ -1,4 +1,4 @@
-"""Remote S3 servers in a configuration file."""
+"""Handles the remotes (external S3 servers) in a configuration file."""
 
 from __future__ import annotations
 
@@ -87,6 +87,6 @@ class RemoteHandler(Handler[RemoteEntry]):
         return [Call("Remotes/SetRemote", fields)]
 
     async def plan_removal(self, name: str, _current: RemoteEntry) -> list[Call]:
-        """Returns the call that removes the remote, after checking that none of its tiers is in use."""
+        """Returns the call that removes the remote, after checking that no storage tier on it is in use."""
         _ = await require_unused_tiers(self.context, name)
         return [Call("Remotes/RemoveRemote", {"name": name})]

@@ -110,7 +110,7 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
     async def DeleteListedObject(
         self, request: pb.DeleteListedObjectRequest, context: Context
     ) -> pb.DeleteListedObjectReply:
-        """Deletes a version, or an object if it still has the ETag that the caller saw in a listing."""
+        """Deletes an object or one of its versions, unless its ETag has changed since the caller listed it."""
         objects, bucket, key, deadline = self._context.objects, request.bucket, request.key, self._context.deadline()
         KEY.check(key)
         is_versioned = (await objects.bucket(OPERATOR, bucket, deadline=deadline)).versioning is not Versioning.OFF

@@ -75,17 +75,17 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         return reply
 
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
-        """Returns whether new buckets get S3's classic access defaults."""
+        """Returns whether new buckets get S3's former defaults: writers own objects, and public access is unblocked."""
         return pb.NewBuckets(classic=CLASSIC_BUCKETS.effective_value(self._context.meta.view.topology()))
 
     async def SetNewBuckets(self, request: pb.NewBuckets, context: Context) -> pb.NewBuckets:
-        """Sets whether new buckets get S3's classic access defaults."""
+        """Sets whether new buckets get S3's former defaults: writers own objects, and public access is unblocked."""
         requested = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
         await change(self._context, [requested], by=str(peer_of(context)))
         return request
 
     async def _resolve_caller(self, name: str, key: str) -> tuple[Caller, str]:
-        """Returns the caller, and the reason if it would fail to authenticate. Raises NotFound."""
+        """Returns the caller, and why its authentication would fail (empty if it would succeed). Raises NotFound."""
         meta, policies = self._context.meta, PolicyReader(self._context.meta.view)
         await meta.refresh_view(deadline=self._context.deadline())
         row = meta.view.access_key(key).key

@@ -1,6 +1,9 @@
 """The Consensus service, with which operators inspect and manage Raft groups.
 
 This module transfers leadership and compacts logs. It delegates the rest to `raft_status`, `members` and `recovery`.
+
+A recovery restores Raft groups that have lost their quorum. A recovery order is a recovery plan that an operator has
+approved. Each recovery is identified by an increasing number, its epoch.
 """
 
 from __future__ import annotations

@@ -118,7 +118,7 @@ def event_message(row: EventRow) -> pb.Event:
 
 
 def node_subject(topology: Topology, wanted: str) -> str:
-    """Returns the tag under which events about a node are filed, given its name or ID. Removed nodes work too.
+    """Returns the subject (the search tag) of events about a current or removed node, given its name or ID.
 
     Raises NotFound or InvalidArgument.
     """
@@ -130,7 +130,7 @@ def node_subject(topology: Topology, wanted: str) -> str:
 
 
 def device_subject(topology: Topology, wanted: str) -> str:
-    """Returns the tag under which events about a device are filed. Raises NotFound or InvalidArgument.
+    """Returns the subject (the search tag) of events about a device. Raises NotFound or InvalidArgument.
 
     `wanted` may be an id prefix, except that a device of a removed node needs its full id.
     """

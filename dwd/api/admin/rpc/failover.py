@@ -72,7 +72,11 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         return self._describe_auto_failover(config)
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
-        """Lets a draining region accept writes again. With `force`, waives a fenced region's refused changes."""
+        """Lets a draining region accept writes again.
+
+        With `force`, a fenced region (one that a failover closed to writes) is allowed to reopen even though other
+        regions have rejected some of its changes.
+        """
         failover = self._context.regions.failover
         if (
             request.force

@@ -86,7 +86,7 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         return reply
 
     async def SetHealing(self, request: pb.SetHealingRequest, context: Context) -> pb.SetHealingReply:
-        """Sets the repair pace and the objective for how long a block may stay at risk."""
+        """Sets the repair pace and the target for how long a block may stay one failure away from being unreadable."""
         requested = []
         if request.HasField("pace"):
             requested.append(parse_edit(PACE, None if request.pace == AUTO else request.pace, code="heal.bad_pace"))
@@ -211,7 +211,7 @@ def sum_heal_status(
         _clear_totals(total)
     else:
         total.todo_bytes = sum(summary.bytes for summary in total.classes)
-        total.eta_seconds = _estimate_seconds(total)
+        total.eta_seconds = _estimate_remaining_seconds(total)
     _add_alarms(context, total)
     return total
 
@@ -257,7 +257,7 @@ def _clear_totals(total: pb.HealStatusReply) -> None:
     total.ClearField("exposed")
 
 
-def _estimate_seconds(total: pb.HealStatusReply) -> float:
+def _estimate_remaining_seconds(total: pb.HealStatusReply) -> float:
     if not total.todo_bytes:
         return 0.0
     return total.todo_bytes / total.rate_bytes if total.rate_bytes else -1.0

@@ -85,7 +85,7 @@ class AdminInvoker:
             return await behaviour(message)
 
     async def stream(self, call: AdminCall) -> AsyncGenerator[Any, None]:
-        """Yields the replies of a method that streams them."""
+        """Calls a server-streaming method, and yields its replies."""
         behaviour = await self._authorize_and_bind(call)
         async with aclosing(
             calls.run_server_stream(self.middleware, call.request, call.message(), behaviour)

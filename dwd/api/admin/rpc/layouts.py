@@ -184,14 +184,14 @@ def _describe_survival(survival: Survival, data_bytes: int) -> pb.LayoutSurvival
         profile=survival.profile.name,
         promised=survival.profile.parity,
         data_bytes=data_bytes,
-        before=_describe_losses(survival.before),
-        during=_describe_losses(survival.during),
-        at_worst=_describe_losses(survival.at_worst),
-        after=_describe_losses(survival.after),
+        before=_describe_tolerated_losses(survival.before),
+        during=_describe_tolerated_losses(survival.during),
+        at_worst=_describe_tolerated_losses(survival.at_worst),
+        after=_describe_tolerated_losses(survival.after),
     )
 
 
-def _describe_losses(losses: Losses | None) -> pb.LayoutLosses | None:
+def _describe_tolerated_losses(losses: Losses | None) -> pb.LayoutLosses | None:
     if losses is None:
         return None
     return pb.LayoutLosses(zones=losses.zones, racks=losses.racks, nodes=losses.nodes, devices=losses.devices)

@@ -121,7 +121,7 @@ def _plan_membership(
     base = present or pins.make_pin_from_members(status.group, status.configuration)
     requested = _apply_member_change(base, request, node)
     return requested, pins.check_membership_change(
-        status.configuration, requested, reachable=_find_reachable(context, status), force=request.force
+        status.configuration, requested, reachable=_find_reachable_nodes(context, status), force=request.force
     )
 
 
@@ -140,7 +140,7 @@ def _apply_member_change(base: Pin, request: pb.ChangeMembersRequest, node: Node
             raise InvalidArgument("raft.no_verb", "no membership operation was specified")
 
 
-def _find_reachable(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:
+def _find_reachable_nodes(context: AdminContext, status: GroupStatus) -> frozenset[NodeId]:
     """Returns the members that responded recently, and the live nodes that are not members."""
     members = {m.member.node: m for m in status.members}
     up = {row.node for row in context.meta.view.topology().nodes if row.liveness is Liveness.UP} - set(members)

@@ -58,7 +58,7 @@ class ProfilesServicer(Servicer, profiles_pb2_grpc.ProfilesServicer):
         )
 
     async def SetTier(self, request: pb.SetTierRequest, context: Context) -> pb.SetTierReply:
-        """Sets the cluster's service tier if one is given, and returns the current tier."""
+        """Sets the cluster's customer tier if one is given, and returns the current tier."""
         before = profiles.tier(self._context)
         if request.tier:
             await change(self._context, [parse_edit(TIER, request.tier)], by=str(peer_of(context)))

@@ -27,7 +27,7 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
         single_copy_blocks=protection.single_copy_blocks,
         underprotected_blocks=protection.underprotected_blocks,
         unconverted_buckets=sorted(protection.unconverted_buckets)[:BUCKETS_NAMED_MAX],
-        recounting=protection.is_recounting or (layout is not None and _is_outdated(context, layout)),
+        recounting=protection.is_recounting or (layout is not None and _is_layout_change_pending(context, layout)),
         layout_epoch=0 if layout is None else layout.epoch,
     )
     if protection.tolerances:
@@ -40,7 +40,7 @@ def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtectio
     """Combines the nodes' reports.
 
     The failure tolerances are omitted while any node is counting its blocks again, because the old counts may overstate
-    them.
+    the tolerances.
     """
     epochs = {report.layout_epoch for report in reports}
     buckets = {bucket for report in reports for bucket in report.unconverted_buckets}
@@ -108,7 +108,7 @@ def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId
     return {device: info.free_bytes // sharers[file_systems[device]] for device, info in infos.items()}
 
 
-def _is_outdated(context: AdminContext, layout: Layout) -> bool:
+def _is_layout_change_pending(context: AdminContext, layout: Layout) -> bool:
     """Returns whether the layout, which maps blocks to devices, is about to be replaced because the devices changed."""
     members = set(layout_devices(list(context.topology.devices().values())))
     return (

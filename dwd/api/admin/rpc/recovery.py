@@ -77,7 +77,7 @@ async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.Reco
     Raises SafetyRefused if every group has a quorum, or would have one if all running nodes were connected.
     """
     discovered = await _discover_nodes(context, places)
-    answers = await _inspect_all(context)
+    answers = await _inspect_all_nodes(context)
     plan = _build_plan(context, answers)
     _require_lost_quorum(context, plan)
     _require_lost_nodes_down(context, plan, answers, discovered)
@@ -92,7 +92,7 @@ async def apply_recovery(
     Raises SafetyRefused, Conflict or Unavailable.
     """
     discovered = await _discover_nodes(context, places)
-    answers = await _inspect_all(context)
+    answers = await _inspect_all_nodes(context)
     order = _find_saved_order(answers, wanted)
     if order is None:
         plan = _build_plan(context, answers)
@@ -185,7 +185,7 @@ def _require_lost_nodes_down(
 # -- collecting reports ----------------------------------------------------------------------------------------------
 
 
-async def _inspect_all(context: AdminContext) -> list[_Answer]:
+async def _inspect_all_nodes(context: AdminContext) -> list[_Answer]:
     answers: dict[NodeId, _Answer | None] = {}
     for _ in range(ROUNDS_MAX):
         new = [node for node in dict.fromkeys(context.known_nodes()) if node not in answers]

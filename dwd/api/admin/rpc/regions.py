@@ -60,7 +60,7 @@ class RegionsServicer(Servicer, regions_pb2_grpc.RegionsServicer):
         return info
 
     async def SecedeRegion(self, request: pb.SecedeRegionRequest, context: Context) -> pb.RegionInfo:
-        """Detaches this region after it was removed, so that it serves as a separate federation."""
+        """Makes this region a federation of its own after its removal, so that it can serve clients again."""
         return self._describe_region((await self._context.regions.paxos.secede(deadline=self._context.deadline())).own)
 
     async def BelieveRoster(self, request: pb.BelieveRosterRequest, context: Context) -> pb.ListRegionsReply:

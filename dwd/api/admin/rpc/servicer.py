@@ -227,7 +227,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return pb.DeleteAccessKeyReply()
 
     async def _read_last_key_uses(self) -> Mapping[str, int]:
-        """Returns when each key was last used. It also refreshes the local replica of policies and limits."""
+        """Returns when each access key was last used, in Unix ms. Also refreshes the local view of the IAM settings."""
         await self._context.meta.refresh_view(deadline=self._context.deadline())
         return await read_last_uses(self._context.meta, self._context.clock)
 

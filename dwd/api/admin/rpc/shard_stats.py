@@ -128,7 +128,7 @@ def _add_last_known_totals(
     best: dict[int, pb.ShardFigures] = {}
     for figures in reported:
         known = best.get(figures.group)
-        if known is None or _get_reliability_key(figures) < _get_reliability_key(known):
+        if known is None or _rank_by_reliability(figures) < _rank_by_reliability(known):
             best[figures.group] = figures
     if not shards or any(group not in best for group in shards):
         return
@@ -140,7 +140,7 @@ def _add_last_known_totals(
         last.age_seconds = max((figures.age_seconds for figures in old), default=0.0)
 
 
-def _get_reliability_key(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
+def _rank_by_reliability(figures: pb.ShardFigures) -> tuple[bool, bool, float]:
     """Returns a sort key that puts the most reliable report first."""
     return not figures.leads, not figures.HasField("age_seconds"), figures.age_seconds
 

@@ -30,7 +30,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class Forwarder:
-    """Implements `dwd.api.s3.main_server.MainServer`."""
+    """Sends requests and rate checks to the daemon. Implements `dwd.api.s3.main_server.MainServer`."""
 
     def __init__(self, line: IpcClient, tasks: Tasks, is_plain: Callable[[RequestHead, Operation], bool]) -> None:
         self._line, self._tasks, self._is_plain = line, tasks, is_plain
@@ -68,7 +68,7 @@ class Forwarder:
         return replace(reply, body=b"".join([piece async for span in answer for piece in span]))
 
     async def _stream_reply(self, passed: Forwarded, body: BodySource) -> AsyncGenerator[list[Buffer], None]:
-        """Yields the head of the reply, and then its bytes."""
+        """Forwards the request, and yields the reply's encoded status and headers, followed by its body."""
         number = next(self._numbers)
         feeding: asyncio.Task[None] | None = None
         try:

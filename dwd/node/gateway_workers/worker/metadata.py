@@ -40,7 +40,10 @@ A = TypeVar("A")
 
 
 class DaemonPeer:
-    """Implements `dwd.meta.peers.Peers`. It ignores the target node, because the daemon routes each call."""
+    """Sends a worker's metadata commands and queries to the daemon.
+
+    It implements `dwd.meta.peers.Peers`, but ignores the target node, because the daemon routes each call.
+    """
 
     def __init__(
         self, line: IpcClient, board: CounterReader, databases: GuestDatabases, tasks: Tasks | None = None
@@ -61,7 +64,7 @@ class DaemonPeer:
     async def call(self, verb: Verb, group: GroupId, payload: bytes = b"", *, deadline: float | None = None) -> bytes:
         """Calls the daemon, and then updates this process's view of the control Raft group's state.
 
-        The update is needed because the reply may refer to keys or block placement tables that were just added.
+        The update is needed because the reply may refer to newly added encryption keys or block placement tables.
         """
         answer = await self._line.call(verb, group, payload, deadline=deadline)
         self.catch_up()
@@ -89,7 +92,7 @@ class DaemonPeer:
 
 
 class ConsensusProxy:
-    """Implements `dwd.meta.local.Consensus` for a process that is not a Raft member."""
+    """Gets read indexes from the daemon, since a worker is not a Raft member. Implements `dwd.meta.local.Consensus`."""
 
     def __init__(self, node: NodeId, daemon: DaemonPeer, databases: GuestDatabases, tasks: Tasks) -> None:
         self._node, self._daemon, self._databases, self._tasks = node, daemon, databases, tasks

@@ -95,11 +95,11 @@ class Triage:
         raise Unavailable("restore.not_here_yet", "a restore has just started", hint="retry the request")
 
     async def cover(self, *_: object, **__: object) -> bool:
-        """Returns whether a restore is running or unfinished."""
+        """Returns whether a restore is running, or has stopped without finishing."""
         return self.are_running() or self._view.has_records(ATTEMPT_KIND)
 
     async def unplaced(self, *_: object, **__: object) -> None:
-        """Raises Unavailable while a restore is running or unfinished."""
+        """Raises Unavailable if a restore is running, or has stopped without finishing."""
         if await self.cover():
             await self.find()
 

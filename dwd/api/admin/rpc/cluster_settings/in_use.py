@@ -52,13 +52,13 @@ async def report_local_values(context: AdminContext, request: pb.SettingsInUseRe
 async def check_on_nodes(
     context: AdminContext, keys: Sequence[str], stored: Stored, version: int, *, catch_up: bool = False
 ) -> list[pb.SettingOnNode]:
-    """Compares the values that each node uses with `stored`. A node-scoped key is checked only on that node."""
+    """Compares the values that each node uses with `stored`. A setting for one node is checked only on that node."""
 
     async def check_node(row: NodeRow, node_keys: Sequence[str]) -> pb.SettingOnNode:
         expected = _resolve_values(node_keys, stored, row.node)
         status = pb.SettingOnNode(node=row.name, should_use=", ".join(expected.values()))
         try:
-            reported = await _fetch_in_use(
+            reported = await _fetch_values_in_use(
                 context, row.node, pb.SettingsInUseRequest(keys=node_keys, catch_up=catch_up)
             )
         except VersionRefused:
@@ -93,7 +93,9 @@ async def check_all_on_nodes(context: AdminContext) -> list[pb.SettingOnNode]:
     return await check_on_nodes(context, keys, stored, history.version)
 
 
-async def _fetch_in_use(context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest) -> pb.SettingsInUse:
+async def _fetch_values_in_use(
+    context: AdminContext, node: NodeId, request: pb.SettingsInUseRequest
+) -> pb.SettingsInUse:
     if node == context.node:
         return await report_local_values(context, request)
     stub = settings_pb2_grpc.ClusterSettingsStub(context.channels.to(node))

@@ -47,7 +47,7 @@ _URL = re.compile(r"(://)(?:\S*@)?([^\s/?#]*)\S*")
 
 
 def encode_audited_fields(message: Message) -> str:
-    """Returns the fields that are set, as JSON."""
+    """Returns the fields that are set as JSON, redacting the values that must not be logged."""
     return json.dumps(_redact_message(message), ensure_ascii=False, separators=(",", ":"))
 
 

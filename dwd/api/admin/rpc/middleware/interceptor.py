@@ -44,7 +44,7 @@ def record_caller(request: Request, peer: Peer, role: Role | None) -> None:
 
 
 class GrpcInterceptor:
-    """Implements `dwd.net.rpc.admission.CallInterceptor`."""
+    """Passes accepted and rejected calls to the middleware. Implements `dwd.net.rpc.admission.CallInterceptor`."""
 
     def __init__(self, middleware: Middleware, role_of: Callable[[Peer], Role]) -> None:
         self._middleware = middleware
