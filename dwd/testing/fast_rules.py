@@ -1,4 +1,4 @@
-"""Shortens the times of the alert rules, so that a test sees an alert fire and resolve within a minute."""
+"""Shortens the alert rules' windows and delays, so that a test sees an alert fire and resolve within a minute."""
 
 from __future__ import annotations
 

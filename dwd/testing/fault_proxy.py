@@ -55,7 +55,7 @@ class FaultProxy:
         return f"{host}:{port}"
 
     def detour(self, node_id: NodeId, port: int) -> tuple[str, int]:
-        """Returns a local listener that forwards to a port of the node; 0 is its gRPC port. Raises NotFound."""
+        """Returns a local host and port that forward to the node's `port` (0 means its gRPC port). Raises NotFound."""
         _ = self._directory.address(node_id)
         address = self._places.get((node_id, port))
         if address is None:

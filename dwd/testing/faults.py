@@ -113,7 +113,7 @@ class SkewedClock:
 class Faults:
     """Injects faults into the daemon of `node`, as a rules file specifies.
 
-    The file is reloaded on every change while a `ways` or `following` block is open.
+    The file is reloaded on every change while the context manager `ways()` or `following()` is active.
     """
 
     def __init__(self, path: Path, settings: Settings, node: NodeId, clock: Clock) -> None:
@@ -146,7 +146,7 @@ class Faults:
         )
 
     def on(self, disk: Disk) -> Disk:
-        """Wraps the disk so that its files and databases can simulate being full."""
+        """Wraps the disk so that the rules can simulate a full disk and slow file syncs."""
         self._files = FaultyFiles(disk.files)
         self._vfs = FullVfs(lambda: self._node in self._rules.full, base=disk.vfs)
         self._apply_rules()
@@ -154,7 +154,7 @@ class Faults:
 
     @asynccontextmanager
     async def ways(self, own: NodeId, directory: Directory) -> AsyncIterator[Directory]:
-        """Routes every connection through a fault proxy, and watches the rules file meanwhile."""
+        """Yields a directory whose node addresses go through a fault proxy, and watches the rules file meanwhile."""
         _log.warning("faults are injected here: this is a test", rules=str(self._path))
         relay = self._relay = self.relay(own, directory)
         async with self.following():

@@ -98,7 +98,7 @@ class FaultyFiles:
             raise build_shortage_error(errno.EMFILE, f"opening {path}")
 
     def check(self) -> None:
-        """Raises StorageFailed if the simulated machine has stopped."""
+        """Raises StorageFailed if the simulated machine has crashed."""
         if self.dead:
             raise build_eio_error("the machine stopped")
 

@@ -212,7 +212,7 @@ class _MemoryFile:
             return len(self._inode.seen)
 
     def drop_cache(self, offset: int, length: int) -> None:
-        """Makes the writes that a failed sync lost disappear from reads. The range is ignored."""
+        """Evicts the writes lost by a failed sync, so that reads no longer return them. The range is ignored."""
         del offset, length
         with self._files.lock:
             inode = self._inode
@@ -243,7 +243,7 @@ class _MemoryFile:
 
 
 def read_whole_range(file: File, offset: int, length: int) -> bytes | None:
-    """Implements `File.read_cached` for a fully cached file: returns the whole range or None."""
+    """Reads a range for a fake `File.read_cached`, and returns None if the read fails or is short."""
     try:
         content = file.read_at(offset, length)
     except DwError:

@@ -39,7 +39,7 @@ def recording_disk(settings: Settings, directory: Path, *, ignoring: Sequence[Pa
 
 
 def faulty_ports(settings: Settings, rules: Path, disk: Disk) -> Ports:
-    """Returns ports that inject the faults in the file `rules`.
+    """Returns I/O interfaces that inject the faults in the file `rules`.
 
     Raises InvalidArgument if the node listens beyond loopback, and NotFound if it has no identity yet.
     """

@@ -77,7 +77,7 @@ class SocketBody:
         return data
 
     async def _read_piece(self) -> bytes:
-        """Reads the next piece. A large one is returned as is, and a small one is joined with all buffered data."""
+        """Reads the next chunk of the body, and appends all other buffered data if the chunk is small."""
         data, _ = await self._payload.readchunk()
         if not data:
             return await self._payload.readany()

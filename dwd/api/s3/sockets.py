@@ -10,7 +10,7 @@ from dwd.net.http.sockets import open_listening_sockets
 
 
 async def open_s3_sockets(options: GatewayOptions, *, copies: int = 1) -> list[socket.socket]:
-    """Opens the listening sockets. Raises Unavailable gateway.cannot_listen."""
+    """Opens `copies` listening sockets for each address of the host. Raises Unavailable gateway.cannot_listen."""
     try:
         return await open_listening_sockets(options.host, options.port, options.backlog, copies=copies)
     except OSError as error:

@@ -50,7 +50,7 @@ class EvaluatorPort(Protocol):
 
 @dataclass(slots=True)
 class _LastResult:
-    """A rule's period and queries, and its last result with the inputs that produced it."""
+    """A rule's evaluation interval and queries, and its last result with the inputs that produced it."""
 
     rule: Rule
     period_seconds: int
@@ -91,7 +91,7 @@ class Evaluator:
         """
         last, judged = self._last.get(rule.name), self._evaluated_at.get(rule.name)
         if last is None or last.rule is not rule:
-            last = self._last[rule.name] = _LastResult(rule, _choose_period(rule), rule.condition.needs())
+            last = self._last[rule.name] = _LastResult(rule, _choose_evaluation_period(rule), rule.condition.needs())
         return judged is None or now // last.period_seconds != judged // last.period_seconds
 
     async def _evaluate_if_changed(
@@ -132,7 +132,7 @@ class Evaluator:
         return _add_node_states(readings, new_leader=now - self._since < SETTLE_SECONDS), failures
 
 
-def _choose_period(rule: Rule) -> int:
+def _choose_evaluation_period(rule: Rule) -> int:
     least = rule.condition.every_seconds
     return least * max(1, min(rule.for_seconds, rule.clear_seconds) // (JUDGEMENTS_IN_WAIT * least))
 

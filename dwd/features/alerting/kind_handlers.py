@@ -88,7 +88,7 @@ class ChannelHandler(Handler[ChannelEntry]):
     async def read(self) -> dict[str, ChannelEntry]:
         store = ChannelStore(meta=self.context.meta, clock=self.context.clock, ring=self.context.keyring())
         self._names = {channel.name for channel in store.list_local()}
-        return {channel.name: _describe_channel(*store.decrypt_cached(channel.name)) for channel in store.list_local()}
+        return {channel.name: _channel_to_entry(*store.decrypt_cached(channel.name)) for channel in store.list_local()}
 
     def normalize(self, name: str, wanted: ChannelEntry, current: ChannelEntry | None) -> ChannelEntry:
         is_same = current and (current.kind, current.email.user) == (wanted.kind, wanted.email.user)
@@ -113,7 +113,7 @@ class ChannelHandler(Handler[ChannelEntry]):
         )
         secrets = Secrets(url=reveal_secret(entry.secret_url), key=reveal_secret(entry.secret))
         try:
-            entry = _describe_channel(validate_channel(channel, secrets), secrets)
+            entry = _channel_to_entry(validate_channel(channel, secrets), secrets)
         except InvalidArgument as error:
             fields = "check secret, secret_url, endpoint, networks and email"
             raise InvalidField("", error.message, hint=fields if "--" in error.hint else error.hint) from None
@@ -144,10 +144,10 @@ class EscalationHandler(Handler[EscalationEntry]):
 
     async def read(self) -> dict[str, EscalationEntry]:
         self._draft = await _open_draft(self.context)
-        return {name: _describe_policy(policy) for name, policy in self._draft.policies.items()}
+        return {name: _policy_to_entry(policy) for name, policy in self._draft.policies.items()}
 
     def normalize(self, name: str, wanted: EscalationEntry, _current: EscalationEntry | None) -> EscalationEntry:
-        return _describe_policy(self._parse(name, wanted))
+        return _policy_to_entry(self._parse(name, wanted))
 
     def list_references(self, _name: str, entry: EscalationEntry) -> Iterable[Reference]:
         channels = {channel for step in entry.steps for channel in step.channels} - {policies.ALL}
@@ -218,7 +218,7 @@ async def _open_draft(context: AdminContext) -> Draft:
     return Draft(await alert_service(cast("FeatureContext", context)).store.read(nearby=True), context.clock.unix_ms())
 
 
-def _describe_channel(channel: Channel, secrets: Secrets) -> ChannelEntry:
+def _channel_to_entry(channel: Channel, secrets: Secrets) -> ChannelEntry:
     severities = tuple(severity.name.lower() for severity in channel.severities) or ("none",)
     return ChannelEntry(
         kind=channel.kind.value,
@@ -235,7 +235,7 @@ def _describe_channel(channel: Channel, secrets: Secrets) -> ChannelEntry:
     )
 
 
-def _describe_policy(policy: Policy) -> EscalationEntry:
+def _policy_to_entry(policy: Policy) -> EscalationEntry:
     return EscalationEntry(
         steps=tuple(StepEntry(after_seconds=step.after_seconds, channels=step.channels) for step in policy.steps),
         matchers=tuple(map(str, policy.matchers)),

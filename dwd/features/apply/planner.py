@@ -44,7 +44,7 @@ class Plan:
     problems: list[Problem] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     mass_removals: list[str] = field(default_factory=list)
-    """Describes each section that would lose more than half of its entries."""
+    """A text such as "3 of 4 buckets" for each section in which pruning would remove more than half of the entries."""
     unchanged: int = 0
 
 
@@ -211,7 +211,7 @@ class Planner:
 
 
 async def iter_yielding(items: Iterable[T]) -> AsyncIterator[T]:
-    """Yields the items, and lets other requests run in between."""
+    """Yields the items, and lets the event loop run other tasks after every ENTRIES_PER_TURN items."""
     for count, item in enumerate(items, start=1):
         yield item
         if not count % ENTRIES_PER_TURN:

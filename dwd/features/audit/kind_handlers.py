@@ -36,7 +36,7 @@ class SinkHandler(Handler[SinkEntry]):
 
     async def read(self) -> dict[str, SinkEntry]:
         store = SinkStore(self.context.meta, self.context.clock, self.context.keyring())
-        entries = {record.name: _describe_sink(record.value, store.secret(record)) for record in store.list_cached()}
+        entries = {record.name: _sink_to_entry(record.value, store.secret(record)) for record in store.list_cached()}
         self._names = set(entries)
         return entries
 
@@ -54,7 +54,7 @@ class SinkHandler(Handler[SinkEntry]):
         if current and secret and not wanted.secret and (sink.kind, sink.endpoint) != (current.kind, current.endpoint):
             raise InvalidField("endpoint", "a stored secret is not sent to another server", hint="add `secret`")
         is_given, version = wanted.message_bytes_max is not None, self.context.meta.version(CONTROL_GROUP)
-        return _describe_sink(with_message_size(sink, None, is_given=is_given, active_version=version), secret)
+        return _sink_to_entry(with_message_size(sink, None, is_given=is_given, active_version=version), secret)
 
     async def plan_put(self, name: str, wanted: SinkEntry, current: SinkEntry | None) -> list[Call]:
         reserve_name(self._names, name, SINKS_MAX, "sinks")
@@ -71,7 +71,7 @@ class SinkHandler(Handler[SinkEntry]):
         return [Call("Siem/RemoveSink", {"name": name})]
 
 
-def _describe_sink(sink: Sink, secret: str) -> SinkEntry:
+def _sink_to_entry(sink: Sink, secret: str) -> SinkEntry:
     return SinkEntry(
         kind=sink.kind,
         endpoint=sink.endpoint,

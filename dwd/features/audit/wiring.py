@@ -54,7 +54,7 @@ def install_audit_hook(
 ) -> Iterator[RequestAuditor]:
     """Reports requests to the audit log while the context is open.
 
-    Yields the `RequestAuditor`, a worker that periodically closes the current period of request counts.
+    Yields the `RequestAuditor`, a worker that periodically records the counts of refused requests.
     """
     shortages = DiskShortages(view)
     auditor, levels = RequestAuditor(audit, clock, refused, lambda: bool(shortages.by_node())), Levels()

@@ -47,7 +47,7 @@ class RoutingRule:
         return key.startswith(self.prefix) and int(self.condition.get("HttpErrorCodeReturnedEquals", 0)) == status
 
     def redirect_path(self, key: str) -> str:
-        """Returns the part of the redirect URL after the host and its slash.
+        """Returns the part of the redirect URL that follows `scheme://host/`.
 
         The rule's replacement text keeps its URL syntax, such as "?" and "#". The requested key is percent-encoded.
         """
@@ -71,7 +71,7 @@ class Website:
 def read_website(data: bytes) -> Work[Website]:
     """Parses a WebsiteConfiguration. Raises InvalidArgument s3.malformed_xml, s3.invalid_argument."""
     tree = yield from parse_document(data, "WebsiteConfiguration")
-    _require_known(tree, ("ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"))
+    _require_known_children(tree, ("ErrorDocument", "IndexDocument", "RedirectAllRequestsTo", "RoutingRules"))
     rules = [rule for group in children(tree, "RoutingRules") for rule in children(group, "RoutingRule")]
     if len(rules) > RULES_MAX:
         raise _argument_error(
@@ -116,7 +116,7 @@ def _escape_url(text: str) -> str:
 
 
 def _parse_rule(tree: Element) -> RoutingRule:
-    _require_known(tree, ("Condition", "Redirect"))
+    _require_known_children(tree, ("Condition", "Redirect"))
     condition = _read_fields(tree, "Condition", ("HttpErrorCodeReturnedEquals", "KeyPrefixEquals"))
     redirect = _read_fields(tree, "Redirect", _REDIRECT)
     if not redirect or redirect.keys() >= {"ReplaceKeyPrefixWith", "ReplaceKeyWith"}:
@@ -129,7 +129,7 @@ def _parse_rule(tree: Element) -> RoutingRule:
 def _read_fields(tree: Element, name: str, known: Collection[str]) -> Fields:
     fields: Fields = {}
     for group in children(tree, name):
-        _require_known(group, known)
+        _require_known_children(group, known)
         fields |= {tag: text for tag in known if (text := find_child_text(group, tag)) is not None}
     for field, text in fields.items():
         if field in _FORMS and not _FORMS[field].fullmatch(text):
@@ -139,7 +139,7 @@ def _read_fields(tree: Element, name: str, known: Collection[str]) -> Fields:
     return fields
 
 
-def _require_known(tree: Element, known: Collection[str]) -> None:
+def _require_known_children(tree: Element, known: Collection[str]) -> None:
     for child in tree.children:
         if child.name not in known:
             raise malformed_xml_error(f"{tree.name} has no element {child.name[:64]}")

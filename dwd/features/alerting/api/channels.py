@@ -201,7 +201,7 @@ async def try_channel(
 async def _send_test_alert(
     channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool, clock: Clock
 ) -> Outcome:
-    """Sends the trigger and then its resolution, each once. Returns the first failure, if there is one."""
+    """Sends the trigger and, unless `leave_open`, its resolution, without retries. Stops at the first failure."""
     outcome = await deliver(channel, secrets, trigger, clock=clock)
     if leave_open or not isinstance(outcome, Delivered):
         return outcome

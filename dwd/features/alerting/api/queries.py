@@ -51,7 +51,7 @@ async def list_alerts(service: AlertService, request: pb.ListAlertsRequest) -> p
 
 
 async def list_worst_alerts(service: AlertService, most: int) -> list[pb.AlertInfo]:
-    """Returns the alerts that have fired, according to the local replica."""
+    """Returns up to `most` alerts from the local replica: firing before acknowledged, then the most severe first."""
     snapshot = await service.snapshot(nearby=True)
     return await run_in_steps(
         alert_infos(snapshot, [alert for alert in snapshot.alerts if alert.state is not State.PENDING][:most])

@@ -1,6 +1,6 @@
 """Sends e-mail by SMTP. The daemon imports this module when it sends its first e-mail.
 
-Invariant: TLS is never optional. A server that does not offer it gets nothing, unless the channel says smtp+plain.
+Invariant: mail is sent only over TLS, with no fallback, unless the channel's endpoint has the scheme smtp+plain.
 Source: RFC 5321, 4.1.1.1 (EHLO) and 4.2.1 (reply codes); RFC 3207 (STARTTLS); RFC 8314 (implicit TLS).
 """
 
@@ -67,7 +67,7 @@ def _choose_ehlo_name(connection: socket.socket) -> str:
 
 
 def _classify_refusals(refusals: list[tuple[str, int, str]], secrets: Secrets) -> Outcome:
-    """Returns a failure if any recipient was refused, even though the others received the message."""
+    """Returns a failure if any recipient was refused, even if the others received the message."""
     if not refusals:
         return Delivered()
     recipient, code, reply_text = min(refusals, key=lambda refusal: refusal[1])

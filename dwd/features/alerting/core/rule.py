@@ -42,7 +42,7 @@ class Rule:
     """One alert rule. `summary` and `command` are templates with label names in braces: "dwctl why {node}".
 
     An alert fires once its condition has held for `for_seconds`. It is resolved once the condition has not held for
-    `clear_seconds`. Alerts that agree in the labels `group_by` are sent as one message.
+    `clear_seconds`. Alerts with the same values for the `group_by` labels are sent as one message.
     """
 
     name: str
@@ -81,5 +81,5 @@ class Rule:
 
 
 def fill_template(template: str, value_of: Callable[[str], str]) -> str:
-    """Replaces each name in braces."""
+    """Replaces each `{name}` in the template with `value_of(name)`."""
     return "".join(text + (value_of(name) if name else "") for text, name, _, _ in Formatter().parse(template))

@@ -64,7 +64,7 @@ class Evaluation:
         self._failing_since: float | None = None
         self._write_error = ""
         self.unjudged: dict[str, str] = {}
-        """Why each rule could not be evaluated in its last attempt."""
+        """Maps each rule's name to why its last evaluation lacked data, or to an empty string if none was missing."""
 
     @property
     def idle_seconds(self) -> float:

@@ -67,7 +67,7 @@ class ControlQuorum:
     async def is_speaker(self) -> bool:
         """Returns whether this node must notify every channel.
 
-        It must if no probed node that comes earlier in the fixed node order responds.
+        Probes nodes that precede this one in the fixed node order, and returns True if none responds.
         """
         voters = self._list_voters()
         order = sorted({self._node, *(row.node for row in self._meta.view.topology().nodes)})
@@ -99,7 +99,7 @@ class ControlQuorum:
 
 
 class OutageFile:
-    """Implements `OutageStore`. The file exists from the start of an outage until its "resolved" message is queued."""
+    """Stores an outage in a file, from the start of the outage until its "resolved" message is queued."""
 
     def __init__(self, files: Files, path: Path) -> None:
         self._files, self._path = files, path

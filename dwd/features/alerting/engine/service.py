@@ -34,7 +34,10 @@ class AlertSnapshot:
     unix_ms: int
     stale: bool
     alerts: tuple[Alert, ...]
-    """The open alerts, most severe first. They include a quorum loss, which is not in the stored state."""
+    """The open alerts: firing, then acknowledged, then pending, and the most severe first within each state.
+
+    During a quorum loss, the alert about it comes first. That alert is not in the stored state.
+    """
     muting: Muter
 
     def incident_of(self, alert: Alert) -> Incident | None:

@@ -87,7 +87,7 @@ SILENCES = f"{OPEN}silences/"
 class EngineStore:
     """Reads and changes the engine's state, and raises whatever proposals and queries raise.
 
-    `unix_ms` returns the time that the cluster trusts.
+    `unix_ms` returns the wall clock time, corrected for a local clock that has jumped or is skewed.
     """
 
     def __init__(self, control: Control, clock: Clock, unix_ms: Callable[[], int]) -> None:
@@ -218,7 +218,10 @@ def _diff_records(before: EngineState, draft: Draft) -> Iterator[SetRecord]:
 
 
 def _make_record_path(table: str, key: object) -> str:
-    """Returns a record's path. Numbers keep their order. Other keys are hashed, because they may be any text."""
+    """Returns the path of the record that stores `key` of `table`.
+
+    Integer keys are zero-padded, so that their paths sort numerically. Other keys may be any text, so they are hashed.
+    """
     name = zero_padded_name(key) if isinstance(key, int) else hashlib.sha256(json.dumps(key).encode()).hexdigest()[:32]
     return f"{OPEN}{table}/{name}"
 

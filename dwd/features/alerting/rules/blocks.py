@@ -15,7 +15,7 @@ _UNCOUNTED = Threshold(build_gauge_signal("dwd.blocks.uncounted"))
 def _make_count_condition(signal: Signal, says: str) -> Incomplete:
     """Returns a condition that holds while a block count is above zero.
 
-    Its alert cannot clear until every shard's leader has counted its blocks.
+    Its alert cannot clear until the leaders of all shards have reported their block counts.
     """
     return Incomplete(Threshold(signal, says=says), _UNCOUNTED, "block counts are missing for some shards")
 

@@ -67,7 +67,7 @@ class Stalls:
 
     A job's timestamp does not show this, because lease renewals also update the timestamp.
 
-    `waiting` names the kinds of jobs that wait by design. Those count only while they are paused or failing.
+    `waiting` names the kinds of jobs that wait by design. Those count as stalled only while they are paused or failing.
     """
 
     def __init__(self, waiting: Collection[str], meta: MetaClient, clock: Clock) -> None:

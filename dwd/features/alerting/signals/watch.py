@@ -87,8 +87,8 @@ class StateWatch:
     async def _update_dead_shards(self, topology: Topology, down: set[NodeId]) -> None:
         """Counts the shards that have no live replica.
 
-        Other nodes are queried again only while a shard is missing, or after a change. A change is a different set of
-        down nodes, or of shards without a replica on this node.
+        Other nodes are queried again only while a shard is missing, or when one of two sets changes: the nodes that are
+        down, or the shards that have no replica on this node.
         """
         shards = frozenset(shard.group for shard in topology.shard_map.ranges if down)
         elsewhere = shards.difference(self._context.host.groups())

@@ -32,7 +32,10 @@ RETRIES_MAX = 120
 
 
 class Executor:
-    """Runs a plan. Its errors name the failing entry, whose path is also in the field `path` as JSON."""
+    """Makes the admin API calls of a plan.
+
+    An error's message starts with the path of the failing file entry. `error.fields["path"]` has that path as JSON.
+    """
 
     def __init__(self, context: FeatureContext, peer: Peer) -> None:
         self._context, self._peer, self._origin = context, peer, get_current_request()

@@ -28,7 +28,7 @@ def build_policy(entry: Bucket) -> Policy:
 
 
 def list_job_arguments(bucket: str, policy: Policy) -> dict[str, str]:
-    """Returns the arguments of the job that gives the bucket this policy."""
+    """Returns the arguments of the `bucket.profile` job that gives the bucket this placement policy."""
     return {
         "bucket": bucket,
         "profile": policy.profile or AUTO,
@@ -92,7 +92,7 @@ class BucketChange:
         if self.differs("lifecycle"):
             size = self.current.lifecycle.TransitionDefaultMinimumObjectSize if self.current.lifecycle else ""
             if wanted.lifecycle and wanted.lifecycle.TransitionDefaultMinimumObjectSize != size:
-                yield self._make_set_call("lifecycle")
+                yield self._make_setting_call("lifecycle")
             else:
                 yield self._make_document_call("lifecycle", wanted.lifecycle.to_xml() if wanted.lifecycle else "")
         if self.differs("versioning") and wanted.versioning == "suspended":
@@ -101,9 +101,9 @@ class BucketChange:
             yield self._make_document_call("cors", wanted.cors.to_xml() if wanted.cors else "")
         if self.differs("tags"):
             yield self._make_document_call("tagging", format_tags(wanted.tags) if wanted.tags else "")
-        yield from map(self._make_set_call, filter(self.differs, ("encryption_options", "website", "logging")))
+        yield from map(self._make_setting_call, filter(self.differs, ("encryption_options", "website", "logging")))
         if self.differs("notifications", "notification_paths"):
-            yield self._make_set_call("notifications", notification_paths=reveal_secret(wanted.notification_paths))
+            yield self._make_setting_call("notifications", notification_paths=reveal_secret(wanted.notification_paths))
 
     def _plan_limit_calls(self) -> Iterator[Call]:
         for key in filter(self.differs, ("quota", "quota_all_regions")):
@@ -121,7 +121,7 @@ class BucketChange:
         fields = {key: value for key, value in _pick_fields(wanted, *keys).items() if value != getattr(current, key)}
         if (wanted.regions, wanted.rules) != (current.regions, current.rules):
             if wanted.rules:
-                yield self._make_set_call("replication")
+                yield self._make_setting_call("replication")
             else:
                 fields |= {"regions": wanted.regions, "everywhere": not wanted.regions}
         if fields:
@@ -149,20 +149,20 @@ class BucketChange:
         has_interim = bool(lifted or added) and wanted.block_public_access is not None
         if has_interim:
             interim = {*filter(self.was_blocked, BLOCKS), *added} - lifted
-            yield self._make_set_call("block_public_access", block_public_access=sorted(interim))
+            yield self._make_setting_call("block_public_access", block_public_access=sorted(interim))
         order = ("acl", "ownership") if wanted.acl is None else ("ownership", "acl")
-        yield from map(self._make_set_call, filter(self.differs, order))
+        yield from map(self._make_setting_call, filter(self.differs, order))
         if self.differs("policy"):
             fields = {"bucket": self.name, "document": format_json(wanted.policy)}
             yield Call("BucketConfiguration/SetBucketPolicy", fields)
         if has_interim or self.differs("block_public_access"):
-            yield self._make_set_call("block_public_access")
+            yield self._make_setting_call("block_public_access")
 
     def _make_document_call(self, kind: str, document: str) -> Call:
         fields = {"bucket": self.name, "kind": kind, "document": document}
         return Call("BucketConfiguration/SetBucketConfiguration", fields)
 
-    def _make_set_call(self, key: str, **overrides: object) -> Call:
+    def _make_setting_call(self, key: str, **overrides: object) -> Call:
         content = {key: None} | self.wanted.model_dump(mode="json", include={key}, exclude_defaults=True) | overrides
         return Call("ClusterFile/SetBucketSetting", {"bucket": self.name, "name": key, "content": format_json(content)})
 

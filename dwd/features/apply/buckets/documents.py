@@ -207,4 +207,4 @@ CODECS = {
     ),
     "rules": Codec("rules", _encode_rules, _decode_rules),
 }
-"""The fields that are stored as one document each."""
+"""Maps each bucket field that is stored as its own document to the codec for that document."""

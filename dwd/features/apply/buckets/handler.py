@@ -56,7 +56,7 @@ class BucketHandler(Handler[Bucket]):
         self._decode = lru_cache(_CACHED_MAX)(_decode_document)  # many buckets have the same rules
         self._encode_rules = lru_cache(_CACHED_MAX)(_encode_document)
         self._stated_blocks: set[str] = set()
-        """The buckets whose entries have `block_public_access`."""
+        """The buckets for which the file sets `block_public_access` explicitly."""
 
     async def read(self) -> dict[str, Bucket]:
         system = await SYSTEM_BUCKETS.load_active(self.context)
@@ -75,7 +75,7 @@ class BucketHandler(Handler[Bucket]):
         if "block_public_access" in given:
             self._stated_blocks.add(name)
         fields = {key: getattr(current, key) for key in _KEPT - given} if current else {}
-        fields |= _normalize_spellings(wanted, given)
+        fields |= _normalize_fields(wanted, given)
         for key in CODECS:
             if (value := getattr(wanted, key)) is not None and value != getattr(current, key, None):
                 encode = self._encode_rules if isinstance(value, S3Document) else _encode_document
@@ -203,7 +203,7 @@ def _decode_document(key: str, document: bytes) -> Any:
     return CODECS[key].decode(document) if document else None
 
 
-def _normalize_spellings(wanted: Bucket, given: set[str]) -> dict[str, Any]:
+def _normalize_fields(wanted: Bucket, given: set[str]) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     if wanted.named_key and "encryption" not in given:
         fields["encryption"] = True

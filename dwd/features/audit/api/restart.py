@@ -32,7 +32,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
     """
     restart = Restart(meta=context.meta, clock=context.clock)
     if (founded := await restart.find_group_record()) is not None:
-        await _require_lost(context)
+        await _require_all_replicas_lost(context)
         sealed = await retention_context(context).archive.fetch_state()
         lost = f"its records after {sealed.sealed} were" if sealed.sealed else "all its records were"
         note = AuditEvent(
@@ -56,7 +56,7 @@ async def restart_audit_log(context: FeatureContext, reason: str, by: str) -> No
     await retention_context(context).history.reader.root_now()
 
 
-async def _require_lost(context: FeatureContext) -> None:
+async def _require_all_replicas_lost(context: FeatureContext) -> None:
     rows = (await context.meta.read(GetTopology(), deadline=context.deadline(PEER_SECONDS))).nodes
     answers = await map_concurrent(rows, lambda row: _has_replica(context, row.node))
     names = [(row.name or hex_id(row.node), answer) for row, answer in zip(rows, answers, strict=True)]

@@ -66,7 +66,7 @@ OWN_ACTIONS = frozenset(
 
 
 class AuditServicer(audit_pb2_grpc.AuditServicer):
-    """Serves the audit log. Streams recheck the caller's role, so that they end when it is revoked.
+    """Serves the audit log. FollowAudit and ExportAudit end their streams if the caller's role is revoked.
 
     An anchor is an external service that attests the log's Merkle roots.
     """
@@ -285,7 +285,7 @@ class AuditFilters:
         return replace(query, **corrected)
 
     async def _is_recorded(self, query: Query, field: str) -> bool:
-        """Returns whether a record in the query's period has the field's value. Searches one page, newest first."""
+        """Returns whether a record in the query's period matches the filter on `field`. Checks the newest page only."""
         only = {field: getattr(query, field)}
         wanted = Query(since_ms=query.since_ms, until_ms=query.until_ms, newest_first=True, **only)
         return bool((await self._history.query(wanted, limit=1)).records)

@@ -133,7 +133,11 @@ class Restart:
         return await self._groups.find(NAME)
 
     async def request_restart(self, founded: Kept[BootstrapState], founder: NodeId, note: AuditEvent) -> None:
-        """Requests the restart. The group must have no replica left. Raises Conflict if a newer group exists."""
+        """Asks the node `founder` to create a new audit group, and to write the event `note` into the new log.
+
+        `founded` is the record of the old group, which must have no replica left. Raises Conflict if a newer group
+        exists.
+        """
         claim = await self._claims.find(NAME)
         if claim is None:
             raise InvariantViolation("the audit log has a group but no key")

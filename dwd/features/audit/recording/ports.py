@@ -45,15 +45,15 @@ class AuditReader(Protocol):
     async def head(self, *, fresh: bool = False) -> Head:
         """Returns the range of records in the log. Later reads on this node see at least these records.
 
-        With `fresh`, the range includes every event recorded before the call, and every event queued on this node. Only
-        then does a second replica confirm the result.
+        With `fresh`, the range includes every event recorded before the call, and every event queued on this node. A
+        second replica confirms the result only if `fresh` is set.
         """
         ...
 
     async def read(self, first: int, limit: int) -> tuple[Record, ...]:
         """Returns up to `limit` consecutive records from `first` on. The result is empty only past the end.
 
-        Raises NotFound ("audit.trimmed") for a trimmed record.
+        Raises NotFound ("audit.trimmed") if `trim` has deleted the record `first`.
         """
         ...
 

@@ -28,7 +28,7 @@ QUIET_SECONDS = 10.0
 
 
 def read_space_shortages(meta: MetaClient, clock: Clock) -> dict[str, Shortage]:
-    """Returns the space shortages of live voters by node name, from the local control group replica."""
+    """Returns the space shortages of the audit group's live voters by node name, from the local control replica."""
     reported = {
         record.name: record.value for record in Records(KIND, Shortage, meta=meta, clock=clock).read_local(meta.view)
     }

@@ -23,7 +23,10 @@ from dwd.meta.core.tx import INTEGER_MAX
 
 
 class Reader:
-    """Implements `AuditReader`. `flush` waits for the events that are queued on this node."""
+    """Reads and verifies the audit log through its replicas, implementing `AuditReader`.
+
+    `flush` waits until the events that are queued on this node have reached the log.
+    """
 
     def __init__(
         self,
@@ -176,12 +179,12 @@ def _build_selection(query: Query, head: TrailHead, cursor: int, limit: int) -> 
         limit=min(limit, SELECTED_MAX),
         since_ms=query.since_ms,
         until_ms=query.until_ms,
-        texts=tuple(_escape_invalid(getattr(query, name)) if name in MATCHED else "" for name in TEXT_FIELDS),
-        target_prefix=_escape_invalid(query.target_prefix),
+        texts=tuple(_escape_invalid_unicode(getattr(query, name)) if name in MATCHED else "" for name in TEXT_FIELDS),
+        target_prefix=_escape_invalid_unicode(query.target_prefix),
         newest_first=query.newest_first,
     )
 
 
-def _escape_invalid(text: str) -> str:
+def _escape_invalid_unicode(text: str) -> str:
     """Escapes invalid Unicode as `encode_event` does."""
     return text.encode(errors="backslashreplace").decode()

@@ -111,7 +111,7 @@ class _Waiting:
 
 
 class Recorder:
-    """Implements `AuditLog` while the `running` context is open.
+    """An `AuditLog` that queues this node's events, and sends them while the `running` context is open.
 
     Call `wake` whenever the control Raft group's state changes, so that the recorder notices when the audit log has
     been created.
@@ -139,7 +139,7 @@ class Recorder:
         if await asyncio.to_thread(self._spool.has_crash_marker):
             self.note(make_crash_event(self._clock.unix_ms()))
         else:
-            await self._update_marker(self._spool.mark_running)
+            await self._update_crash_marker(self._spool.mark_running)
         async with Tasks("audit", lambda _name, error: on_fatal(error)) as tasks:
             sending = tasks.spawn(self._run_send_loop(), name="send")
             saving = tasks.spawn(self._run_spool_loop(), name="save")
@@ -154,7 +154,7 @@ class Recorder:
                 self._filled.set()
                 await asyncio.wait({saving})
                 if all(batch.saved for batch in self._backlog.batches):
-                    await self._update_marker(self._spool.mark_stopped)
+                    await self._update_crash_marker(self._spool.mark_stopped)
 
     def note(self, event: AuditEvent | bytes) -> None:
         """Queues an event without waiting, or counts it as lost if the backlog is full."""
@@ -193,7 +193,7 @@ class Recorder:
             lost=self._lost,
         )
 
-    async def _update_marker(self, change: Callable[[], None]) -> None:
+    async def _update_crash_marker(self, change: Callable[[], None]) -> None:
         """Updates the spool's crash marker. Errors are only logged, so that a full disk cannot prevent a start."""
         try:
             await asyncio.to_thread(change)

@@ -62,7 +62,7 @@ class Replicas:
         self._node, self._meta, self._local, self._peers = node, meta, local, peers
         self._suspect, self._clock = suspect, clock
         self._index = LogIndex(0)
-        """The newest log index seen so far. No later result may be older."""
+        """The newest Raft log index seen so far. No later result may be older."""
         self._holders: tuple[NodeId, ...] = ()
         self._suspected_at = float("-inf")
 

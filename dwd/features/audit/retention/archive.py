@@ -67,7 +67,7 @@ class ArchiveState:
     hold: str = ""
     """The reason of a legal hold, while there is one."""
     relock_after: str | None = None
-    """The key after which updating the object locks resumes, or None if all locks are up to date.
+    """The object key after which `update_locks` resumes, or None if all locks are up to date.
 
     Later objects may still have locks based on the previous `years` and `hold`.
     """
@@ -109,9 +109,7 @@ class Archive:
         return entry.lock.hold or self._meta.view.classification(entry.bucket).has_retention_or_hold
 
     def retention_years(self) -> int:
-        """Returns the retention period in years: the current setting, or the longest period ever applied if that is
-        longer.
-        """
+        """Returns the retention period in years: the greater of the current setting and any period applied before."""
         return max(self.state().years, RETENTION_YEARS.effective_value(self._meta.view.topology()))
 
     async def open(self) -> Kept[ArchiveState]:

@@ -41,7 +41,7 @@ _log = structlog.get_logger("dwd.audit")
 class Archiver:
     """The worker that archives and trims the audit log, on the audit group's leader.
 
-    `needed_from` returns the oldest record that has to stay in the group, if any.
+    `needed_from` returns the sequence number of the oldest record that must not be trimmed, or None.
     """
 
     name = "audit.seal"
@@ -107,7 +107,7 @@ class Archiver:
         )
 
     async def _is_due(self, head: Head, sealed: int) -> bool:
-        """Returns whether a segment is due. Only records under a signed root are archived."""
+        """Returns whether the oldest unarchived record is covered by a signed root and old enough to be archived."""
         if not head.first <= sealed + 1 <= head.rooted:
             return False
         (oldest,) = await self._reader.read(sealed + 1, 1)
@@ -256,7 +256,7 @@ class Reconciler:
         await self._archive.start_new_folder(record, first, recoveries)
 
     async def _compare(self, first: int, last: int) -> tuple[int, bool]:
-        """Returns how many records of a segment match the log, and whether all do."""
+        """Returns how many records of a segment match the log before the first difference, and whether all match."""
         try:
             sealed = await self._history.sealed(first, last)
         except Corrupt as error:

@@ -37,7 +37,7 @@ class Form(StrEnum):
 class Piece:
     """One chunk of an export.
 
-    The export has covered `done` of `total` sequence numbers. A value of 0 means no progress update.
+    The export has covered `done` of `total` sequence numbers. Either field is 0 if this chunk does not report it.
     """
 
     data: bytes

@@ -86,7 +86,7 @@ class FullLog:
             return await self._read_segment(await anext(segments), first, last)
 
     async def query(self, query: Query, *, cursor: int = 0, limit: int = PAGE_RECORDS) -> Page:
-        """Runs a query as `AuditReader.query` does."""
+        """Returns a page of matching records, recent or archived, starting at the sequence number `cursor`."""
         records: list[Record] = []
         deadline = self._clock.monotonic() + SEARCH_SECONDS
         while True:

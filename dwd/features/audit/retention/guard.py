@@ -22,7 +22,10 @@ node.
 
 
 def guard_audit_archive(view: ControlView, request: Request) -> None:
-    """Protects the audit archive bucket as a middleware check. Raises PermissionDenied audit.sealed."""
+    """Rejects non-admin access to the audit archive, and anyone's change to the legal hold of one of its objects.
+
+    This is a middleware check. Raises PermissionDenied audit.sealed.
+    """
     if request.message is None and not request.bucket.startswith(BUCKET_PREFIX):
         return
     if not any(is_audit_archive(view, name) for name in _list_accessed_buckets(request)):
@@ -36,7 +39,7 @@ def guard_audit_archive(view: ControlView, request: Request) -> None:
 
 
 def _list_accessed_buckets(request: Request) -> list[str]:
-    """Returns the buckets whose contents or rules the request would reach."""
+    """Returns the buckets whose objects or configuration the request would read or change."""
     action, access = request.action, METHODS.get(PREFIX + request.action)
     if action == _START_JOB:
         job: Any = request.message

@@ -37,7 +37,7 @@ SEGMENT_RECORDS_MAX = 4_096
 SEGMENT_BYTES_MAX = MIB
 """The target size of a segment's events. The record that reaches this size is the segment's last."""
 KEY_OVERLAP_MS = HOUR_MS
-"""How long after a rotation of the signing key a segment that was signed with the old key may still be stored."""
+"""The grace period after a signing key rotation. A segment stored within it may still be signed with the old key."""
 PIECE_BYTES = 128 * KIB
 PIECE_RECORDS = 250
 """How many bytes or records are processed in one turn of the event loop."""
@@ -87,7 +87,7 @@ async def store(archive: Archive, state: ArchiveState, records: Sequence[Record]
 
 
 async def list_segments(archive: Archive, sequence: int) -> AsyncGenerator[Segment, None]:
-    """Yields the segments that end at or after this record. Some overlap if two nodes archived concurrently."""
+    """Yields the segments that end at or after record `sequence`. They may overlap if two nodes archived at once."""
     state = await archive.fetch_state()
     sequence = max(sequence, state.expired + 1)
     for folder in folders(state):
@@ -110,9 +110,9 @@ async def find_oldest_segment(archive: Archive, folder: Folder) -> Segment | Non
 
 
 async def read_segment_records(archive: Archive, segment: Segment, reader: AuditReader) -> list[Record]:
-    """Reads and verifies a segment. A retired key is accepted only for segments stored while it was in use.
+    """Reads and verifies a segment. Raises Corrupt audit.segment_broken.
 
-    Raises Corrupt audit.segment_broken.
+    A retired signing key is accepted only if the segment was stored at most KEY_OVERLAP_MS after the key's retirement.
     """
     content, stored_ms = await archive.read(segment.entry), segment.entry.modified_unix_ms
     former = (retired.public for retired in reader.former_keys() if stored_ms <= retired.retired_ms + KEY_OVERLAP_MS)

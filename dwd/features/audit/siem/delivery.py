@@ -93,7 +93,7 @@ async def _post(
 
 
 def client_context(authority: bytes, identity: str) -> ssl.SSLContext:
-    """Builds a TLS client context. Blocks, and raises ssl.SSLError.
+    """Builds a TLS client context, in a blocking call. Raises ssl.SSLError.
 
     `identity` is empty, or a certificate and its key in PEM.
     """

@@ -1,6 +1,6 @@
 """Stores SIEM sinks, the external systems that receive the audit log, in the control Raft group.
 
-One record holds a sink's settings, its encrypted secret, and its cursor (the next audit record to send).
+A sink's settings, encrypted secret and cursor (the next audit record to send) share one control group record.
 """
 
 from __future__ import annotations

@@ -86,7 +86,7 @@ class _PolicyTask:
 
 
 class Archiver:
-    """A worker that ships changes every second for each continuous policy that has a backup."""
+    """A worker that copies changes to the repository every second, for each continuous policy that has a backup."""
 
     name = "backup.archive"
     idle_seconds = 1.0
@@ -164,7 +164,7 @@ class Archiver:
     async def _start_automatic_run(self, state: _PolicyTask, name: str, track: PolicyCursor) -> None:
         """Starts a backup that no schedule or operator asked for, in two cases.
 
-        The first is an archive in an older format, which a split of a metadata shard would end. The second is a policy
+        The first is an archive in an older format, which cannot continue after a shard split. The second is a policy
         that has no schedule, and whose last backup is older than UNSCHEDULED_MS.
         """
         dr, outdated = self._dr, is_source_outdated(self._dr, track.source)
@@ -215,6 +215,9 @@ class Shipper:
 
     async def archive_changes(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Archives pending changes if that is due, and returns whether a backlog remains.
+
+        `last_backup` is the stamp of the policy's newest backup. `wanted` is a stamp that the archive must reach even
+        if nothing has changed.
 
         If the archive cannot continue, for example because the changelog was lost, it is ended with a recorded gap.
         """

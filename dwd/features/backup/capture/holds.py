@@ -108,7 +108,7 @@ class Hold:
         return by_shard
 
     def is_intact(self, rows: dict[GroupId, HoldRow]) -> bool:
-        """Returns whether these rows say that every shard still keeps the changes."""
+        """Returns whether every shard still retains the hold's changes, given the result of `rows()`."""
         return len(rows) == len(self.shards) and not any(row.broken for row in rows.values())
 
     async def read_changes(

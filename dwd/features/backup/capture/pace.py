@@ -10,7 +10,7 @@ from dwd.runtime.pacing import Pacer, TokenBucket
 
 LOOK_SECONDS = 0.25
 BUSY_A_SECOND = 10
-"""Clients count as busy from this many requests and metadata writes per second."""
+"""Clients count as busy at or above this total of requests and metadata writes per second."""
 PACE = 3.0
 _REQUESTS = frozenset({"dwd.gateway.requests", "dwd.rest.requests"})
 

@@ -64,7 +64,7 @@ async def set_policy(dr: DrContext, name: str, policy: Policy, timetable: Timeta
 
 
 async def remove_policy(dr: DrContext, name: str) -> None:
-    """Removes a policy and leaves its backups. Raises NotFound, and Conflict while it runs."""
+    """Removes a policy, but keeps its backups. Raises NotFound, or Conflict while one of its backups is running."""
     await require_policy(dr, name)
     for job in map(job_name, live_runs(dr, name)):
         raise Conflict(

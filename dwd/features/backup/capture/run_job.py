@@ -220,13 +220,13 @@ class RunKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Does nothing when the job is cancelled.
 
-        `HoldSweeper` releases the changelog hold, and the next run or prune handles the files.
+        `HoldSweeper` releases the changelog hold, and the next backup or prune handles the files already written.
         """
 
     async def _start_incremental(
         self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository
     ) -> Cursor | None:
-        """Returns the initial cursor of an incremental backup, or None if a base backup is needed."""
+        """Returns the job's initial progress for an incremental backup, or None if a base backup is needed."""
         if job.arguments.get("full") == "true" or track.loss:
             return None
         if not is_source_current(self._dr, policy, track.source) or is_source_outdated(self._dr, track.source):
@@ -249,7 +249,7 @@ class RunKind:
         )
 
     async def _start_base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
-        """Sets a new hold, and returns the initial cursor of a base backup."""
+        """Sets a new changelog hold, and returns the job's initial progress for a base backup."""
         dr, scope, source = self._dr, policy.scope, source_of(self._dr, policy)
         record = await self._cursors.find(job.arguments["policy"])
         if record and job.arguments.get("full") != "true" and is_recovered_since_base(dr, record.value):

@@ -30,7 +30,7 @@ _SAVED = frozenset({Part.TOPOLOGY, Part.BUCKETS, Part.USERS, Part.API_TOKENS, Pa
 
 
 class ScopeWatcher:
-    """Keeps a copy of the scope's control state in `control`.
+    """Keeps, in `control`, a copy of the control state for a backup's scope: the whole cluster or one bucket.
 
     The copy holds the state that `look` last read, plus every bucket seen since `forget_deleted`. Calling `look` before
     and after a backup's timestamp is chosen therefore finds every bucket that has versions at that timestamp.

@@ -59,7 +59,7 @@ class Status:
     held_bytes: int = 0
     alarms: tuple[str, ...] = ()
     blocked: str = ""
-    """Why the target blocked the last run."""
+    """Why the last backup job could not write to the target, or an empty string."""
 
 
 async def read_policy_status(dr: DrContext, name: str, policy: Policy) -> Status:

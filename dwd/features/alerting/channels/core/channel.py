@@ -69,7 +69,7 @@ class Channel:
     reports: bool = False
     """Whether the channel receives reports, such as the monthly SLO report."""
     networks: tuple[str, ...] = ()
-    """The private networks in which the channel's server address is allowed to be."""
+    """The private networks (CIDR) that the channel may connect to."""
     authority: bytes = b""
     """The CA certificate (PEM) for the server, if the system does not already trust it."""
     genie: OpsGenieOptions = OpsGenieOptions()
@@ -84,7 +84,7 @@ class Channel:
 
 @frozen
 class Secrets:
-    """A channel's encrypted values: a webhook's full URL, and a routing key, API key, signing key or password."""
+    """A channel's secrets in plaintext: a webhook's full URL, and a routing key, API key, signing key or password."""
 
     url: str = field(default="", repr=False)
     key: str = field(default="", repr=False)

@@ -64,7 +64,7 @@ class Notification:
     text: str = ""
     """What the alert means and what its impact is, or the body of a message."""
     labels: Mapping[str, str] = field(default_factory=dict)
-    """The labels that all its alerts share."""
+    """The labels that all alerts in the notification share."""
     alerts: tuple[AlertLine, ...] = ()
     alerts_left_out: int = 0
     """How many more alerts this notification is about, besides those listed in `alerts`."""

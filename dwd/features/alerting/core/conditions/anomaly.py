@@ -1,7 +1,7 @@
 """Detects a metric value that is unusual for its time of day or week. A season is one such day or week.
 
 The baseline is the median at the same time in the other seasons. A residual is a value minus its baseline. The
-score is the newest residual divided by the typical residual:
+score is the newest residual divided by the typical deviation:
 
     z = residual / (1.4826 * median of |earlier residuals|)
 
@@ -48,7 +48,7 @@ class Anomaly(SignalCondition):
 
     Each sample is the signal's value over one query window.
 
-    `spread_min` is a floor for the typical residual. Without it, any change in a flat series would alert.
+    `spread_min` is a floor for the typical deviation. Without it, any change in a flat series would alert.
     """
 
     season_seconds: int

@@ -45,7 +45,7 @@ class Both:
         return (*self.first.needs(), *self.second.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
-        """Finds the instances of the first condition for which the second is also true."""
+        """Finds the label sets for which both conditions hold."""
         first, second = self.first.judge(readings), self.second.judge(readings)
         verdicts = {labels: second.state_for(_select_labels(labels, self.second.labels)) for labels in first.holding}
         unknown = (labels for labels, verdict in verdicts.items() if verdict is ConditionState.UNKNOWN)
@@ -133,7 +133,7 @@ class Absence:
         return (self.signal.build_query(), *self.expected.needs())
 
     def judge(self, readings: Readings) -> ConditionResult:
-        """Finds the instances of `expected` for which the signal has no value."""
+        """Finds the label sets for which `expected` holds but the signal has no value."""
         present, expected = self.signal.get_latest_values(readings), self.expected.judge(readings)
         missing = (labels for labels in expected.holding if labels not in present)
         return ConditionResult(

@@ -33,7 +33,7 @@ class Instance:
 
 @frozen
 class MissingData:
-    """Why the instances with these labels could not be evaluated. Without labels it applies to all instances."""
+    """Why a condition could not be evaluated for the label sets that include `labels` (all of them, if it is empty)."""
 
     reason: str
     labels: Labels = ()
@@ -99,7 +99,7 @@ class Condition(Protocol):
 
     @property
     def labels(self) -> tuple[str, ...]:
-        """The names of the labels of its instances."""
+        """The label names of the alerts that the condition raises."""
         ...
 
     @property

@@ -132,7 +132,7 @@ class Ratio:
 
 
 def _make_instances(values: Mapping[Labels, float], says: str, unit: Unit, limit: float | None) -> Iterable[Instance]:
-    """Returns an instance for each value.
+    """Returns an `Instance` for each label set in `values`, with an explanation built from the template `says`.
 
     The explanation mentions the limit, unless the limit is trivial: zero, or a count of 1.
     """

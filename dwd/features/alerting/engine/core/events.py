@@ -35,7 +35,7 @@ def add_state_events(draft: Draft, alerts: Sequence[Alert], rules: Mapping[str, 
 
 
 def summarize_alert(alert: Alert, rules: Mapping[str, Rule]) -> str:
-    """Summarizes the alert. If its rule no longer exists, only its labels are used."""
+    """Summarizes the alert. If its rule no longer exists, returns the rule's name and the alert's labels."""
     if rule := rules.get(alert.rule):
         return rule.summary_of(alert.labels)
     return " ".join((alert.rule, *(f"{name}={value}" for name, value in alert.labels)))

@@ -41,8 +41,8 @@ STORM_INCIDENTS = 5
 STORM_PAGE_MS = 60 * 60 * 1000
 """The minimum time between pages during an alert storm.
 
-A storm means that a group has STORM_INCIDENTS unacknowledged incidents. Alerts that fire between two pages are sent as
-updates to the latest incident.
+A storm means that a group has at least STORM_INCIDENTS unacknowledged incidents. Alerts that fire between two pages are
+sent as updates to the latest incident.
 """
 INCIDENT_BYTES = 800
 PIECE = 100
@@ -73,7 +73,7 @@ def update_incidents(draft: Draft, config: AlertContext) -> Work[None]:
         if not count % PIECE:
             yield
     for incident in list(draft.incidents.values()):
-        _sync_with_members(draft, config, incident, [fired[number] for number in incident.alerts if number in fired])
+        _sync_incident_state(draft, config, incident, [fired[number] for number in incident.alerts if number in fired])
         yield
     grouped = {number for incident in draft.incidents.values() for number in incident.alerts}
     yield from _assign_to_incidents(draft, config, [fired[number] for number in sorted(unmuted - grouped)])
@@ -92,7 +92,7 @@ def policy_of(incident: Incident, known: Mapping[str, Policy], member: Alert) ->
     )
 
 
-def _sync_with_members(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
+def _sync_incident_state(draft: Draft, config: AlertContext, incident: Incident, members: Sequence[Alert]) -> None:
     """Resolves an incident that has no alerts left, and acknowledges one whose alerts are all acknowledged."""
     if draft.is_full():
         return

@@ -1,8 +1,9 @@
 """Builds alert notifications, and keeps them in a stored queue (the outbox) until they are delivered.
 
-A *delivery* is one message for one channel. It stays queued until the channel accepts it or an operator drops it. A
-delivery that was refused, or failed too often, is a *dead letter*. A *trigger* message opens or updates an incident,
-and a *resolution* closes it. All messages of an incident have the same deduplication key.
+A *delivery* is one message for one channel. It stays queued until the channel accepts it or an operator drops it,
+unless it is superseded, the channel is deleted, or the channel's queue overflows. A delivery that was refused, or
+failed too often, is a *dead letter*. A *trigger* message opens or updates an incident, and a *resolution* closes it.
+All messages of an incident have the same deduplication key.
 
 Invariants:
 * Deliveries with the same channel and deduplication key are made in order. Only the first one that is not a dead letter
@@ -56,7 +57,7 @@ LINES_MAX = 20
 
 
 def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> None:
-    """Adds a delivery for each channel. A trigger replaces a waiting trigger, and inherits its back-off."""
+    """Adds a delivery for each channel. A trigger replaces its incident's waiting trigger, and keeps the back-off."""
     number = 0
     for channel in channels:
         number = number or draft.allocate_number("message")
@@ -76,7 +77,7 @@ def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> Non
             del draft.deliveries[last.number]
             delivery = replace(delivery, attempts=last.attempts, due_steady_ms=last.due_steady_ms, error=last.error)
         elif len(channel_queue) >= PER_CHANNEL_MAX:
-            _make_room(draft, channel_queue)
+            _evict_oldest_deliveries(draft, channel_queue)
         draft.deliveries[delivery.number] = delivery
         draft.spent_bytes += DELIVERY_BYTES
     if number:
@@ -161,7 +162,7 @@ def backoff_seconds(attempts: int, rng: Rng) -> float:
 
 def retry(draft: Draft, names: Sequence[str], channel: str, *, by: str) -> list[Delivery]:
     """Makes deliveries due now, and resets their attempt counts. Raises NotFound, InvalidArgument."""
-    chosen = _expand_to_streams(draft, _find_deliveries(draft, names, channel))
+    chosen = _include_related_deliveries(draft, _find_deliveries(draft, names, channel))
     for delivery in chosen:
         draft.deliveries[delivery.number] = replace(delivery, attempts=0, due_steady_ms=0, dead=False)
     if dead := sum(delivery.dead for delivery in chosen):
@@ -176,7 +177,7 @@ def drop_dead_letters(draft: Draft, names: Sequence[str], channel: str, *, by: s
         raise Conflict(
             "delivery.waits", f"{delivery.name} is still being retried", hint="only dead letters can be dropped"
         )
-    chosen = [delivery for delivery in _expand_to_streams(draft, named) if delivery.dead]
+    chosen = [delivery for delivery in _include_related_deliveries(draft, named) if delivery.dead]
     for delivery in chosen:
         del draft.deliveries[delivery.number]
     if chosen:
@@ -228,7 +229,7 @@ def _resolve_late_trigger(draft: Draft, tried: Delivery, message: Notification) 
         enqueue(draft, replace(message, action=Action.RESOLVE, at_unix_ms=draft.unix_ms), (tried.channel,))
 
 
-def _make_room(draft: Draft, channel_queue: Sequence[Delivery]) -> None:
+def _evict_oldest_deliveries(draft: Draft, channel_queue: Sequence[Delivery]) -> None:
     oldest = next((delivery for delivery in channel_queue if delivery.dead), channel_queue[0])
     for delivery in channel_queue:
         if delivery.stream == oldest.stream and delivery.dead == oldest.dead:
@@ -246,7 +247,7 @@ def _find_deliveries(draft: Draft, names: Sequence[str], channel: str) -> list[D
     return [delivery for delivery in deliveries if channel in {"", delivery.channel}]
 
 
-def _expand_to_streams(draft: Draft, chosen: Iterable[Delivery]) -> list[Delivery]:
+def _include_related_deliveries(draft: Draft, chosen: Iterable[Delivery]) -> list[Delivery]:
     """Returns all deliveries with the same channel and deduplication key as a chosen one.
 
     They are retried or dropped together, because a trigger sent without its resolution would leave an incident open

@@ -19,7 +19,7 @@ ALL = "*"
 BUILT_IN = Policy(name="default", steps=(Step(channels=(ALL,)),), remind_seconds=4 * 3600)
 POLICIES_MAX = 32
 PARTS_MAX = 16
-"""Bounds the steps of a policy, the channels of a step, and the labels to group by."""
+"""The maximum number of steps in a policy, of channels in a step, and of `group_by` labels."""
 WAIT_SECONDS_MAX = 7 * DAY_SECONDS
 REMIND_SECONDS_MIN = 60
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,63}")
@@ -68,7 +68,7 @@ def repeat_seconds(policy: Policy) -> int:
 
 
 def next_step_ms(policy: Policy, waited_ms: int) -> int | None:
-    """Returns how long it is until the next step, if there is one."""
+    """Returns the time until the next escalation step of an incident that is `waited_ms` old, or None."""
     later = (step.after_seconds * 1000 - waited_ms for step in policy.steps)
     return min((left for left in later if left > 0), default=None)
 

@@ -75,7 +75,7 @@ def update_states(draft: Draft, result: RuleResult, own: Sequence[Alert]) -> Wor
 
 
 def end_rule_alerts(draft: Draft, own: Iterable[Alert], rules: Mapping[str, Rule]) -> Work[None]:
-    """Ends the alerts of a rule that is disabled, or exists no more."""
+    """Ends the alerts of a rule that is disabled or no longer exists."""
 
     def end_alerts() -> Iterator[Alert]:
         for alert in takewhile(lambda _: not draft.is_full(), own):
@@ -166,7 +166,7 @@ def store_alert(draft: Draft, alert: Alert) -> Alert:
 
 
 def _store_all(draft: Draft, alerts: Iterable[Alert]) -> Work[list[Alert]]:
-    """Stores the alerts. Raises InvalidArgument if they do not fit in one change."""
+    """Stores the alerts. Raises InvalidArgument if they exceed the draft's size limit."""
     stored = yield from collect((store_alert(draft, alert) for alert in alerts), PIECE)
     if draft.is_full(urgent=True):
         raise InvalidArgument("alert.too_many", "too many alerts to change at once", hint="specify fewer alerts, by ID")

@@ -47,7 +47,7 @@ class Query:
 
     since_ms: int = 0
     until_ms: int = 0
-    """The event's time is at least `since_ms` and below `until_ms`. Zero sets no end."""
+    """The exclusive end of the time range that starts at `since_ms`, in Unix milliseconds. Zero means no end."""
     user: str = ""
     bucket: str = ""
     action: str = ""

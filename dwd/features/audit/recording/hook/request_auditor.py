@@ -98,10 +98,10 @@ _FAILED_CLOSED = counter(
 
 
 class RequestAuditor:
-    """Implements the middleware's audit hook.
+    """Records requests in the audit log, as the middleware's audit hook.
 
     The middleware calls `require_space` as a quota check, and `observe` as a request observer. The worker method `work`
-    ends the periods over which refusals and key uses are counted.
+    ends the periods over which refusals and uses of access keys are counted.
     """
 
     name = "audit.witness"
@@ -183,7 +183,7 @@ class RequestAuditor:
             self._audit.note(build_audit_event(request, outcome_of(request), self._clock.unix_ms()))
 
     async def work(self) -> Progress:
-        """Records the refusal counts and forgets the key uses seen, each when its period ends."""
+        """Records the refusal counts every REFUSALS_SECONDS, and forgets seen access keys every KEY_USE_SECONDS."""
         now = self._clock.monotonic()
         if now - self._refusals_since >= REFUSALS_SECONDS:
             self.close_period()

@@ -37,9 +37,9 @@ class AnchorRow:
     """The number of the newest root that the anchor accepted."""
     anchored_ms: int = 0
     error: str = ""
-    """Why the last try failed."""
+    """Why the last attempt to store a root or to extend the object locks failed."""
     restarts: int = 0
-    """How often the audit log has been restarted. Each restart begins a new log, whose roots are stored separately."""
+    """The number of audit log restarts. Each restart begins a new log, whose roots are stored separately."""
     years: int = YEARS_MIN
     """The object lock period of the roots on a remote S3 server, in years.
 

@@ -120,7 +120,7 @@ class Anchors:
         return [(max(0, now - (since or now)) / 1000, {"anchor": name}) for name, since in waiting.items()]
 
     async def work(self) -> Progress:
-        """On the leader, sends the newest root to lagging anchors, and extends the locks on other remote anchors."""
+        """On the leader, sends the newest root to lagging anchors, and extends locks on up-to-date S3 anchors."""
         anchors = self.list_cached_anchors() if self._reader.leads() else ()
         self._waiting_since_ms = {record.name: await self._find_lag_start(record.value) for record in anchors}
         if late := [record for record in anchors if self._waiting_since_ms[record.name] is not None]:
@@ -152,7 +152,7 @@ class Anchors:
         await self._save(record, row)
 
     def _reset_if_restarted(self, record: Kept[AnchorRow]) -> Kept[AnchorRow]:
-        """Returns the anchor's record, with its progress reset if the audit log has been restarted since.
+        """Returns the anchor's record, with its progress reset if the audit log was restarted after the last save.
 
         The anchor has no roots of the new log yet.
         """

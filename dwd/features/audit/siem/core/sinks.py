@@ -66,7 +66,7 @@ class Sink:
     index: str = ""
     security_only: bool = False
     message_bytes_max: int = 0
-    """Longer syslog messages are cut. 0 sends them whole, as releases before 1.2 did."""
+    """The size above which a syslog message is shortened. 0 means no limit, as in releases before 1.2."""
     networks: tuple[str, ...] = ()
     authority: bytes = b""
     changed_unix_ms: int = 0

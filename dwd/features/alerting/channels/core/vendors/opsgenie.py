@@ -88,5 +88,5 @@ def _build_alert(channel: Channel, notification: Notification) -> dict[str, obje
 
 
 def _make_alias(key: str) -> str:
-    """Returns the key, or its hash if it is not safe in a URL path."""
+    """Returns the deduplication key, or its hash if the key is not safe in a URL path."""
     return key if _ALIAS.fullmatch(key) else hashlib.sha256(key.encode(errors="replace")).hexdigest()

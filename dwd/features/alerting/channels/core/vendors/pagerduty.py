@@ -20,7 +20,7 @@ ENDPOINT = "https://events.pagerduty.com"
 ENDPOINT_EU = "https://events.eu.pagerduty.com"
 SUMMARY_MAX = 1_024
 NAME_MAX = 255
-"""The limit of a dedup key, and of the source, component and class of an event."""
+"""The maximum size in bytes of a dedup key, and of the source, component and class of an event."""
 DETAILS_MAX = 32_000
 LABELS_MAX = 32
 

@@ -1,4 +1,4 @@
-"""Builds Adaptive Cards for a Microsoft Teams workflow. Text goes in text runs, which do not render Markdown.
+"""Builds Adaptive Cards for a Microsoft Teams workflow. All text is in `TextRun` elements, which ignore Markdown.
 
 Source: Microsoft, "Create incoming webhooks with Workflows" and the schema of Adaptive Cards 1.4.
 """
