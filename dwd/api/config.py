@@ -36,7 +36,7 @@ class SignatureV2(Enum):
     NEVER = "false"
 
 
-def _parse_boolean(value: object) -> object:
+def _parse_signature_v2(value: object) -> object:
     """Parses the signature_v2 setting: "auto", or any spelling of a boolean, such as `true` or "1"."""
     if isinstance(value, SignatureV2) or value == SignatureV2.AUTO.value:
         return value
@@ -140,7 +140,7 @@ class S3(Section):
         default=False,
         description="Accept signatures and new buckets for any region name, such as auto, as MinIO does by default.",
     )
-    signature_v2: Annotated[SignatureV2, BeforeValidator(_parse_boolean)] = Field(
+    signature_v2: Annotated[SignatureV2, BeforeValidator(_parse_signature_v2)] = Field(
         default=SignatureV2.AUTO,
         description=(
             "Accept Signature Version 2 presigned URLs and form uploads, which boto3 and aws-cli 1 create by "

@@ -3,7 +3,7 @@
 Invariants:
 * A scope belongs to an operator's name and public key.
 * The scope is stored before the operator is added, so a restricted operator never has full access, even briefly.
-* The scope of an existing key is never rewritten, so a failed attempt to add an operator changes no scope.
+* The scope of an existing public key is never rewritten, so a failed attempt to add an operator changes no scope.
 * A scope is kept when its operator is revoked, because `dwd operator-issue` may reinstate the operator.
 """
 
@@ -27,7 +27,7 @@ from dwd.net.pki.peers import Peer, PeerKind
 
 KIND = "operator.scope"
 VERSION = 17
-"""The version of the control Raft group's commands from which every node enforces scopes."""
+"""Every node enforces scopes once the control Raft group has reached this command version."""
 BUCKETS_MAX = 64
 _PATTERN = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}\*?")
 _WITHOUT_BUCKET = frozenset(
@@ -46,7 +46,7 @@ _WITHOUT_BUCKET = frozenset(
     }
 )
 _JOBS = frozenset({"object.delete", "bucket.empty"})
-"""The job kinds that affect only the bucket that they name."""
+"""The kinds of job that affect only the bucket named in the job's arguments."""
 
 
 @frozen
@@ -133,7 +133,7 @@ async def store_scope(context: AdminContext, name: str, key: bytes, role: Role, 
 
 
 async def remove_scope(context: AdminContext, name: str, key: bytes) -> None:
-    """Removes the scope of a key, if it has one."""
+    """Removes the scope stored for this operator name and public key, if there is one."""
     if scope_of(context.meta.view, name, key):
         await _open_records(context).remove(f"{name}/{key.hex()}")
 

@@ -111,7 +111,7 @@ class SingleSignOn:
         await self._context.meta.refresh_view(deadline=self._context.deadline())
 
     async def disable(self, name: str, *, by: str) -> None:
-        """Disables sign-on through a provider and revokes its tokens."""
+        """Disables sign-on through a provider and revokes the API tokens of everyone who signed in through it."""
         _ = await self._records.remove(name)
         for row in await self._list_active_tokens():
             if row.created_by.startswith(f"{SINGLE_SIGN_ON}{name}/"):
@@ -156,7 +156,7 @@ class SingleSignOn:
 
 
 def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
-    """Returns the claims that the rules name and that have no value."""
+    """Returns the names of the claims that the rules refer to, but that have no value in `claims`."""
     return sorted({claim for _, claim, _ in map(_split_rule, rules) if not read_claim(claims, claim)})
 
 

@@ -67,7 +67,7 @@ async def set_storage_class(context: AdminContext, name: str, profile: str, *, b
 
 
 async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: str) -> None:
-    """Assigns a remote tier to a storage class, after testing that it can store, read and delete.
+    """Assigns a remote tier to a storage class, after a test write, read and delete on that tier.
 
     Raises InvalidArgument, NotFound for an unknown remote, Conflict if a node's release is too old, or the test's
     error.
@@ -87,7 +87,7 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
 
 
 async def require_unused_tiers(context: AdminContext, remote: str) -> tuple[str, ...]:
-    """Checks that no tier on the remote is in use, and returns those tiers.
+    """Checks that no tier on the remote is in use, and returns the names of all tiers on that remote.
 
     Raises Conflict meta.remote_in_use, or Busy if a tier was used so recently that blocks may be in transit.
     """

@@ -236,7 +236,7 @@ async def delete_access_key(context: AdminContext, access_key: str) -> None:
 
 
 async def find_first_admin(context: AdminContext) -> str:
-    """Returns the first administrator, who owns buckets created without an owner. Raises NotFound."""
+    """Returns the administrator whose name sorts first, who is the default owner of new buckets. Raises NotFound."""
     async for user in _read_users(context):
         if user.admin:
             return user.name

@@ -1,4 +1,4 @@
-"""Has HashiCorp Vault wrap (encrypt) one of the cluster's named encryption keys, or changes how Vault is reached."""
+"""Wraps (encrypts) the cluster's named encryption keys with HashiCorp Vault, and updates their Vault settings."""
 
 from __future__ import annotations
 

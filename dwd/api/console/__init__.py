@@ -1,4 +1,4 @@
 """The web console, served at /ui on the admin listener. The daemon renders the pages with data from its admin API.
 
-A request enters in `mount`, which loads `site` on first use.
+The entry point is the `mount` module, which loads `site` on the first request.
 """

@@ -39,7 +39,7 @@ def require_host(host: str, options: ConsoleOptions, *, secure: bool) -> None:
     Over TLS, any host name is accepted, because the browser has already checked it against the certificate.
     """
     name = host_name(host)
-    if name and (secure or name == "localhost" or name in options.hosts or _is_address(name)):
+    if name and (secure or name == "localhost" or name in options.hosts or _is_ip_address(name)):
         return
     hint = "use the node's IP address, or set [console] url"
     raise PermissionDenied("console.host", "the console is not served under this host name", hint=hint)
@@ -98,7 +98,7 @@ def build_cookie_header(name: str, secret: str, *, secure: bool, seconds: int = 
     return {"Set-Cookie": f"{name}={secret}; Path={ROOT}; HttpOnly; SameSite=Lax{flags}"}
 
 
-def _is_address(name: str) -> bool:
+def _is_ip_address(name: str) -> bool:
     try:
         ipaddress.ip_address(name)
     except ValueError:

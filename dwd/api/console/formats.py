@@ -106,7 +106,7 @@ def render_markdown(text: str) -> Markup:
 
 
 def format_sentence(text: str) -> str:
-    """Begins a message with a capital, unless its first word is a name, and ends it with a full stop."""
+    """Ends a message with a full stop, and capitalizes its first word if that word consists only of letters."""
     first = text.partition(" ")[0]
     return (text[0].upper() + text[1:] if first.isalpha() else text).removesuffix(".") + "." if text else ""
 

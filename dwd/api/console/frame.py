@@ -1,4 +1,4 @@
-"""Assembles console pages from the menu and their parts. A part is a section of a page that loads its own data.
+"""Assembles each console page from the menu and the page's parts, which are sections that load their own data.
 
 If a part fails, an error is rendered in its place, and the rest of the page is still shown.
 """

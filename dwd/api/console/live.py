@@ -38,7 +38,7 @@ The limit keeps streams from using up that share.
 """
 STREAMS_PER_SESSION_MAX = 8
 STREAMS_PER_PERSON_MAX = STREAMS_MAX // 2
-"""The most open streams per user. The limit keeps even a read-only user from using up all streams."""
+"""The most open streams per user. Without it, one user, even a read-only one, could use up all streams."""
 BEAT_SECONDS = 5.0
 """The heartbeat interval, which lets the browser distinguish a broken connection from an idle cluster."""
 KEPT_MAX = 64
@@ -89,7 +89,7 @@ class Live:
         return len(self._streams)
 
     async def render_initial(self, page: Page, part: Part, view: View) -> Markup:
-        """Renders a part for a page that is being served, and keeps it for the stream that the page will open."""
+        """Renders a part during a page load, and caches its HTML for the event stream that the browser opens next."""
         html, key = await self._render(page, part, view), _make_sharing_key(page, part, view)
         if key in self._feeds:
             self._publish(self._feeds[key], html)

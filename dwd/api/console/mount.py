@@ -11,7 +11,7 @@ from dwd.runtime import lazy
 
 
 class Console:
-    """Implements `dwd.api.rest.mounts.Mount`."""
+    """Passes the admin listener's requests for /ui to the console. Implements `dwd.api.rest.mounts.Mount`."""
 
     def __init__(self, context: ConsoleContext) -> None:
         self._context = context

@@ -60,7 +60,7 @@ class OidcClient:
         self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
     ) -> oidc.Claims:
         """Exchanges an authorization code for verified claims. `answer` is the query of the provider's redirect."""
-        if not verifier or not _is_equal(answer.get("state"), _hash_verifier(verifier, "state")):
+        if not verifier or not _equals_in_constant_time(answer.get("state"), _hash_verifier(verifier, "state")):
             raise _make_refusal("this sign-in was not started in this browser, or took too long")
         if answer.get("iss", through.provider.issuer) != through.provider.issuer:
             raise _make_refusal("the response comes from another provider")
@@ -68,7 +68,7 @@ class OidcClient:
             raise _make_refusal(f"the provider refused the sign-in: {_describe_error(through, answer)}")
         grant = {"grant_type": "authorization_code", "code": answer["code"], "redirect_uri": redirect_uri}
         claims = await self._verify_claims(through, await self._fetch_tokens(through, verifier, grant))
-        if not _is_equal(claims.get("nonce"), _hash_verifier(verifier, "nonce")):
+        if not _equals_in_constant_time(claims.get("nonce"), _hash_verifier(verifier, "nonce")):
             raise _make_refusal("the ID token belongs to another sign-in")
         return claims
 
@@ -125,7 +125,7 @@ class OidcClient:
         return claims
 
     async def _add_user_info(self, through: SignOnProvider, claims: oidc.Claims, access_token: object) -> oidc.Claims:
-        """Adds the claims that the ID token lacks from the provider's userinfo endpoint.
+        """Queries the provider's userinfo endpoint, and adds the claims that the ID token lacks.
 
         The email address and its verified flag are always taken together, from either the token or the endpoint. If the
         endpoint fails, the sign-in continues without the extra claims. That is safe because claims can only add rights.
@@ -185,7 +185,7 @@ def _hash_verifier(verifier: str, label: str = "") -> str:
     return base64.urlsafe_b64encode(digest).decode().rstrip("=")
 
 
-def _is_equal(given: object, expected: str) -> bool:
+def _equals_in_constant_time(given: object, expected: str) -> bool:
     return isinstance(given, str) and hmac.compare_digest(given.encode(errors="replace"), expected.encode())
 
 

@@ -1,4 +1,4 @@
-"""The types that declare a console page and that its handlers receive. See docs/design/console.md for an example."""
+"""Types for declaring console pages and writing their handlers. See docs/design/console.md for an example."""
 
 from __future__ import annotations
 

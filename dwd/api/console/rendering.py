@@ -61,7 +61,7 @@ class Renderer:
         self._templates.globals["ui"] = self._templates.get_template("ui.html").module
 
     async def render(self, template: str, macro: str, values: Values, **shared: object) -> Markup:
-        """Calls a macro of a template with `values`. All its macros can read `shared`."""
+        """Calls a macro of a template with `values`. Every macro in that template can read `shared`."""
         return await asyncio.to_thread(self._render, template, macro, values, shared)
 
     def _render(self, template: str, macro: str, values: Values, shared: dict[str, object]) -> Markup:

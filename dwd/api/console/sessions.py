@@ -147,7 +147,7 @@ class Links:
         self._open: dict[bytes, tuple[Peer, float]] = {}
 
     def make(self, peer: Peer) -> str:
-        """Returns the code of a link that signs `peer` in. Raises Busy."""
+        """Creates a one-time link that signs `peer` in, and returns the link's secret code. Raises Busy."""
         now = self._clock.monotonic()
         self._open = {digest: link for digest, link in self._open.items() if link[1] > now}
         own = [digest for digest, (maker, _) in self._open.items() if str(maker) == str(peer)]

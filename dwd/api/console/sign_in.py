@@ -111,7 +111,7 @@ class SignIn:
 
 
 def parse_return_url(cookie: str) -> str:
-    """Reads from the OIDC sign-in cookie the URL to return to after signing in."""
+    """Returns the URL to go back to after signing in, which is stored in the OIDC sign-in cookie."""
     return unquote(cookie.partition(".")[2])
 
 

@@ -144,7 +144,7 @@ class Site:
         )
 
     async def _authorize_visit(self, incoming: MountRequest, session: Session, *, reads: bool) -> None:
-        """Runs the page request through the middleware. The admin calls that it makes are checked separately."""
+        """Runs the page request through the middleware. The page's admin API calls are checked separately."""
         record_caller(incoming.request, session.peer, self.sessions.role(session))
         action = {LIVE: "Stream", SIGN_OUT: "SignOut"}.get(incoming.head.raw_path.removesuffix("/"), VISIT)
         request = incoming.request.create_sibling(

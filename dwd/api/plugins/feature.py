@@ -42,7 +42,7 @@ class Service:
 
     name: str
     proto: str
-    """The file in proto/dwd/admin/v1 that defines it, without the extension."""
+    """The file in proto/dwd/admin/v1 that defines the service, without the extension."""
     build: str
     access: Mapping[str, Access]
     """Who may call each method. Nobody may call a method that is not listed."""
@@ -104,7 +104,7 @@ class WorkerSpec:
 
 @frozen(kw_only=False)
 class Extension:
-    """One contribution to an extension point."""
+    """One entry that a feature adds to an extension point. `reference` is the import path of the added object."""
 
     point: ExtensionPoint[Any]
     reference: str
@@ -112,13 +112,13 @@ class Extension:
 
 
 class ExtensionPoint(Generic[T]):
-    """A list that features add to, such as console pages or alert rules. Entries follow the order of the features."""
+    """A list that features add to, such as console pages or alert rules. Entries are in registration order."""
 
     def __init__(self) -> None:
         self.registered: list[Extension] = []
 
     def add(self, reference: str, *, when: Condition = always) -> Extension:
-        """Returns an entry for `Feature.extensions`."""
+        """Returns an entry for `Feature.extensions`. The entry takes effect only when its feature is registered."""
         return Extension(self, reference, when)
 
     async def load_active(self, context: object) -> list[T]:
@@ -126,7 +126,7 @@ class ExtensionPoint(Generic[T]):
         return [await lazy.load(extension.reference) for extension in self.registered if extension.when(context)]
 
     def load_all(self) -> list[T]:
-        """Loads every contribution, on the calling thread. Raises Unavailable."""
+        """Imports all registered extensions on the calling thread, ignoring `when`. Raises Unavailable."""
         return [lazy.load_now(extension.reference) for extension in self.registered]
 
 

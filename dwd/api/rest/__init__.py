@@ -1,1 +1,1 @@
-"""The REST API: objects, SQL, the admin API as JSON, health probes and metrics. A request enters in `server`."""
+"""The REST API: objects, SQL, the admin API as JSON, health probes and metrics. The entry point is `server`."""

@@ -45,7 +45,7 @@ class Tokens(Protocol):
 
 
 class ControlTokens:
-    """Implements `Tokens` over the local replica of the control group."""
+    """Looks up API tokens and their users in the local replica of the control group. Implements `Tokens`."""
 
     def __init__(self, view: ControlView, freshness: Freshness) -> None:
         self._view = view
@@ -92,7 +92,7 @@ class Authenticator:
         )
 
     async def identify(self, token: str, word: str, facts: RequestFacts, *, fresh: bool = True) -> Principal:
-        """Returns the principal of a token id if `word` is its secret. Raises Unauthenticated or Unavailable."""
+        """Authenticates a token by its id (`token`) and its secret (`word`). Raises Unauthenticated or Unavailable."""
         row, user = await self._tokens.find(token, fresh=fresh)
         row = require_valid_token(word, row, user, self._clock.unix_ms())
         caller = _build_caller(row, user, facts, await self._tokens.rights_of(row.user) if row.user else None)
@@ -122,7 +122,7 @@ def read_authorization(header: str) -> tuple[str, str]:
 
 
 def require_valid_token(word: str, row: ApiTokenRow | None, user: UserRow | None, now_ms: int) -> ApiTokenRow:
-    """Returns the stored token `row` if `word` is its secret, and it is neither revoked nor expired.
+    """Returns the stored token `row` if `word` is its secret, and the token is neither revoked nor expired.
 
     Raises Unauthenticated otherwise, and also if the token's user is disabled.
     """

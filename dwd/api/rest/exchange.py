@@ -118,7 +118,7 @@ class Exchange:
     def require_bucket_scope(self, need: Need, bucket: str) -> None:
         """Raises PermissionDenied unless the token's role allows `need` and its scopes include some part of the bucket.
 
-        The caller must still check each key with `require`.
+        The handler must still check each key with `require`.
         """
         require_token_access(self.bearer.role, (), need, bucket)
         if not covers_bucket(self.bearer.scopes, bucket):
@@ -219,7 +219,7 @@ def json_reply(document: Mapping[str, object], *, status: int = 200, headers: Ma
 def content_sha256(text: str | None) -> str:
     """Returns the SHA-256 in hex from `Content-Digest: sha-256=:BASE64:` (RFC 9530), or "" without that header.
 
-    Raises InvalidArgument rest.invalid_digest for a header without a SHA-256, because its digest would go unchecked.
+    Raises InvalidArgument rest.invalid_digest for a header without a SHA-256, because other digests are not verified.
     """
     if text is None:
         return ""

@@ -59,7 +59,7 @@ class RestOptions:
         """Returns the client as access policies see it, using the forwarding headers of trusted proxies.
 
         The headers are ignored on a TLS connection unless `tls_proxy` is set. The proxy may be forwarding the encrypted
-        stream unchanged, and then the client could have forged them.
+        stream unchanged, and then the client could have forged the headers.
         """
         if self.tls_proxy:
             peer = replace(peer, proxy_tls=True)

@@ -1,4 +1,4 @@
-"""Serves /health/... and /metrics to probes and scrapers. They need no token and reveal nothing about objects."""
+"""Serves /health/... and /metrics for monitoring. These paths need no token and reveal nothing about objects."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ class Scrapes:
         self._renders_started = 0
         self._waiting = 0
         self._newest: dict[tuple[Form, bool, bool], _Rendering] = {}
-        """The latest rendering for each format, encoding and content. It is kept only while a request waits."""
+        """The latest rendering for each `(form, gzip, by_bucket)`. It is kept only while a request waits."""
         self._sent: list[_Rendering] = []
 
     async def answer(self, exchange: Exchange) -> Reply:
@@ -58,9 +58,7 @@ class Scrapes:
         return await self.build_reply(form, gzip=encodings.get("gzip", 0.0) > 0, by_bucket=by_bucket)
 
     async def build_reply(self, form: Form, *, gzip: bool, by_bucket: bool = False) -> Reply:
-        """Returns a reply with all metrics recorded before this call, including those of the S3 gateway's worker
-        processes.
-        """
+        """Returns a reply with all metrics recorded before this call, including those of S3 worker processes."""
         text = await self._render_fresh(form, gzip=gzip, by_bucket=by_bucket)
         headers = {"Content-Type": form.value, "Vary": "Accept, Accept-Encoding"}
         if gzip:

@@ -103,7 +103,7 @@ class RestServer:
         self._served = 0
         self._stopping = False
         self.meter = meter or SloMeter()
-        """Counts the requests for blobs against the SLOs."""
+        """Records the outcome and latency of blob requests, from which the SLOs are computed."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Returns whether the node accepts client requests. A failover changes this. Operators are always served."""
         self.clients: set[str] = set()

@@ -94,7 +94,7 @@ class AccessLogs:
             return False
 
     def record_request(self, access: Access, touched: Sequence[Touched] = ()) -> Work[None]:
-        """Buffers a line for the request and for each other object it touched, if their buckets have logging on."""
+        """Buffers a log line for the request and one for each object in `touched`. Skips buckets without logging."""
         logged = set(filter(self.is_logged, {access.bucket, *(item.bucket for item in touched)}))
         if access.bucket in logged:
             self._buffer_access(access)

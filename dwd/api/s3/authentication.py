@@ -32,7 +32,7 @@ from dwd.objects.values import Caller
 
 @fast_dataclass
 class Identity:
-    """An authenticated or anonymous caller, with the payload hash and signing state that verify its body."""
+    """An authenticated or anonymous caller, with the payload hash and signing state needed to verify the body."""
 
     caller: Caller
     payload: str
@@ -72,9 +72,9 @@ class Authenticator:
         if claim.presigned and self._credentials.is_revoked(claim.signature):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
         return Identity(
-            caller=_attach_facts(
+            caller=_attach_request_facts(
                 credential.caller,
-                _build_facts(
+                _build_request_facts(
                     head,
                     sender,
                     now_ms,
@@ -95,14 +95,14 @@ class Authenticator:
             user="",
             access_key="",
             admin=False,
-            facts=_build_facts(head, sender, self._clock.unix_ms(), self._own_region),
+            facts=_build_request_facts(head, sender, self._clock.unix_ms(), self._own_region),
         )
         return Identity(caller=caller, payload=head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD), signing=None)
 
     async def authenticate_sts(self, head: RequestHead, payload: str, request: Request) -> Credential:
         """Authenticates an STS request whose body has the SHA-256 `payload`. Raises like `authenticate`.
 
-        Any region is accepted, because SDKs sign for various ones.
+        Any region is accepted, because SDKs differ in which region they use to sign STS requests.
         """
         if not is_signed(head):
             raise Unauthenticated("sts.unsigned", "This action requires a request signed with Signature Version 4.")
@@ -128,7 +128,7 @@ class Authenticator:
         version = ALGORITHM if claim.date else "AWS"
         signed_at = fields.get("x-amz-date", "") if claim.date else ""
         facts = replace(nobody.facts, auth_type="POST", signature_version=version, signed_at=signed_at)
-        return _attach_facts(credential.caller, facts)
+        return _attach_request_facts(credential.caller, facts)
 
     async def _authenticate_v2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
         self._check_sigv2_allowed(request)
@@ -137,8 +137,10 @@ class Authenticator:
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_presigned_v2(head, claim, credential.secret, host_bucket=host_bucket)
         _record_caller(request, credential, presigned=True)
-        facts = _build_facts(head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS")
-        return Identity(caller=_attach_facts(credential.caller, facts), payload=claim.payload, signing=None)
+        facts = _build_request_facts(
+            head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS"
+        )
+        return Identity(caller=_attach_request_facts(credential.caller, facts), payload=claim.payload, signing=None)
 
     def _check_sigv2_allowed(self, request: Request) -> None:
         """Sets `request.signature_v2`, and raises if the options disable SigV2.
@@ -174,7 +176,7 @@ def _record_caller(request: Request, credential: Credential, *, presigned: bool)
     request.role, request.presigned = "admin" if caller.admin else "user", presigned
 
 
-def _attach_facts(caller: Caller, facts: RequestFacts) -> Caller:
+def _attach_request_facts(caller: Caller, facts: RequestFacts) -> Caller:
     return Caller(
         user=caller.user,
         access_key=caller.access_key,
@@ -185,7 +187,7 @@ def _attach_facts(caller: Caller, facts: RequestFacts) -> Caller:
     )
 
 
-def _build_facts(
+def _build_request_facts(
     head: RequestHead,
     sender: Sender,
     now_ms: int,

@@ -60,7 +60,7 @@ if SMALL_BODY_BYTES > OFFLOAD_BYTES:
 
 
 class BodySource(Protocol):
-    """Where the raw bytes come from."""
+    """A reader of a request body's raw bytes."""
 
     @property
     def ready(self) -> bool:
@@ -77,7 +77,7 @@ class BodySource(Protocol):
 
 @asynccontextmanager
 async def body_timeout(seconds: float) -> AsyncIterator[None]:
-    """Limits how long a client may take. Raises InvalidArgument s3.request_timeout."""
+    """Limits how long a client may take to send its request body. Raises InvalidArgument s3.request_timeout."""
     try:
         async with asyncio.timeout(seconds):
             yield
@@ -155,7 +155,7 @@ class UploadBody:
         """An upper bound on the body's size."""
         self.checksum_kind = plan.declared.kind
         self.verified_md5 = plan.declared.md5
-        """See `dwd.objects.upload_port.get_verified_md5`."""
+        """The declared MD5 that `chunks` verifies, or None. See `dwd.objects.upload_port.get_verified_md5`."""
         self._verifier = Verifier(plan, signing)
         self._executor = executor
         self._signed = plan.framing is Framing.CHUNKED_SIGNED
@@ -181,7 +181,7 @@ class UploadBody:
         return self._verifier.checksum
 
     async def chunks(self) -> AsyncGenerator[Buffer, None]:
-        """Yields the body's buffers, as `Body` specifies. Call it only once."""
+        """Yields the decoded body in buffers, and raises if verification fails. Call it only once."""
         if self.bytes_max <= SMALL_BODY_BYTES:
             data = await self._read_small()
             if data:
@@ -268,7 +268,7 @@ class UploadBody:
         return await self._filling.take(room, deadline=self._filling.deadline_after(self._seconds_for(room)), line=self)
 
     async def _read_piece(self, size: int) -> memoryview:
-        """Returns the next `size` bytes and starts to verify them. Returns fewer if the client slows down or ends."""
+        """Returns the next `size` bytes, or fewer if the client slows or the body ends, and starts verifying them."""
         block = _Block(size, signed=self._signed)
         try:
             block.fill_from(self._waiting)

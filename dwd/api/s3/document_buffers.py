@@ -22,7 +22,7 @@ class _Document:
 
 
 class DocumentBuffers:
-    """Buffers incoming documents. When their total size exceeds the limit, the slowest uploads are dropped."""
+    """Buffers incoming documents. When their total size exceeds the limit, the slowest ones are dropped."""
 
     def __init__(self, limit: int = BUFFERED_BYTES_MAX) -> None:
         self.limit = limit

@@ -71,7 +71,7 @@ class Exchange:
     def authorize_extra_object(
         self, effect: Effect, bucket: str, key: str, version: str
     ) -> AbstractAsyncContextManager[None]:
-        """Returns a context in which the middleware checks and audits access to one additional object."""
+        """Returns a context in which the middleware checks and audits access to an object not named in the URL."""
         return self.middleware.wrap_request(self.request.create_subrequest(effect, bucket, key, version))
 
     def body(self, *, own_checksum: bool = True) -> UploadBody:

@@ -24,9 +24,9 @@ class MainServer(Protocol):
         ...
 
     def suspects(self, request: Request) -> bool:
-        """Returns whether the caller or its network is under suspicion, so that the main server must check the request.
+        """Returns whether intrusion detection suspects the caller or its network.
 
-        This is called after authentication.
+        If so, the main server must check the request. This is called after authentication.
         """
         ...
 

@@ -1,6 +1,7 @@
 """Opens an object for a GET or HEAD and builds the reply. The S3 and REST APIs share this code.
 
-The first piece is fetched before the headers are sent, so unreadable data causes an error, not a truncated response.
+The start of the object's data is fetched before the headers are sent. If it is unreadable, the client gets an error,
+not a truncated response.
 Small objects are sent in one piece.
 Source: RFC 9110 section 13.2.2 (conditions take precedence over the range), 13.1.5 (If-Range).
 """

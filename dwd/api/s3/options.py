@@ -21,7 +21,7 @@ class GatewayOptions:
     """0 selects a free port."""
     region: str = "us-east-1"
     any_region: bool = False
-    """Whether signatures may name another region."""
+    """Whether signatures and CreateBucket requests may name a region other than `region`."""
     domains: tuple[str, ...] = ()
     """Lowercase domains for virtual-hosted-style requests. If empty, only path-style requests are served."""
     website_domain: str = ""

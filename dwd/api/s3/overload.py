@@ -16,7 +16,7 @@ from dwd.runtime.budget import ByteBudget, Lease
 REQUESTS_MAX = 16
 """The number of concurrent requests that run without queueing during overload.
 
-Further requests must first get a slot from the queue. The queue also has this many slots.
+Each further request must wait for a slot, which is a permit to run. There are REQUESTS_MAX slots too.
 """
 OF_ONE_METHOD_MAX = 12
 """The most slots that one HTTP method may hold, so that uploads leave room for reads and health probes."""

@@ -70,7 +70,7 @@ class Ticket:
             self.turn.release()
 
     def count_moved_bytes(self) -> int:
-        """Returns a counter that grows with what the client sends and receives."""
+        """Returns a counter that grows with the bytes that the client sends and receives."""
         connection = self.request.get_extra_info("socket")
         acknowledged = 0 if connection is None else acknowledged_bytes(connection)
         return self.request.content.total_bytes + (acknowledged or self.record.bytes_out)
@@ -150,7 +150,7 @@ class RequestLimiter:
         return False
 
     def finish(self, ticket: Ticket) -> None:
-        """Releases all that the request holds. A second call changes nothing."""
+        """Releases the request's slots, and stops counting it as a transfer. A second call changes nothing."""
         ticket.release_slot()
         self.admitted.pop(ticket.record.request_id, None)
         self.transfers -= ticket.transfers

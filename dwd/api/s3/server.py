@@ -76,7 +76,7 @@ _check_bucket_name = lru_cache(maxsize=1_024)(BUCKET_NAME.check)
 
 
 class S3Server:
-    """One listener. `start` and `stop` are called once each, on the same event loop."""
+    """The S3 API's HTTP listener. `start` and `stop` are called once each, on the same event loop."""
 
     def __init__(
         self,
@@ -112,7 +112,7 @@ class S3Server:
         self.other_regions: OtherRegions | None = None
         self.issuer: LoadIssuer | None = None
         self.meter = SloMeter()
-        """Counts the requests against the SLOs."""
+        """Records the outcome and latency of requests, from which the SLOs are computed."""
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
         self._refusals = Refusals("s3")
@@ -128,7 +128,7 @@ class S3Server:
 
     @property
     def active(self) -> int:
-        """Requests in progress."""
+        """The number of admitted requests in progress."""
         return len(self.requests.admitted)
 
     async def start(self) -> int:
@@ -162,7 +162,7 @@ class S3Server:
         return listener
 
     async def stop(self, grace_seconds: float) -> None:
-        """Drains the connections, and cuts those that are left after `grace_seconds`."""
+        """Drains the connections, and aborts those that are still open after `grace_seconds`."""
         self.keeps_connections, clock = False, self._clock
         if self._listener is not None and self._http is not None:
             cut_at = clock.monotonic() + grace_seconds
@@ -382,7 +382,7 @@ class S3Server:
 
 
 def _record_shed(record: AccessRecord) -> Busy:
-    """Counts a request that the node has no room for, and returns its error."""
+    """Records that a request was rejected because the node is too busy, and returns the SlowDown error for it."""
     telemetry.count_shed()
     record.is_shed = True
     return Busy("s3.slow_down", "Please reduce your request rate.")

@@ -206,7 +206,7 @@ def _add_devices(reply: pb.ClusterStatusReply, topology: Topology, replies: dict
 
 
 def _add_groups(reply: pb.ClusterStatusReply, groups: Iterable[GroupId], answers: Iterable[pb.NodeStatusReply]) -> None:
-    """Adds each Raft group, using the report of its highest-term leader, or else of its most current replica."""
+    """Adds each Raft group, as reported by its highest-term leader, or else by its most up-to-date replica."""
     best: dict[int, tuple[tuple[bool, int, int], pb.GroupInfo]] = {}
     for answer in answers:
         for view in answer.groups:

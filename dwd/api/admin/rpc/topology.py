@@ -63,7 +63,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         return pb.ListGoalsReply(goals=goals, more=len(rows) > GOALS_MAX)
 
     async def ShowAutopilot(self, request: pb.ShowAutopilotRequest, context: Context) -> pb.ShowAutopilotReply:
-        """Lists the nodes that are down, and what the autopilot waits for before it acts on each."""
+        """Lists the nodes that are down, and what the automatic removal of each node is waiting for."""
         nodes = [
             pb.DeadNodeInfo(
                 name=dead_node.row.name,
@@ -96,7 +96,7 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
         return pb.SetMaintenanceReply(nodes=names, until_unix_ms=(first.until_ms or 0) if first else 0)
 
     async def TellTraffic(self, request: pb.TellTrafficRequest, context: Context) -> pb.TellTrafficReply:
-        """Reports whether this node is closed to clients, and its number of client requests."""
+        """Reports whether this node is closed to clients, and how many client requests it has in progress."""
         listener = self._context.survival.door
         return pb.TellTrafficReply(closed=listener.admission() is Admission.CLOSED, requests=listener.count_requests())
 

@@ -39,7 +39,7 @@ _SEE = "run `dwctl settings history` to list versions"
 
 @frozen
 class Plan:
-    """A change that was validated against `version`."""
+    """A proposed change of the settings, validated against the settings as they were at `version`."""
 
     version: int
     proposal: Proposal
@@ -64,7 +64,7 @@ def parse_edit(
     region: RegionId | None = None,
     code: str = BAD_VALUE,
 ) -> SettingEdit:
-    """Parses an operator's value into an edit. None unsets the setting.
+    """Parses the value that an operator entered into an edit. If `text` is None, the edit unsets the setting.
 
     Raises InvalidArgument with `code`, which lets an API method keep the error code that earlier releases returned.
     """
@@ -195,7 +195,7 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
         return plan.version
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
-    commands = (*build_setting_commands(whole, meta.version(CONTROL_GROUP)), *_touch_released_tiers(proposal))
+    commands = (*build_setting_commands(whole, meta.version(CONTROL_GROUP)), *_build_tier_touch_commands(proposal))
     receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         record_audit_change(key, proposal.before.setting(key), text)
@@ -209,12 +209,12 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     return receipts[0].count
 
 
-def _touch_released_tiers(proposal: Proposal) -> Iterable[SetSetting]:
+def _build_tier_touch_commands(proposal: Proposal) -> Iterable[SetSetting]:
     """Returns commands that update the modification time of each remote tier that a storage class stops using.
 
     A remote tier is a location on an external S3 server, and is defined by a setting. The commands rewrite that setting
     with the same value. Blocks may still be in transit to the tier, so its server cannot be removed until a grace
-    period after that time.
+    period has passed since the setting was last modified.
     """
     left = filter(is_remote_tier, map(proposal.before.setting, proposal.edits))
     return [SetSetting(name=scheme, value=proposal.before.setting(scheme)) for scheme in left]

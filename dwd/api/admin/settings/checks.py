@@ -48,7 +48,7 @@ def _require_usable_profile(setting: AnySetting, context: AdminContext, values: 
 def _require_achievable_goal(context: AdminContext, values: Values) -> None:
     """Checks that the cluster can meet the survival goal, which names the kind of failure that data must survive.
 
-    A goal for the whole cluster is checked for each bucket that would have it. It is also checked for a new bucket with
+    A goal for the whole cluster is checked for each bucket that it would apply to, and for a new bucket with
     default settings.
     """
     goal, bucket, meta = values[GOAL], values.scope.bucket, context.meta

@@ -32,7 +32,7 @@ async def check_minio_mode_change(context: AdminContext, proposal: Proposal) -> 
         was_on, is_on = (
             MINIO_COMPATIBLE.effective_value(texts, bucket=bucket) for texts in (proposal.before, proposal.after)
         )
-        if is_on and not was_on and await _has_leading_slashes(context, bucket):
+        if is_on and not was_on and await _has_key_with_leading_slash(context, bucket):
             raise InvalidArgument(
                 "settings.contradiction",
                 f"bucket {bucket} has keys that start with a slash, which {MINIO_COMPATIBLE.name} makes unreachable",
@@ -45,7 +45,7 @@ async def check_minio_mode_change(context: AdminContext, proposal: Proposal) -> 
     return (f"{MINIO_COMPATIBLE.name} applies only to this region. Make the same change in the others.",)
 
 
-async def _has_leading_slashes(context: AdminContext, bucket: str) -> bool:
+async def _has_key_with_leading_slash(context: AdminContext, bucket: str) -> bool:
     request = VersionRequest(bucket=bucket, prefix="/", limit=1)
     try:
         return bool((await context.objects.list_versions(OPERATOR, request, deadline=context.deadline())).versions)

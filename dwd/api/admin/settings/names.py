@@ -95,7 +95,7 @@ def format_scope(context: AdminContext, scope: Scope) -> str:
 
 
 def format_setting_key(context: AdminContext, key: str) -> str:
-    """Returns "heal.pace" or "heal.pace of node n3"."""
+    """Formats a setting's name and scope for display, such as "heal.pace" or "heal.pace of node n3"."""
     name, scope = split_key(key)
     return f"{name} of {owner}" if (owner := format_scope(context, scope)) else name
 

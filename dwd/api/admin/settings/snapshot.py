@@ -56,7 +56,7 @@ class Snapshot:
 
 
 async def read_snapshot(context: AdminContext) -> Snapshot:
-    """Reads the settings with every acknowledged change, and refreshes the local replica.
+    """Reads a snapshot that reflects every acknowledged change, and refreshes this node's view of the settings.
 
     The version is read before the values, so the values are never older than the version. If a change happens between
     the two reads, a later compare-and-set on that version fails, as it should.

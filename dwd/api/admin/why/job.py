@@ -26,7 +26,7 @@ def explain(context: AdminContext, snapshot: ClusterSnapshot, wanted: str, row: 
 def list_affecting_jobs(
     context: AdminContext, names: set[str], *, arguments: set[str] | None = None
 ) -> tuple[Reason, ...]:
-    """Describes what each unfinished job that affects one of the resources in `names` is waiting for.
+    """Finds the unfinished jobs that affect a resource in `names`, and describes what each job is waiting for.
 
     A job matches if one of its argument values is in `names`. If given, `arguments` names the job arguments to compare.
     """

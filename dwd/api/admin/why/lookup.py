@@ -29,7 +29,7 @@ REASONS_MAX = 12
 
 
 async def explain_object(context: AdminContext, snapshot: ClusterSnapshot, bucket: str, key: str) -> Explanation:
-    """Explains an object from the state of its shard and blocks. Raises NotFound, or the error of the shard's read."""
+    """Explains an object from the state of its shard and blocks. Raises NotFound, or the error of a failed read."""
     shard, name = context.meta.view.group_of(bucket, key), f"{bucket}/{key}"
     about = (subjects.bucket(bucket), subjects.group(shard))
     if not snapshot.has_leader(shard):

@@ -72,7 +72,7 @@ def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last:
 
 
 def describe_resharding_waits(context: AdminContext, shards: Collection[int]) -> tuple[Reason, ...]:
-    """Describes what each split, merge or move is waiting for, if it changes or creates one of these shards."""
+    """Finds the splits, merges and moves that change or create these shards, and describes what each is waiting for."""
     view = context.meta.view
     jobs = {row.job for number, row in jobs_by_shard(view).items() if number in shards}
     for resharding in view.topology().shard_map.reshardings:

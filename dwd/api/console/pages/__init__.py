@@ -1,1 +1,1 @@
-"""The pages of the console. Each module declares its own, and `table` lists them."""
+"""The pages of the console. Each module declares its own pages, and the `table` module lists them all."""

@@ -26,7 +26,7 @@ async def summarize_document(kind: str, document: str) -> Values:
     """
     form = FORMS[kind]
     try:
-        rows, unreadable = list(enumerate(map(form.summarize, await _read_entries(kind, document)))), ""
+        rows, unreadable = list(enumerate(map(form.summarize, await _parse_entries(kind, document)))), ""
     except InvalidArgument:
         rows, unreadable = [], document
     return {"kind": kind, "form": form, "rows": rows, "unreadable": unreadable, "seen": hash_document(document)}
@@ -35,7 +35,7 @@ async def summarize_document(kind: str, document: str) -> Values:
 async def remove_entry(view: View, posted: Arguments) -> Done:
     kind = posted["kind"]
     entries = await _load_entries(view, kind, posted["seen"])
-    del entries[_find_position(posted, entries)]
+    del entries[_parse_entry_index(posted, entries)]
     return await _store_entries(view, kind, entries, posted["seen"], "Removed")
 
 
@@ -45,7 +45,7 @@ async def _load_form(view: View) -> Values:
         seen = hash_document(await _load_document(view, kind))
         return {"form": FORMS[kind], "stored": {}, "seen": seen}
     entries = await _load_entries(view, kind, arguments["seen"])
-    stored = FORMS[kind].fill(entries[_find_position(arguments, entries)])
+    stored = FORMS[kind].fill(entries[_parse_entry_index(arguments, entries)])
     return {"form": FORMS[kind], "stored": stored, "seen": arguments["seen"]}
 
 
@@ -53,14 +53,14 @@ async def _save_entry(view: View, posted: Arguments) -> Done:
     kind = view.arguments["kind"]
     entries = await _load_entries(view, kind, posted["seen"])
     if posted["entry"]:
-        position = _find_position(posted, entries)
+        position = _parse_entry_index(posted, entries)
         entries[position] = FORMS[kind].parse(posted, entries[position])
     else:
         entries.append(FORMS[kind].parse(posted, None))
     return await _store_entries(view, kind, entries, posted["seen"], "Saved")
 
 
-def _find_position(arguments: Arguments, entries: Sequence[object]) -> int:
+def _parse_entry_index(arguments: Arguments, entries: Sequence[object]) -> int:
     if (position := arguments.number("entry", len(entries))) >= len(entries):
         raise NotFound("console.no_page", "rule or tag not found", hint="open the bucket's settings again")
     return position
@@ -76,10 +76,10 @@ async def _load_document(view: View, kind: str) -> str:
 async def _load_entries(view: View, kind: str, seen: str) -> list[Any]:
     document = await _load_document(view, kind)
     require_unchanged(document, seen)
-    return await _read_entries(kind, document)
+    return await _parse_entries(kind, document)
 
 
-async def _read_entries(kind: str, document: str) -> list[Any]:
+async def _parse_entries(kind: str, document: str) -> list[Any]:
     return list(await run_in_steps(FORMS[kind].read(document.encode()))) if document else []
 
 

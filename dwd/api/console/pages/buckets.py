@@ -40,7 +40,7 @@ async def _load_buckets(view: View) -> Values:
 
 
 async def _is_public(view: View, bucket: str) -> bool | None:
-    """Returns whether the bucket is public once its public access block is applied, or None if unknown."""
+    """Returns whether the bucket is public, given its Block Public Access settings, or None if that is unknown."""
     try:
         access = await view.read("BucketAccess/ShowAccess", bucket=bucket)
     except DwError:
@@ -74,7 +74,7 @@ async def load_bucket_heading(view: View) -> Values:
     return {"bucket": listing.buckets[0], "folder": _get_folder(prefix), "public": await _is_public(view, name)}
 
 
-async def _load_keys(view: View) -> Values:
+async def _load_object_listing(view: View) -> Values:
     arguments = view.arguments
     query = {"bucket": arguments["bucket"], "prefix": arguments["prefix"], "delimiter": "/", "limit": KEYS_PER_PAGE}
     if arguments["show"] == "versions":
@@ -161,7 +161,7 @@ PAGES = (
         template="bucket.html",
         query=("prefix", "show", "after", "after_version"),
         load=load_bucket_heading,
-        parts=(Part(name="keys", load=_load_keys, seconds=None, personal=True),),
+        parts=(Part(name="keys", load=_load_object_listing, seconds=None, personal=True),),
         actions={"delete": delete_selected, "create-folder": _create_folder},
         transfers=(
             TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),

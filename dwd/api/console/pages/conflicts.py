@@ -40,7 +40,10 @@ def _get_conflict_fields(view: View) -> dict[str, str]:
 
 
 async def _load_conflict(view: View) -> Values:
-    """Loads a conflict once, without polling. A decision applies to the versions shown, and fails if they change."""
+    """Loads a conflict once, without polling.
+
+    The operator's choice applies to the two versions on the page. It is refused if they have changed since.
+    """
     conflict = await view.read("Conflicts/ShowConflict", **_get_conflict_fields(view))
     strategy = await view.read("Conflicts/GetConflictStrategy", bucket=view.arguments["bucket"])
     return {"found": conflict, "hook": strategy.hook, "lines": diff_previews(conflict.current, conflict.loser)}

@@ -29,7 +29,7 @@ def attachment_headers(key: str) -> dict[str, str]:
 
 
 async def download(key: str, replies: AsyncGenerator[Any, None]) -> Reply:
-    """Streams Admin/GetObject replies as a download. Errors before the first byte are raised."""
+    """Streams Admin/GetObject replies as a download. Raises any error that occurs before the first byte is read."""
     sizes: list[int] = []
 
     async def read_chunks() -> AsyncGenerator[Buffer, None]:

@@ -8,7 +8,7 @@ from dwd.api.console.pages.lists import ROWS
 from dwd.base.errors import InvalidArgument, SafetyRefused
 
 PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at", "bucket", "prefix", "versions")
-"""The job arguments that the plan page accepts in its URL. Other pages link to it to start a job."""
+"""The job arguments that the plan page accepts in its URL. Other pages start a job by linking to that page."""
 EVENTS = 10
 _OUTCOMES = {"pause": "is paused", "resume": "has resumed", "cancel": "is being cancelled"}
 

@@ -61,7 +61,7 @@ async def _download(transfer: Transfer) -> Reply:
 
 
 async def _create_shared_link(transfer: Transfer) -> Reply:
-    """Creates a shared link and returns it as JSON. It is a secret, so it never appears in a page's URL or HTML."""
+    """Creates a shared link and returns it as JSON. The link is a secret, so no page has it in its URL or HTML."""
     view, arguments = transfer.view, transfer.view.arguments
     spec = {"seconds": arguments.number("seconds"), "endpoint": arguments["endpoint"]}
     link = await view.call("Browsing/ShareObject", **_get_bucket_and_key(view), **spec)

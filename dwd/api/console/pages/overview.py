@@ -22,7 +22,7 @@ LISTED_MAX = 5
 EVENTS_MAX = 6
 TREND_SECONDS = 7 * DAY_SECONDS
 FORECAST_SECONDS_MAX = 3 * 365 * DAY_SECONDS
-"""How far ahead the page predicts that the cluster will be full. A week of data cannot predict further."""
+"""The horizon of the forecast of when the cluster will be full. One week of data cannot support a longer one."""
 
 _REQUESTS = {"metric": "dwd.gateway.requests", "read": "rate"}
 _FAILED = {**_REQUESTS, "where": [{"label": "status", "match": "=~", "value": "5.."}]}
@@ -98,7 +98,7 @@ async def _load_traffic(view: View) -> Values:
 
 
 def _fill_zeros(errors: Sequence[float | None], totals: Sequence[float | None]) -> list[float | None]:
-    """Fills gaps with 0 wherever requests were recorded, because an error counter is absent until the first error."""
+    """Fills gaps in `errors` with 0 wherever `totals` has a value. An error counter is absent until the first error."""
     return [None if total is None else part or 0.0 for part, total in zip(errors, totals, strict=True)]
 
 

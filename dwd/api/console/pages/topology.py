@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import counted
 
 DEVICES_MAX = 300
-"""The most devices that the topology map shows. A cluster with more is shown only down to its nodes."""
+"""The most devices that the topology map shows. If the cluster has more, the map shows nodes but no devices."""
 LEVELS = ("zone", "rack", "node", "device")
 
 

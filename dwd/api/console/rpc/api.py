@@ -73,7 +73,7 @@ class Api:
         return shared.answer
 
     def forget(self) -> None:
-        """Clears the cache of replies that viewers share. Call it after a change, which may have made them stale."""
+        """Clears the cache of replies that viewers share. Call it after changing the cluster's state."""
         self._shared.clear()
 
     def stream(self, peer: Peer, role: Role, method: str, fields: Fields) -> AsyncGenerator[Any, None]:

@@ -113,7 +113,7 @@ GET = Operation(
 
 
 async def handle_get(exchange: Exchange) -> Reply:
-    """Answers with a line for each blob, in the order of the keys."""
+    """Streams the requested blobs as one JSON line each, in the order of the keys."""
     bucket = exchange.head.bucket
     exchange.require_bucket_scope(Need.READ, bucket)
     keys = (await exchange.read_document(Keys, BODY_BYTES_MAX)).keys

@@ -22,7 +22,7 @@ FAULTS_MAX = 8
 
 
 class Document(BaseModel):
-    """A JSON document of an answer. Later versions may say more in it."""
+    """The base class of the API's JSON documents. Later releases may add fields to a response."""
 
     model_config = ConfigDict(frozen=True)
 
@@ -82,7 +82,7 @@ def _read_field_docstrings(model: type) -> Iterator[tuple[str, str]]:
 
 
 class RequestBody(Document):
-    """A JSON document of a request: what is not declared is refused."""
+    """The base class of JSON request bodies. Unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid")
 
@@ -107,7 +107,7 @@ DIGITS = BeforeValidator(_require_digits)
 
 
 class Query(RequestBody):
-    """The parameters behind the question mark."""
+    """The base class of models for a URL's query parameters."""
 
     @classmethod
     def read(cls, pairs: Iterable[tuple[str, str]]) -> Self:

@@ -88,7 +88,7 @@ class Operation:
     schemas: Mapping[str, Schema] = field(default_factory=dict)
 
     def check_query(self, pairs: Iterable[tuple[str, str]]) -> None:
-        """Raises InvalidArgument rest.bad_query for a parameter that would be ignored, or is given twice."""
+        """Raises InvalidArgument rest.bad_query for an unknown parameter, or a repeated one that is not an array."""
         repeatable = {
             parameter.name: parameter.schema.get("type") == "array"
             for parameter in self.parameters

@@ -5,8 +5,8 @@ the path. A custom verb may follow after a colon:
 
     /api/v1/jobs/{job}:watch        /api/v1/blobs/{bucket}/{key=**}
 
-Templates are matched against the path as it was sent, and each variable is decoded by itself: a key keeps its `//`,
-`..` and encoded slashes.
+Templates are matched against the path as it was sent, and each variable is decoded separately. So an object key keeps
+its `//`, `..` and encoded slashes.
 
 Source: the comments of google/api/http.proto ("Path template syntax").
 Hazard: a colon ends a `{name}`, so a colon inside a value must be sent as %3A.
@@ -68,7 +68,7 @@ class Route(Generic[T]):
 class Router(Generic[T]):
     """Finds the route for a request.
 
-    Routes are indexed by a literal segment of their path. Routes that share it are tried in the order given.
+    Routes are indexed by a literal segment of their path. Routes with the same segment are tried in the order given.
     """
 
     def __init__(self, routes: Iterable[Route[T]]) -> None:

@@ -47,8 +47,7 @@ ITEMS_A_PIECE = 50
 BODY_BYTES_MAX = DOCUMENT_BYTES_MAX * 4 // 3 + 64 * KIB
 """The size limit of a request body.
 
-The largest request is CheckDocument. It carries a base64-encoded document, to test it against a bucket's validation
-rules.
+The largest request is TestBucketRules. It carries a base64-encoded object to test against a bucket's content rules.
 """
 _BOOLEANS = {"true": True, "false": False}
 
@@ -153,7 +152,7 @@ def _flatten_fields(fields: Iterable[Any], prefix: str = "") -> Iterator[tuple[s
 
 
 def _get_http_rule(method: MethodDescriptor) -> Any:
-    """Returns the method's HTTP annotation. Methods that only nodes and dwctl call have no URL pattern in it."""
+    """Returns the method's HTTP annotation. It has no URL pattern if only nodes and dwctl call the method."""
     return method.GetOptions().Extensions[annotations_pb2.http]
 
 

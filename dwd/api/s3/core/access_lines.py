@@ -165,7 +165,7 @@ def _percent_encode(text: str, safe: str) -> str:
 
 
 def parse_logging_status(data: bytes) -> Work[LogTarget | None]:
-    """Parses a BucketLoggingStatus. None disables logging.
+    """Parses a BucketLoggingStatus. Returns None if the document disables logging.
 
     Raises InvalidArgument s3.malformed_xml, s3.not_implemented.
     """

@@ -1,7 +1,7 @@
 """Parses the preconditions of S3 requests, such as If-Match, and evaluates those of reads.
 
 The preconditions of writes and copies are evaluated by the Raft state machine that stores the object's metadata. That
-makes the check and the write one atomic step.
+makes the check and the write one atomic step. Preconditions on a copy's source are checked in `dwd.objects.copy`.
 
 Source: RFC 9110 section 13.2.2 (order of evaluation), AWS "Conditional reads", "Conditional writes".
 """
@@ -103,7 +103,7 @@ def parse_delete_condition(headers: Mapping[str, str], *, version: str) -> Sight
 
 
 def parse_condition(etag: str | None, modified: str | None, size: str | None) -> Sighting:
-    """Parses a condition from the strings that clients send. Raises InvalidArgument s3.invalid_argument."""
+    """Parses a delete's expected ETag, modification time and size. Raises InvalidArgument s3.invalid_argument."""
     seconds, count = _parse_date(modified), None if size is None else parse_number(size)
     if (modified is not None and seconds is None) or (size is not None and count is None):
         raise InvalidArgument("s3.invalid_argument", "A condition contains an invalid size or date.")

@@ -75,7 +75,7 @@ def parse_kms_options(headers: Mapping[str, str]) -> KmsOptions | None:
     if _CONTEXT not in headers and _BUCKET_KEY not in headers:
         return None
     context, flag = headers.get(_CONTEXT, ""), headers.get(_BUCKET_KEY)
-    if context and (len(context) > CONTEXT_CHARACTERS_MAX or not _is_context(context)):
+    if context and (len(context) > CONTEXT_CHARACTERS_MAX or not _is_valid_kms_context(context)):
         raise _argument_error(
             _CONTEXT,
             (
@@ -201,7 +201,7 @@ def _parse_flag(name: str, text: str) -> bool:
     return flag
 
 
-def _is_context(text: str) -> bool:
+def _is_valid_kms_context(text: str) -> bool:
     try:
         pairs = json.loads(_decode_base64(text).decode())
     except (ValueError, RecursionError):

@@ -34,7 +34,7 @@ _URL_FIELDS = ("redirect", "success_action_redirect", "x-amz-tagging")
 
 @frozen
 class Form:
-    """The fields that precede the file. Names are lowercase, and the last of a repeated field wins."""
+    """The fields that precede the file. Names are lowercase. If a name is repeated, its last value is used."""
 
     fields: dict[str, str]
     """The fields with ${filename} expanded. The form's signed POST policy is checked against these final values."""

@@ -30,9 +30,9 @@ class RequestHead:
     bucket: str
     key: str
     pairs: tuple[tuple[str, str], ...]
-    """Decoded query parameters in the order sent, repeated ones too."""
+    """Decoded query parameters in the order sent, including repeated ones."""
     query: Mapping[str, str]
-    """The query parameters by name. The first of a repeated name wins."""
+    """The query parameters by name. If a name is repeated, its first value is used."""
     headers: Mapping[str, str]
     """The headers by lowercase name. A repeated header's values are joined by commas, as signing requires."""
     sent_headers: Mapping[str, str] | None = None

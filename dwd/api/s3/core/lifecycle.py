@@ -106,7 +106,7 @@ def _parse_rule(node: Element, position: int) -> Rule:
         filter=_parse_filter(filters[0]) if filters else Filter(prefix=prefix),
         old_form=prefix is not None,
         expires=None if expiration is None else _parse_expiration(expiration),
-        sweeps_markers=None if expiration is None else _parse_marker_flag(expiration),
+        sweeps_markers=None if expiration is None else _parse_delete_marker_flag(expiration),
         moves=tuple(_parse_transition(child) for child in children(node, "Transition")),
         noncurrent_days=None if noncurrent is None else _parse_count(noncurrent, "NoncurrentDays", lowest=1),
         noncurrent_kept=0 if noncurrent is None else _parse_newer_versions(noncurrent),
@@ -172,7 +172,7 @@ def _parse_expiration(node: Element) -> When | None:
     return None if "ExpiredObjectDeleteMarker" in names else _parse_time(node, lowest=1)
 
 
-def _parse_marker_flag(node: Element) -> bool | None:
+def _parse_delete_marker_flag(node: Element) -> bool | None:
     text = find_child_text(node, "ExpiredObjectDeleteMarker")
     if text is None:
         return None

@@ -23,7 +23,7 @@ from dwd.objects.values import BucketInfo, ListPage, ListRequest, ObjectInfo
 
 @frozen
 class ListQuery:
-    """A parsed listing query. `wanted` goes to the store, and the other fields shape the response."""
+    """A parsed listing query. `wanted` is the request for the object API, and the other fields shape the response."""
 
     wanted: ListRequest
     version: int

@@ -40,10 +40,10 @@ def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
     ]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
         raise malformed_xml_error(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
-    return _drop_repeats(rules)
+    return _drop_duplicate_minio_rules(rules)
 
 
-def _drop_repeats(rules: Sequence[Rule]) -> tuple[Rule, ...]:
+def _drop_duplicate_minio_rules(rules: Sequence[Rule]) -> tuple[Rule, ...]:
     """Removes duplicate MinIO rules. `mc event add` appends its rule on every run, which would multiply events."""
     unique: dict[Rule, Rule] = {}
     for rule in rules:

@@ -1,4 +1,4 @@
-"""Queues the received pieces of a request body and its chunk boundaries, in order.
+"""Queues the received data pieces and aws-chunked chunk boundaries of a request body, in order.
 
 Invariant: memory use depends on the bytes queued, not on the number of pieces, because small pieces are merged. Each
 piece has about 250 bytes of overhead, so a client that sent single bytes could otherwise exhaust the memory.

@@ -23,7 +23,7 @@ _WITHOUT_VALUE = ("acl", "annotation", "encryption", "legalhold", "renameobject"
 
 
 class Operation(Enum):
-    """The S3 API names."""
+    """The S3 operations. Most values are the operation's name in AWS's API."""
 
     LIST_BUCKETS = "ListBuckets"
     CREATE_BUCKET = "CreateBucket"
@@ -279,7 +279,7 @@ def sub_resource(head: RequestHead) -> str:
                 return name
             if resource != "uploadId":
                 resource = name
-        elif _is_extension(head, name):
+        elif _is_vendor_subresource(head, name):
             return name
         elif name == "versionId" and not value:
             raise InvalidArgument(
@@ -290,7 +290,7 @@ def sub_resource(head: RequestHead) -> str:
     return resource
 
 
-def _generate_variants(word: str) -> set[str]:
+def _generate_typo_variants(word: str) -> set[str]:
     """Returns the word and every variant of it with one letter removed.
 
     Two words that differ by one typo share a variant.
@@ -298,7 +298,7 @@ def _generate_variants(word: str) -> set[str]:
     return {word, *(word[:index] + word[index + 1 :] for index in range(len(word)))}
 
 
-_VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generate_variants(word))
+_VARIANTS = frozenset(variant for word in _WITHOUT_VALUE for variant in _generate_typo_variants(word))
 
 
 def find_misspelled_subresource(head: RequestHead) -> str:
@@ -313,7 +313,7 @@ def find_misspelled_subresource(head: RequestHead) -> str:
         word = name.lower().replace("-", "").replace("_", "").strip()
         if word in _WITH_VALUE[head.method]:
             return name
-        if not value and word.isalpha() and (not head.key or _VARIANTS & _generate_variants(word)):
+        if not value and word.isalpha() and (not head.key or _VARIANTS & _generate_typo_variants(word)):
             return name
     return ""
 
@@ -323,7 +323,7 @@ def _is_sts(head: RequestHead) -> bool:
     return (head.method == "POST" and is_form) or (head.method in {"GET", "POST"} and "Action" in head.query)
 
 
-def _is_extension(head: RequestHead, name: str) -> bool:
+def _is_vendor_subresource(head: RequestHead, name: str) -> bool:
     if head.key:
         return name in _OBJECT_EXTENSIONS and head.method not in {"GET", "HEAD"}
     return name in _BUCKET_EXTENSIONS

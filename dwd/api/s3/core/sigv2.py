@@ -3,8 +3,8 @@
 boto3, awscli and s3cmd still create such URLs by default for us-east-1 and other old regions.
 
 Invariants: the signature covers the method, path, x-amz-* headers, Content-Type, Content-MD5 and every query parameter
-that changes the request's meaning. Version 2 derives no signing key, which is needed to check the signatures of body
-chunks. So `verification.Verifier` refuses a body with signed chunks.
+that changes the request's meaning. Checking the signatures of body chunks needs a signing key, and Version 2 derives
+none. So `verification.Verifier` refuses a body with signed chunks.
 Source: AWS "Signing and authenticating REST requests (AWS signature version 2)", query string authentication.
 """
 

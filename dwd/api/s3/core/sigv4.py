@@ -43,7 +43,7 @@ class Claim:
 
     access_key: str
     date: str
-    """YYYYMMDD of the credential scope."""
+    """The date in the credential scope, as YYYYMMDD."""
     region: str
     stamp: str
     """The signing time, as YYYYMMDDTHHMMSSZ."""
@@ -69,7 +69,7 @@ def parse_credentials(head: RequestHead, *, now_seconds: int, region: str | None
 
     A request to STS does not state the hash of its body, so the caller passes the hash as `sts_payload`.
 
-    Raises Unauthenticated (a stale signature) and InvalidArgument (malformed).
+    Raises InvalidArgument for malformed credentials, or Unauthenticated for a bad time or an unsigned x-amz-* header.
     """
     header = head.headers.get("authorization")
     presigned = _is_presigned(head)
@@ -97,7 +97,7 @@ def parse_credentials(head: RequestHead, *, now_seconds: int, region: str | None
 
 
 def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
-    """Raises Unauthenticated s3.signature_does_not_match unless `key` made the claim's signature."""
+    """Verifies the claim's signature with the signing key `key`. Raises Unauthenticated s3.signature_does_not_match."""
     tail = build_canonical_tail(head, claim)
     path = encode(decode(head.raw_path), keep="/") if "%" in head.raw_path else encode(head.raw_path, keep="/")
     if _signature_matches(head.method, path, tail, claim, key):

@@ -96,7 +96,7 @@ class Verifier:
         if self._md5 is not None and self._md5.digest() != plan.declared.md5:
             raise InvalidArgument("s3.bad_digest", "The Content-MD5 you specified did not match what we received.")
         if plan.trailers and self._signing is not None:
-            self._check_trailers(self._signing, trailers)
+            self._verify_trailer_signature(self._signing, trailers)
         for name in trailers:
             if name.startswith("x-amz-checksum-") and name != plan.declared.trailer:
                 raise InvalidArgument(
@@ -116,7 +116,7 @@ class Verifier:
         self._previous = _verify_signature(signing.key, text, event.signature)
         self._chunk = hashlib.sha256()
 
-    def _check_trailers(self, signing: ChunkSigning, trailers: Mapping[str, str]) -> None:
+    def _verify_trailer_signature(self, signing: ChunkSigning, trailers: Mapping[str, str]) -> None:
         lines = "".join(f"{name}:{value}\n" for name, value in trailers.items() if name != _TRAILER_SIGNATURE)
         digest = hashlib.sha256(lines.encode("utf-8", "surrogateescape")).hexdigest()
         text = f"AWS4-HMAC-SHA256-TRAILER\n{signing.stamp}\n{signing.scope}\n{self._previous}\n{digest}"

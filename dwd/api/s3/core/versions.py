@@ -73,7 +73,7 @@ def read_versioning(data: bytes) -> Work[Versioning]:
 
 @frozen
 class VersionsQuery:
-    """A parsed ListObjectVersions query. `wanted` is the request for the store."""
+    """A parsed ListObjectVersions query. `wanted` is the request for the object API."""
 
     wanted: VersionRequest
     url_encoded: bool

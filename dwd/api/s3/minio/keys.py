@@ -49,8 +49,8 @@ async def require_unambiguous(exchange: Exchange, bucket: str, sent_key: str, ve
     """Rejects a request for a key such as "/a" if an object is stored under exactly that key.
 
     MinIO compatibility removes the leading slash, so the request would read, overwrite or delete the object "a"
-    instead. Keys with a leading slash can come from the REST API, imports and other regions. Raises InvalidArgument
-    with this reason, or PermissionDenied if the caller may not read the object.
+    instead. Keys with a leading slash can come from the REST API, imports and other regions. Raises InvalidArgument,
+    or PermissionDenied if the caller may not read the object.
     """
     objects, deadline = exchange.objects, exchange.deadline()
     try:

@@ -36,11 +36,11 @@ def check_options(head: RequestHead, operation: Operation) -> None:
 def check_fields(fields: Mapping[str, str], operation: Operation) -> None:
     """Raises InvalidArgument s3.not_implemented if a header or form field sets an unsupported MinIO option."""
     for name in fields:
-        if name.startswith(_PREFIXES) and _changes_result(name, fields[name].lower(), operation):
+        if name.startswith(_PREFIXES) and _is_unsupported_option(name, fields[name].lower(), operation):
             raise _unsupported_error(name)
 
 
-def _changes_result(name: str, value: str, operation: Operation) -> bool:
+def _is_unsupported_option(name: str, value: str, operation: Operation) -> bool:
     if name.startswith("x-amz-meta-"):
         return name == _SNOWBALL and value == "true" and operation is Operation.PUT_OBJECT
     if name.startswith(_REPLICATION_STATUS):

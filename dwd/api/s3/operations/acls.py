@@ -10,20 +10,20 @@ from dwd.runtime.turns import run_in_steps
 
 
 async def handle_get_bucket(exchange: Exchange) -> Reply:
-    """GET /bucket?acl: GetBucketAcl. Source: AWS GetBucketAcl."""
+    """Handles GetBucketAcl (GET /bucket?acl)."""
     owned_acl = await exchange.access.bucket_acl(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return xml_reply(acl_document(owned_acl.owner, owned_acl.acl))
 
 
 async def handle_put_bucket(exchange: Exchange) -> Reply:
-    """PUT /bucket?acl: PutBucketAcl. Source: AWS PutBucketAcl."""
+    """Handles PutBucketAcl (PUT /bucket?acl)."""
     spec = await read_requested_acl(exchange)
     await exchange.access.set_bucket_acl(exchange.caller, exchange.head.bucket, spec, deadline=exchange.deadline())
     return Reply()
 
 
 async def handle_get_object(exchange: Exchange) -> Reply:
-    """GET /bucket/key?acl: GetObjectAcl. Source: AWS GetObjectAcl."""
+    """Handles GetObjectAcl (GET /bucket/key?acl)."""
     head = exchange.head
     owned_acl = await exchange.access.object_acl(
         exchange.caller, head.bucket, head.key, version=head.query.get("versionId", ""), deadline=exchange.deadline()
@@ -32,7 +32,7 @@ async def handle_get_object(exchange: Exchange) -> Reply:
 
 
 async def handle_put_object(exchange: Exchange) -> Reply:
-    """PUT /bucket/key?acl: PutObjectAcl. Source: AWS PutObjectAcl."""
+    """Handles PutObjectAcl (PUT /bucket/key?acl)."""
     head = exchange.head
     spec = await read_requested_acl(exchange)
     await exchange.access.set_object_acl(

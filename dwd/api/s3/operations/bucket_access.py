@@ -32,7 +32,7 @@ async def handle_policy_status(exchange: Exchange) -> Reply:
 
 
 async def handle_put_policy(exchange: Exchange) -> Reply:
-    """PUT /bucket?policy: PutBucketPolicy. Source: AWS PutBucketPolicy."""
+    """Handles PutBucketPolicy (PUT /bucket?policy)."""
     body = exchange.body()
     check_policy_size(body.length or 0)
     document = await body.read_all(POLICY_BYTES_MAX)
@@ -42,32 +42,32 @@ async def handle_put_policy(exchange: Exchange) -> Reply:
 
 
 async def handle_delete_policy(exchange: Exchange) -> Reply:
-    """DELETE /bucket?policy: DeleteBucketPolicy. Source: AWS DeleteBucketPolicy."""
+    """Handles DeleteBucketPolicy (DELETE /bucket?policy)."""
     await exchange.access.remove_policy(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return Reply(status=204)
 
 
 async def handle_get_ownership(exchange: Exchange) -> Reply:
-    """GET /bucket?ownershipControls: GetBucketOwnershipControls. Source: AWS GetBucketOwnershipControls."""
+    """Handles GetBucketOwnershipControls (GET /bucket?ownershipControls)."""
     ownership = await exchange.access.ownership(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return xml_reply(ownership_document(ownership))
 
 
 async def handle_put_ownership(exchange: Exchange) -> Reply:
-    """PUT /bucket?ownershipControls: PutBucketOwnershipControls. Source: AWS PutBucketOwnershipControls."""
+    """Handles PutBucketOwnershipControls (PUT /bucket?ownershipControls)."""
     ownership = await exchange.parse_body(read_ownership, DOCUMENT_BYTES_MAX)
     await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, ownership, deadline=exchange.deadline())
     return Reply()
 
 
 async def handle_delete_ownership(exchange: Exchange) -> Reply:
-    """DELETE /bucket?ownershipControls: DeleteBucketOwnershipControls. Source: AWS DeleteBucketOwnershipControls."""
+    """Handles DeleteBucketOwnershipControls (DELETE /bucket?ownershipControls)."""
     await exchange.access.set_ownership(exchange.caller, exchange.head.bucket, None, deadline=exchange.deadline())
     return Reply(status=204)
 
 
 async def handle_get_access_block(exchange: Exchange) -> Reply:
-    """GET /bucket?publicAccessBlock: GetPublicAccessBlock. Source: AWS GetPublicAccessBlock."""
+    """Handles GetPublicAccessBlock (GET /bucket?publicAccessBlock)."""
     block = await exchange.access.public_access_block(
         exchange.caller, exchange.head.bucket, deadline=exchange.deadline()
     )
@@ -75,7 +75,7 @@ async def handle_get_access_block(exchange: Exchange) -> Reply:
 
 
 async def handle_put_access_block(exchange: Exchange) -> Reply:
-    """PUT /bucket?publicAccessBlock: PutPublicAccessBlock. Source: AWS PutPublicAccessBlock."""
+    """Handles PutPublicAccessBlock (PUT /bucket?publicAccessBlock)."""
     block = await exchange.parse_body(read_public_access_block, DOCUMENT_BYTES_MAX)
     await exchange.access.set_public_access_block(
         exchange.caller, exchange.head.bucket, block, deadline=exchange.deadline()
@@ -84,7 +84,7 @@ async def handle_put_access_block(exchange: Exchange) -> Reply:
 
 
 async def handle_delete_access_block(exchange: Exchange) -> Reply:
-    """DELETE /bucket?publicAccessBlock: DeletePublicAccessBlock. Source: AWS DeletePublicAccessBlock."""
+    """Handles DeletePublicAccessBlock (DELETE /bucket?publicAccessBlock)."""
     await exchange.access.set_public_access_block(
         exchange.caller, exchange.head.bucket, None, deadline=exchange.deadline()
     )

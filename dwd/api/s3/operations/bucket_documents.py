@@ -23,7 +23,7 @@ TAGGING_BYTES_MAX = 256 * KIB
 
 
 async def handle_get_cors(exchange: Exchange) -> Reply:
-    """GET /bucket?cors: GetBucketCors."""
+    """Handles GetBucketCors (GET /bucket?cors)."""
     rules = cors.decode_rules(await exchange.read_document(cross_origin.KIND))
     if not rules:
         raise NotFound("s3.no_cors", "The CORS configuration does not exist", bucket=exchange.head.bucket)
@@ -44,7 +44,7 @@ async def handle_delete_cors(exchange: Exchange) -> Reply:
 
 
 async def handle_get_lifecycle(exchange: Exchange) -> Reply:
-    """GET /bucket?lifecycle: GetBucketLifecycleConfiguration."""
+    """Handles GetBucketLifecycleConfiguration (GET /bucket?lifecycle)."""
     encoded = await exchange.read_document(LIFECYCLE)
     if not encoded:
         raise NotFound("s3.no_lifecycle", "The lifecycle configuration does not exist", bucket=exchange.head.bucket)
@@ -92,7 +92,7 @@ async def handle_put_logging(exchange: Exchange) -> Reply:
 
 
 async def handle_get_tagging(exchange: Exchange) -> Reply:
-    """GET /bucket?tagging: GetBucketTagging."""
+    """Handles GetBucketTagging (GET /bucket?tagging)."""
     encoded = await exchange.read_document(TAGGING)
     if not encoded:
         raise NotFound("s3.no_tags", "The TagSet does not exist", bucket=exchange.head.bucket)

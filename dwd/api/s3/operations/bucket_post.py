@@ -54,7 +54,7 @@ class FormFile:
     ready = False
 
     def __init__(self, source: BodySource, boundary: bytes) -> None:
-        """`source` supplies the whole form."""
+        """Wraps `source`, which supplies the whole multipart form, including the fields before the file."""
         self._source = source
         self._reader = FormReader(boundary)
         self._first = b""
@@ -63,7 +63,7 @@ class FormFile:
         """The file size range that `read` enforces."""
 
     async def read_form(self, seconds: float | None = None) -> Form:
-        """Returns everything before the file, within `seconds` if given. Raises InvalidArgument."""
+        """Reads the form fields that precede the file, within `seconds` if given. Raises InvalidArgument."""
         async with nullcontext() if seconds is None else body_timeout(seconds):
             while self._reader.form is None:
                 data = await self._source.read()
@@ -122,7 +122,7 @@ async def handle(exchange: Exchange) -> Reply:
     await exchange.middleware.admit(request)
     if key != form.key:
         await require_unambiguous(exchange, head.bucket, form.key)
-    headers = await _convert_fields(form)
+    headers = await _convert_fields_to_headers(form)
     reject_unsupported_headers(headers)
     upload = replace(exchange, head=replace(head, key=key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
@@ -141,7 +141,7 @@ async def handle(exchange: Exchange) -> Reply:
     return _build_reply(exchange, form, info)
 
 
-async def _convert_fields(form: Form) -> dict[str, str]:
+async def _convert_fields_to_headers(form: Form) -> dict[str, str]:
     """Converts the form's fields into the equivalent PUT headers. Raises InvalidArgument."""
     headers = {name: value for name, value in form.fields.items() if name.startswith(_HEADERS)}
     if form.content_type:

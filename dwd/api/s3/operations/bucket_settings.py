@@ -41,8 +41,9 @@ if ACTIONS.keys() != BUCKET_SETTINGS or ACTIONS.keys() != {*_DOCUMENTS, "encrypt
 
 
 async def handle_get(exchange: Exchange) -> Reply:
-    """Returns one of BUCKET_SETTINGS. Settings that dwd lacks get the response that AWS gives when they are unset.
+    """Returns the bucket setting that the query names, which is one of BUCKET_SETTINGS.
 
+    A setting that dwd does not support is reported with AWS's default value.
     Source: AWS GetBucketLocation, GetBucketVersioning, GetBucketAcl and their like.
     """
     setting = next(name for name in exchange.head.query if name in BUCKET_SETTINGS)
@@ -64,7 +65,7 @@ async def handle_get(exchange: Exchange) -> Reply:
 
 
 async def handle_put_versioning(exchange: Exchange) -> Reply:
-    """PUT /bucket?versioning: PutBucketVersioning."""
+    """Handles PutBucketVersioning (PUT /bucket?versioning)."""
     versioning = await exchange.parse_body(read_versioning, DOCUMENT_BYTES_MAX)
     await exchange.objects.set_versioning(
         exchange.caller, exchange.head.bucket, versioning, deadline=exchange.deadline()
@@ -73,7 +74,7 @@ async def handle_put_versioning(exchange: Exchange) -> Reply:
 
 
 async def handle_put_encryption(exchange: Exchange) -> Reply:
-    """PUT /bucket?encryption: PutBucketEncryption. Source: AWS PutBucketEncryption."""
+    """Handles PutBucketEncryption (PUT /bucket?encryption)."""
     encryption, options = await exchange.parse_body(read_bucket_encryption, DOCUMENT_BYTES_MAX)
     await exchange.objects.set_bucket_at_rest(
         exchange.caller, exchange.head.bucket, encryption=encryption, options=options, deadline=exchange.deadline()

@@ -31,26 +31,26 @@ CreateBucket, which then applies the missing options.
 
 
 async def handle_list(exchange: Exchange) -> Reply:
-    """GET /: ListBuckets. Source: AWS ListBuckets."""
+    """Handles ListBuckets (GET /)."""
     query = read_buckets_query(exchange.head.query, exchange.options.region)
     buckets = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
     return xml_reply(await run_in_steps(buckets_document(query, buckets, exchange.caller.user)))
 
 
 async def handle_head(exchange: Exchange) -> Reply:
-    """HEAD /bucket: HeadBucket. Source: AWS HeadBucket."""
+    """Handles HeadBucket (HEAD /bucket)."""
     await exchange.objects.bucket(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return Reply(headers={"x-amz-bucket-region": exchange.options.region, "Content-Type": XML_TYPE}, length=0)
 
 
 async def handle_delete(exchange: Exchange) -> Reply:
-    """DELETE /bucket: DeleteBucket. Source: AWS DeleteBucket."""
+    """Handles DeleteBucket (DELETE /bucket)."""
     await exchange.objects.delete_bucket(exchange.caller, exchange.head.bucket, deadline=exchange.deadline())
     return Reply(status=204)
 
 
 async def handle_put(exchange: Exchange) -> Reply:
-    """PUT /bucket: CreateBucket. Source: AWS CreateBucket."""
+    """Handles CreateBucket (PUT /bucket)."""
     bucket = exchange.head.bucket
     if exchange.head.headers.get(_NAMESPACE, "global") != "global":
         raise InvalidArgument("s3.not_implemented", "Only the global namespace is supported.", header=_NAMESPACE)
@@ -82,13 +82,13 @@ async def handle_put(exchange: Exchange) -> Reply:
         if ownership is not None:
             await exchange.access.set_ownership(exchange.caller, bucket, ownership, deadline=exchange.deadline())
     if locks:
-        await _enable_locks(exchange)
+        await _enable_object_lock(exchange)
     if tags:
         await exchange.store_document(TAGGING, tags)
     return Reply(headers={"Location": f"/{bucket}"})
 
 
-async def _enable_locks(exchange: Exchange) -> None:
+async def _enable_object_lock(exchange: Exchange) -> None:
     """Enables versioning and Object Lock, unless the bucket already has a lock configuration."""
     caller, bucket = exchange.caller, exchange.head.bucket
     if not (await exchange.objects.bucket(caller, bucket, action=None, deadline=exchange.deadline())).locks:

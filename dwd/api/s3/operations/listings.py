@@ -17,7 +17,7 @@ _EMPTY_PAGE = VersionPage(versions=(), prefixes=(), truncated=False, next_key=""
 
 
 async def handle_objects(exchange: Exchange) -> Reply:
-    """GET /bucket: ListObjects and ListObjectsV2. Source: AWS ListObjects, ListObjectsV2."""
+    """Handles ListObjects and ListObjectsV2 (GET /bucket)."""
     version = 2 if exchange.operation is Operation.LIST_OBJECTS_V2 else 1
     restores = wants_restore_status(exchange.head.headers)
     query = read_list_query(exchange.head.bucket, exchange.head.query, version=version)
@@ -49,7 +49,7 @@ async def handle_versions(exchange: Exchange) -> Reply:
 
 
 async def handle_uploads(exchange: Exchange) -> Reply:
-    """GET /bucket?uploads: ListMultipartUploads. Source: AWS ListMultipartUploads."""
+    """Handles ListMultipartUploads (GET /bucket?uploads)."""
     bucket = exchange.head.bucket
     query = read_uploads_query(exchange.head.query)
     await exchange.objects.bucket(

@@ -63,7 +63,7 @@ async def handle(exchange: Exchange) -> Reply:
 
 
 async def handle_batch(exchange: Exchange) -> Reply:
-    """POST /bucket?delete: DeleteObjects. Source: AWS DeleteObjects.
+    """Handles DeleteObjects (POST /bucket?delete).
 
     Up to AT_ONCE keys are deleted concurrently. Each delete is a separate Raft command, and concurrent commands share
     writes to the Raft log.

@@ -43,7 +43,7 @@ async def handle(exchange: Exchange) -> Reply:
 
 
 async def handle_attributes(exchange: Exchange) -> Reply:
-    """GET /bucket/key?attributes: GetObjectAttributes. Source: AWS GetObjectAttributes."""
+    """Handles GetObjectAttributes (GET /bucket/key?attributes)."""
     head = exchange.head
     query = read_attributes_query(head.headers)
     reject_sse_headers(head.headers)

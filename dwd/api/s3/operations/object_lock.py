@@ -23,7 +23,7 @@ DOCUMENT_BYTES_MAX = 16 * KIB
 
 
 async def handle_get_configuration(exchange: Exchange) -> Reply:
-    """GET /bucket?object-lock: GetObjectLockConfiguration."""
+    """Handles GetObjectLockConfiguration (GET /bucket?object-lock)."""
     rule = decode_rule(await exchange.read_document(OBJECT_LOCK))
     if rule is None:
         raise NotFound(
@@ -33,7 +33,7 @@ async def handle_get_configuration(exchange: Exchange) -> Reply:
 
 
 async def handle_put_configuration(exchange: Exchange) -> Reply:
-    """PUT /bucket?object-lock: PutObjectLockConfiguration."""
+    """Handles PutObjectLockConfiguration (PUT /bucket?object-lock)."""
     rule = await exchange.parse_body(read_rule, DOCUMENT_BYTES_MAX)
     await exchange.store_document(OBJECT_LOCK, encode_rule(rule))
     return Reply()

@@ -17,7 +17,7 @@ DOCUMENT_BYTES_MAX = 64 * KIB
 
 
 async def handle_get(exchange: Exchange) -> Reply:
-    """GET /bucket/key?tagging: GetObjectTagging."""
+    """Handles GetObjectTagging (GET /bucket/key?tagging)."""
     info = await exchange.look(Action.GET_OBJECT_TAGGING)
     return xml_reply(tags_document(info.headers.tags), version_headers(info.version))
 

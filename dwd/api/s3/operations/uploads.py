@@ -33,7 +33,7 @@ from dwd.runtime.turns import run_in_steps
 
 
 async def handle_create(exchange: Exchange) -> Reply:
-    """POST /bucket/key?uploads: CreateMultipartUpload. Source: AWS CreateMultipartUpload."""
+    """Handles CreateMultipartUpload (POST /bucket/key?uploads)."""
     head = exchange.head
     kind, composite = parse_upload_checksum(head.headers)
     info = await exchange.objects.create_upload(
@@ -55,7 +55,7 @@ async def handle_create(exchange: Exchange) -> Reply:
 
 
 async def handle_put_part(exchange: Exchange) -> Reply:
-    """PUT /bucket/key?partNumber&uploadId: UploadPart. Source: AWS UploadPart."""
+    """Handles UploadPart (PUT /bucket/key?partNumber&uploadId)."""
     head = exchange.head
     number = parse_part_number(head.query.get("partNumber", ""))
     body = exchange.body()
@@ -77,7 +77,7 @@ async def handle_put_part(exchange: Exchange) -> Reply:
 
 
 async def handle_copy_part(exchange: Exchange) -> Reply:
-    """PUT /bucket/key?partNumber&uploadId with x-amz-copy-source: UploadPartCopy. Source: AWS UploadPartCopy."""
+    """Handles UploadPartCopy (PUT /bucket/key?partNumber&uploadId with x-amz-copy-source)."""
     head = exchange.head
     reject_sse_headers(head.headers)
     number = parse_part_number(head.query.get("partNumber", ""))
@@ -102,7 +102,7 @@ async def handle_copy_part(exchange: Exchange) -> Reply:
 
 
 async def handle_list_parts(exchange: Exchange) -> Reply:
-    """GET /bucket/key?uploadId: ListParts. Source: AWS ListParts."""
+    """Handles ListParts (GET /bucket/key?uploadId)."""
     head = exchange.head
     after = parse_int_parameter(head.query, "part-number-marker", default=0)
     limit = parse_page_limit(head.query, "max-parts")
@@ -121,7 +121,7 @@ async def handle_list_parts(exchange: Exchange) -> Reply:
 
 
 async def handle_complete(exchange: Exchange) -> Reply:
-    """POST /bucket/key?uploadId: CompleteMultipartUpload. Source: AWS CompleteMultipartUpload."""
+    """Handles CompleteMultipartUpload (POST /bucket/key?uploadId)."""
     head = exchange.head
     # Here x-amz-checksum-* covers the whole object, not this document.
     parts = await exchange.parse_body(read_completion, DOCUMENT_BYTES_MAX, own_checksum=False)
@@ -149,7 +149,7 @@ async def handle_complete(exchange: Exchange) -> Reply:
 
 
 async def handle_abort(exchange: Exchange) -> Reply:
-    """DELETE /bucket/key?uploadId: AbortMultipartUpload. Source: AWS AbortMultipartUpload."""
+    """Handles AbortMultipartUpload (DELETE /bucket/key?uploadId)."""
     head = exchange.head
     if "x-amz-if-match-initiated-time" in head.headers:
         raise InvalidArgument(

@@ -33,7 +33,10 @@ def parse_upload_headers(exchange: Exchange) -> ObjectHeaders:
 
 
 def make_header_copier(exchange: Exchange) -> Callable[[ObjectHeaders], ObjectHeaders]:
-    """Returns a function that applies the copy directives to the source's headers. Raises InvalidArgument."""
+    """Returns a function that builds a copy's headers from those of its source. Raises InvalidArgument.
+
+    The function follows the request's x-amz-metadata-directive and x-amz-tagging-directive.
+    """
     requested = parse_upload_headers(exchange)
     new_metadata, new_tags = replaces_metadata(exchange.head.headers), replaces_tags(exchange.head.headers)
 

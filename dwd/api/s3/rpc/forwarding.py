@@ -41,8 +41,9 @@ CarryOut = Callable[[str, dict[str, str], BodySource, AccessRecord], Awaitable[R
 
 
 class Forwarding:
-    """Implements `dwd.api.s3.main_server.OtherRegions`, and serves requests that other regions forward.
+    """Forwards multipart upload requests to other regions, and serves the requests that they forward here.
 
+    Implements `dwd.api.s3.main_server.OtherRegions`.
     Create it before starting `links`, the connections to other regions.
     """
 
