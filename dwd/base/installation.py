@@ -1,7 +1,7 @@
 """Describes the dwd releases that are installed on a node.
 
-The supervisor, which is the process that starts the daemon and switches it between releases, reports this during
-upgrades.
+The supervisor is the process that starts the daemon and switches it between releases. It reports the installed releases
+during upgrades.
 """
 
 from __future__ import annotations

@@ -29,14 +29,14 @@ ORPHAN_GRACE_SECONDS = 24 * 3600
 A new block must therefore be recorded in the metadata within half of this time.
 """
 BLOCK_COPY_SECONDS_MAX = 180.0
-"""The time limit for copying a block, to repair it, to change its redundancy scheme or to rewrite it.
+"""The time limit for copying one block during a repair, a change of redundancy scheme or a rewrite.
 
 The time starts when the read of the block starts. No fragment may be written after it expires.
 """
 CALL_SECONDS = 10.0
 """The default deadline of one call to a Raft group or to another node."""
 SLOW_LINK_SECONDS = 6 * 3600.0
-"""The final deadline for sending a block over a slow link, including queueing. A dead link is detected much sooner."""
+"""The time limit for sending a block over a slow link, including queueing. A dead link is detected much sooner."""
 SLOW_LINK_KEEPALIVE = (
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 60_000),

@@ -29,8 +29,8 @@ class Kind(StrEnum):
 class Scope(StrEnum):
     """What a migration changes.
 
-    The first three are the kinds of Raft groups. They store cluster-wide state, object metadata and the audit log,
-    respectively.
+    CONTROL, SHARD and AUDIT are the kinds of Raft groups. They store cluster-wide state, object metadata and the audit
+    log, respectively.
     """
 
     CONTROL = "control"
@@ -77,7 +77,7 @@ def require_ordered(migrations: Sequence[Description]) -> None:
 
 
 def checksum_changed_error(what: str, where: str) -> VersionRefused:
-    """Returns the error for a migration whose checksum differs between this binary and `where`."""
+    """Returns the error for a migration whose checksum in this binary differs from the one in `where`."""
     return VersionRefused(
         CHECKSUM_CHANGED,
         f"{what} has another checksum in this binary than in {where}",

@@ -74,7 +74,7 @@ class RequestOrigin:
 class Rule:
     """A notification rule.
 
-    `form` is its XML element: TopicConfiguration, QueueConfiguration or CloudFunctionConfiguration.
+    `form` is the name of the rule's XML element: TopicConfiguration, QueueConfiguration or CloudFunctionConfiguration.
     """
 
     rule_id: str

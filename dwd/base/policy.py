@@ -51,7 +51,7 @@ class Goal(StrEnum):
 class Policy:
     """A bucket's redundancy requirements.
 
-    `profile` is a name from `dwd.blocks.placement.core.profiles`, AUTO, or empty for AUTO. With `allow_fallback`, a
+    `profile` is AUTO or a name from `dwd.blocks.placement.core.profiles`. Empty means AUTO. With `allow_fallback`, a
     write uses a weaker profile if too few devices are available, and its data is re-encoded later. Among equally
     durable profiles, `thrifty` picks the one that uses the least space, regardless of rebuild cost. `goal` comes from
     the bucket's setting (`dwd.blocks.placement.goals`).

@@ -89,7 +89,7 @@ class FederationConfig:
     identity: str
     """The ID of the cluster that founded the federation.
 
-    The ID has a suffix if that cluster founded this federation by leaving another federation.
+    A suffix is appended to the ID if the cluster founded this federation when it left another one.
     """
     revision: int
     regions: tuple[Region, ...] = ()
@@ -99,7 +99,7 @@ class FederationConfig:
     auto_failover_seconds: int = 0
     """A region that is unreachable for this long is failed over. 0 disables automatic failover."""
     roster_revision: int = 0
-    """The last `revision` that changed the set of trusted regions (`dwd.regions.membership.core.data_regions`)."""
+    """The last `revision` that changed which regions receive data (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
 
     def find_strong_config(self, bucket: str, identity: int) -> Pact | None:
@@ -156,7 +156,7 @@ class Federation:
         return tuple(region for region in self.other_regions() if not region.witness)
 
     def find_unassessed_failover(self) -> Failover | None:
-        """Returns the failover that fenced this region, if its unreplicated changes have not been counted yet."""
+        """Returns the failover that fenced this region, if the region's unreplicated changes are not yet counted."""
         if self.own.state is not RegionState.FENCED:
             return None
         done = (failover for failover in reversed(self.charter.failovers) if failover.outcome is Outcome.DONE)

@@ -70,13 +70,13 @@ SERIES = (
 )
 """All known series, oldest first. An entry never changes once it is released.
 
-A newer binary reports its own entry through the command `dwd examine`.
+Later series are missing here. A binary of such a series reports its `Series` through the command `dwd examine`.
 """
 
 THIS = Release.parse(VERSION)
 THIS_SERIES = next(series for series in SERIES if series.name == THIS.series)
 PREVIOUS_SERIES = next(series for series in SERIES if series.name == THIS_SERIES.follows)
-"""The series before this binary's. A rolling upgrade to this binary starts from it or from THIS_SERIES."""
+"""The series before THIS_SERIES. A rolling upgrade to this binary must start from one of these two series."""
 
 
 def series_for_active_version(version: int) -> Series:

@@ -25,7 +25,7 @@ SEEDED = "seeded"
 The record is not replicated to other regions.
 """
 RECENT_MS = 6 * DAY_MS
-"""How long after a deletion its tombstone is sure to still exist. One day is subtracted as a safety margin."""
+"""How long a deletion's tombstone is sure to exist: the minimum retention of 7 days, less one day for safety."""
 _DECODED_MAX = 1_000
 
 
@@ -70,7 +70,7 @@ class RpoGuard(StrEnum):
 
 @frozen
 class Rule:
-    """Replicates objects with the prefix and all the tags to a region. `name` and `priority` have no effect."""
+    """Replicates to `region` the objects that match `prefix` and all `tags`. `name` and `priority` have no effect."""
 
     region: str
     prefix: str = ""

@@ -1,4 +1,4 @@
-"""Resolves IDs that users type in full or as a unique prefix, as tables show them."""
+"""Resolves an ID that a user typed, either in full or shortened to a unique prefix."""
 
 from __future__ import annotations
 

@@ -69,9 +69,9 @@ class LockMode(IntEnum):
 
     NONE = 0
     GOVERNANCE = 1
-    """Only callers with permission to bypass governance retention may delete it."""
+    """Only callers with permission to bypass governance retention may delete the version."""
     COMPLIANCE = 2
-    """Nobody may delete it."""
+    """Nobody may delete the version."""
 
 
 @frozen

@@ -91,7 +91,7 @@ _log = structlog.get_logger("dwd.node")
 
 @frozen
 class Background:
-    """Holds a node's workers. Call `start` once addresses are known. Release 1.2's callers omit `disks` and `copy`."""
+    """Holds a node's workers. Call `start` once its addresses are known. Code for dwd 1.2 omits `disks` and `copy`."""
 
     node_context: NodeContext
     network: Network
@@ -163,7 +163,7 @@ class Background:
                 catalogue=catalogue,
                 healing=healing,
                 disks=build_device_membership(storage, metadata.client, topology, router, node_context.clock),
-                reports=_build_reports(node_context, storage, metadata, healing, catalogue, topology),
+                reports=_build_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=ObjectService(context),
                 object_context=context,
@@ -380,7 +380,7 @@ def build_discovery_worker(node_context: NodeContext, network: Network, host: Ho
     return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(has_leader_contact, host))
 
 
-def _build_reports(
+def _build_block_reports(
     node_context: NodeContext,
     storage: Storage,
     metadata: Metadata,

@@ -1,6 +1,6 @@
 """The `dwd` command. More subcommands are in `commands`.
 
-Heavy parts are imported by the command that needs them.
+Modules that are slow to import are imported inside the command that needs them.
 """
 
 from __future__ import annotations
@@ -339,14 +339,14 @@ def main(command: typer.Typer = app) -> None:
     escape_unencodable(sys.stdout)
     try:
         with translate_argument_errors():
-            _exit_with_help(command, sys.argv[1:])
+            _show_help_and_exit_if_needed(command, sys.argv[1:])
             command()
     except DwError as error:
         sys.stderr.write(report(error))
         sys.exit(exit_code(error))
 
 
-def _exit_with_help(root: typer.Typer, words: list[str]) -> None:
+def _show_help_and_exit_if_needed(root: typer.Typer, words: list[str]) -> None:
     """Prints help in dwctl's layout and exits, if the arguments ask for help or name no subcommand."""
     if words[1:] and set(HELP).isdisjoint(words):
         return

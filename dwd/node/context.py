@@ -56,7 +56,7 @@ class NodeContext(ProcessContext):
     domain: Domain
     started: float
     descriptors: FdBudget
-    """The number of connections that the file descriptor limit allows."""
+    """How the file descriptor limit is divided between storage and the connections of each listener."""
     on_fatal: Callable[[BaseException], None]
     ports: Ports
     passes: Passes = field(default_factory=lambda: Passes(SystemClock()))

@@ -27,7 +27,7 @@ Changes in the control Raft group, which holds the cluster-wide state, also trig
 
 
 def preload_features(features: Iterable[Feature]) -> None:
-    """Imports each feature's `start` function, so that a daemon that waits to replace the running one starts fast."""
+    """Imports each feature's `start` function early, so that a standby daemon can replace the running one quickly."""
     for feature in features:
         if feature.start:
             lazy.load_now(feature.start)

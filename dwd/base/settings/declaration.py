@@ -102,8 +102,8 @@ class Setting(Generic[T]):
     def find_former_default(self, stored: Stored, active_version: int) -> T | None:
         """Returns an earlier release's default if that still applies, or else None.
 
-        `active_version` is the version to which the cluster has finished upgrading. The old default applies if that
-        version is older than the change of default, and the setting resolves to the current default.
+        `active_version` is the version to which the cluster has finished upgrading. The old default applies if the
+        default changed in a later version, and the effective value equals the current default.
         """
         if self.former_default is None or self.effective_value(stored) != self.default:
             return None

@@ -37,7 +37,7 @@ def parse_framework_key(key: str) -> Scope | None:
 def enabled_frameworks(stored: Stored, bucket: str = "") -> frozenset[Framework]:
     """Returns the frameworks enabled for a bucket, or for the cluster if no bucket is given.
 
-    This takes a few microseconds. On the request path, cache the result until the topology object is replaced.
+    This takes a few microseconds. On the request path, cache the result until `stored` is replaced by a new snapshot.
     """
     return frozenset(
         framework

@@ -1,7 +1,7 @@
 """Evaluates a proposed settings change: which values it affects and which rules it breaks.
 
 Invariant: a change is rejected only for problems that it causes. Existing conflicts, such as those from a rule added by
-an upgrade, never block it.
+an upgrade, never block a change.
 """
 
 from __future__ import annotations

@@ -23,7 +23,8 @@ _SMALL, _LARGE = RequestClass.SMALL, RequestClass.LARGE
 class Count:
     """The request counts of one objective.
 
-    `buckets` and `codes` count the bad requests by bucket and by error code. Each tracks at most NAMES_MAX names.
+    `buckets` and `codes` count the bad requests by bucket and by error code. For a latency objective, `codes` holds
+    operation names instead. Each mapping tracks at most NAMES_MAX names.
     """
 
     series: str

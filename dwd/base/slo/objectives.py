@@ -72,7 +72,7 @@ class Objective:
 
     @property
     def error_budget(self) -> float:
-        """The error budget, as a fraction."""
+        """The fraction of the measurements that may be bad."""
         return round(1 - self.target, 12)
 
     @property
@@ -136,7 +136,7 @@ def default_objectives(tier: Tier) -> tuple[Objective, ...]:
 
 
 def effective_objectives(tier: Tier, applied: Iterable[Objective]) -> tuple[Objective, ...]:
-    """Returns the tier's default objectives merged with `applied`, which overrides defaults of the same name."""
+    """Merges the tier's defaults with the operator's objectives, `applied`, which replace those of the same name."""
     return tuple({objective.name: objective for objective in (*default_objectives(tier), *applied)}.values())
 
 

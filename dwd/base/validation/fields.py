@@ -47,7 +47,7 @@ class Refusal:
     hint: str = ""
     facts: Mapping[str, FieldValue] = field(default_factory=dict)
     repeats_as: str = ""
-    """The name of the error field that quotes the start of the rejected value, or "" to quote nothing."""
+    """The name of the error detail that quotes the start of the rejected value, or "" to quote nothing."""
 
 
 PLAIN = Refusal()
@@ -74,7 +74,7 @@ class TextField:
         return all(rule.holds(text) for rule in self.rules)
 
     def check(self, text: str) -> None:
-        """Validates the text. Raises InvalidArgument with the fields `field`, `rule` and `allowed`."""
+        """Validates the text. Raises InvalidArgument, whose details include `field`, `rule` and `allowed`."""
         for rule in self.rules:
             if not rule.holds(text):
                 refusal = self.refusals.get(rule.name, self.refusal)

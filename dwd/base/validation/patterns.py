@@ -53,15 +53,15 @@ class Pattern:
 
     def matches(self, text: str) -> bool:
         """Returns whether the whole text matches. Raises InvalidArgument validation.pattern_text if it is too long."""
-        self._require_short(text)
+        self._require_within_work_limit(text)
         return self._compiled.fullmatch(text) is not None
 
     def occurs_in(self, text: str) -> bool:
         """Returns whether any part of the text matches. Raises the same error as `matches`."""
-        self._require_short(text)
+        self._require_within_work_limit(text)
         return self._compiled.search(text) is not None
 
-    def _require_short(self, text: str) -> None:
+    def _require_within_work_limit(self, text: str) -> None:
         if self._size * len(text) > WORK_MAX:
             allowed = f"at most {WORK_MAX // self._size:,} characters"
             raise InvalidArgument(

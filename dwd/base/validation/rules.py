@@ -42,7 +42,7 @@ def length_rule(at_least: int, at_most: int) -> Rule:
 def byte_length_rule(at_most: int) -> Rule:
     """Returns a rule that limits the length in UTF-8 bytes.
 
-    List it after the `UTF8` rule, because it cannot check text that fails to encode.
+    This rule cannot check text that fails to encode, so list it after the `UTF8` rule.
     """
     return Rule(
         name="length",

@@ -75,7 +75,7 @@ class DeviceDrainKind:
             if len(after.devices) == 1:  # repair waits for another device instead of keeping a single copy
                 loads = tuple(replace(load, converted=None) for load in loads)
             movement, conversions = Movement(present, after, loads), describe_conversions(loads)
-            stuck = _list_width_warnings(loads, len(after.devices))
+            stuck = _warn_of_too_few_devices(loads, len(after.devices))
             warnings += stuck
             warnings += (
                 ()
@@ -271,7 +271,7 @@ async def read_device_row(survey: Survey, device: DeviceId) -> DeviceRow | None:
     return (await survey.meta.read(GetTopology(), deadline=deadline)).device(device)
 
 
-def _list_width_warnings(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
+def _warn_of_too_few_devices(loads: tuple[Load, ...], devices: int) -> tuple[str, ...]:
     """Warns of blocks that need more devices than remain."""
     if any(load.converted is None and load.profile.parity >= devices for load in loads):
         return (f"blocks with more than {devices} copies cannot move until you add a device",)

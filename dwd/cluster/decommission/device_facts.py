@@ -21,8 +21,8 @@ DEVICE = "device"
 class ScrubProgress:
     """The scrub progress of one device.
 
-    `order` is the id of the request that started the current or last scrub. `answered` means that the device's node
-    replied and that the device is serving. `found` counts the damaged fragments.
+    `order` is the id of the queried scrub request, or "" if the device has not begun that scrub. `answered` means that
+    the device's node replied and that the device is serving. `found` counts the damaged fragments.
     """
 
     device: DeviceId
@@ -50,7 +50,7 @@ class DeviceFleet(Protocol):
 
 
 def resolve_device_argument(topology: Topology, arguments: Mapping[str, str]) -> DeviceRow:
-    """Finds the argument's device by its id or a unique prefix. Raises InvalidArgument or NotFound."""
+    """Finds the device whose id or id prefix is in the job argument `device`. Raises InvalidArgument or NotFound."""
     text = arguments.get(DEVICE, "")
     if set(arguments) - {DEVICE} or not text:
         raise InvalidArgument("device.arguments", f"the job takes exactly one argument: {DEVICE}")
@@ -73,6 +73,6 @@ def decode_device(plan: JobPlan) -> tuple[DeviceId, str]:
 
 
 def is_forced(plan: JobPlan) -> bool:
-    """Returns whether the operator was warned of the harm and chose to proceed."""
+    """Returns whether the operator overrode a failed safety check with `--force`."""
     forced: bool = json.loads(plan.details)["forced"]
     return forced

@@ -81,7 +81,7 @@ class DeviceRetireKind:
         return None
 
     async def run(self, job: RunningJob) -> None:
-        """Retires the device after checking it again, since it may have been reactivated after planning."""
+        """Retires the device. Unless forced, it repeats the safety check, since the device may be in use again."""
         device, name = decode_device(job.plan)
         await wait_for_downloads(job, self._survey, (device,), forced=is_forced(job.plan))
         row = await read_device_row(self._survey, device)

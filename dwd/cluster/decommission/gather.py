@@ -33,7 +33,7 @@ ELECTION_POLL_SECONDS = 0.25
 
 
 class Fleet(Protocol):
-    """Queries the state of all nodes. Methods raise RPC errors, but omit nodes that do not respond."""
+    """Queries the state of all nodes. Nodes that do not respond are omitted. Methods may raise RPC errors."""
 
     async def groups(self) -> tuple[GroupFacts, ...]:
         """Fetches every expected Raft group as its leader sees it.
@@ -131,7 +131,7 @@ class Survey:
         return predict_drain_conversions(await self._loads(present), after)
 
     async def _loads(self, layout: Layout) -> tuple[Load, ...]:
-        """Reads how much data is stored with each redundancy profile. Omits profiles that have no data to lose."""
+        """Reads how much data is stored with each redundancy profile. Omits profiles that store no data."""
         deadline = self.clock.monotonic() + ASK_SECONDS
         return tuple(load for load in await read_profile_usage(self.meta, layout, deadline=deadline) if load.data_bytes)
 

@@ -75,7 +75,7 @@ class Mover:
             raise Conflict("node.gone", f"{details.name} was removed while the job was running")
         if row.standing is NodeStanding.ACTIVE:
             await self.set_node_state(job, node, NodeStanding.DRAINING)
-        while self._looks_active(node):
+        while self._is_active_in_local_replica(node):
             await job.report(blocker="this node's control group replica to catch up")
             await job.wait(POLL_SECONDS)
         successor = None if details.successor_id is None else await self.read_node(details.successor_id)
@@ -86,7 +86,7 @@ class Mover:
             await self.set_node_state(job, node, NodeStanding.ACTIVE)
             raise
 
-    def _looks_active(self, node: NodeId) -> bool:
+    def _is_active_in_local_replica(self, node: NodeId) -> bool:
         row = self._survey.meta.view.topology().node(node)
         return row is None or row.standing is NodeStanding.ACTIVE
 

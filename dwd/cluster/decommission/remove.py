@@ -107,7 +107,10 @@ class RemoveKind:
                 raise InvariantViolation(f"node.remove has no step {job.step}")
 
     async def _begin_removal(self, job: RunningJob, details: Details) -> None:
-        """Marks the node's devices LOST or RETIRED, unless they already are or the node is gone."""
+        """Checks that the node may still be removed, and marks its devices LOST or RETIRED.
+
+        An active node is first marked DRAINING. Nothing changes if the node is already gone.
+        """
         await wait_for_downloads(job, self._survey, self._mover.list_surviving_devices(details.node_id), forced=True)
         row = await self._mover.read_node(details.node_id)
         if row is None:
@@ -151,7 +154,7 @@ def warn_of_down_nodes(survey: Survey, leaving: NodeRow) -> tuple[str, ...]:
     """Returns a warning if other nodes are down.
 
     Those nodes cannot learn that `leaving` was removed. Until they are up again, their supervisor processes still
-    accept its requests to switch software releases.
+    accept requests from `leaving` to switch software releases.
     """
     others = (row for row in survey.meta.view.topology().nodes if row.node != leaving.node)
     if not (down := [row.name for row in others if row.liveness is Liveness.DOWN]):

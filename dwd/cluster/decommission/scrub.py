@@ -106,7 +106,7 @@ class ScrubKind:
     async def _request_scrubs(
         self, job: RunningJob, order: str, progress: Mapping[DeviceId, ScrubProgress], left: Mapping[DeviceId, NodeId]
     ) -> set[NodeId]:
-        """Requests a scrub of the devices that have not begun. Returns the nodes that did not accept it."""
+        """Requests the scrub on each device in `left` that has not begun it. Returns the nodes whose call failed."""
         full, silent = job.arguments.get(SPEED) == FULL, set[NodeId]()
         for node in set(left.values()):
             unstarted = [d for d in left if left[d] == node and not (d in progress and progress[d].order == order)]

@@ -22,7 +22,10 @@ from dwd.raft.host.leadership import NO_NODE, Election
 GATHER_SECONDS = 3.0
 """The period within which elections are combined into one event."""
 PATIENCE_SECONDS = 12.0
-"""The longest delay of an event. Even a newly elected control group leader marks an unresponsive node down sooner."""
+"""The longest time that an event waits for the old leader to be marked down or to respond.
+
+The control group marks an unresponsive node down sooner than this, even if its own leader has just changed.
+"""
 HEARD_SECONDS = 1.5
 GROUPS_MAX = 1_000
 """The maximum number of groups in one event."""

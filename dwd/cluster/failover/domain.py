@@ -80,7 +80,7 @@ class DomainFailover:
         subject = rows[0].name if self._level == "node" else f"zone {wanted}"
         away = list_absences(topology, FAILOVER)
         if "return" in arguments:
-            return self._plan_return(subject, [row for row in rows if row.node in away], force=force)
+            return self._plan_failback(subject, [row for row in rows if row.node in away], force=force)
         if len(rows) == len(topology.nodes):
             hint = f"add nodes{' in another zone' if self._level == 'zone' else ''} first"
             raise SafetyRefused(f"failover.last_{self._level}", f"{subject} is the only {self._level}", hint=hint)
@@ -106,7 +106,7 @@ class DomainFailover:
             details=to_json(details),
         )
 
-    def _plan_return(self, subject: str, rows: Sequence[NodeRow], *, force: bool) -> JobPlan:
+    def _plan_failback(self, subject: str, rows: Sequence[NodeRow], *, force: bool) -> JobPlan:
         if not rows:
             raise Conflict("failover.not_away", f"{subject} is not failed over", hint="see `dwctl failover history`")
         down = _join_names([row for row in rows if row.liveness is Liveness.DOWN])

@@ -31,7 +31,10 @@ _SEE = "run `dwctl raft status` to list the groups and their voters"
 
 @frozen
 class Details:
-    """The details of a plan. Without a `group`, `source` transfers all its leaderships and `target` is unused."""
+    """The planned transfer of the leadership of `group` from the node `source` to the node `target`.
+
+    Without a `group`, `source` transfers all its leaderships and `target` is unused.
+    """
 
     subject: str
     source: int
@@ -61,10 +64,10 @@ class LeaderFailover:
             )
         groups = await self._survey.read_stable_groups()
         if "node" in arguments:
-            return self._plan_all(groups, arguments["node"])
-        return self._plan_one(groups, _find_group(groups, arguments["group"]), arguments.get("to", ""))
+            return self._plan_node_handover(groups, arguments["node"])
+        return self._plan_group_transfer(groups, _find_group(groups, arguments["group"]), arguments.get("to", ""))
 
-    def _plan_one(self, groups: Sequence[GroupFacts], group: GroupFacts, to: str) -> JobPlan:
+    def _plan_group_transfer(self, groups: Sequence[GroupFacts], group: GroupFacts, to: str) -> JobPlan:
         topology, takers = self._survey.meta.view.topology(), self._parts.handing.get_eligible_nodes()
         if not group.leader:
             raise Unavailable("raft.no_leader", f"{group.name} has no leader", hint=_SEE)
@@ -94,7 +97,7 @@ class LeaderFailover:
             ),
         )
 
-    def _plan_all(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
+    def _plan_node_handover(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
         row, takers = resolve_node(self._survey.meta.view.topology(), wanted), self._parts.handing.get_eligible_nodes()
         led = [group for group in groups if group.leader == row.node]
         if heirless := [group.name for group in led if not list_leader_candidates(group, takers)]:
@@ -145,7 +148,7 @@ class LeaderFailover:
         job.conclude(f"{now}; {await self._parts.history.record_outcome(job, DONE)}")
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Lets the balancer use the node again. Completed transfers are not undone."""
+        """Handles cancellation by letting the node lead groups again. Completed transfers are not undone."""
         await self._parts.withdraw_absences(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
         await self._parts.history.record_outcome(job, CANCELLED)
 

@@ -35,7 +35,7 @@ AT_ONCE = 8
 HAND_OVER_SECONDS = 5.0
 POLL_SECONDS = 1.0
 TRIES_MAX = 5
-"""The number of consecutive failed rounds after which optional transfers are left to the balancer."""
+"""The number of consecutive failed rounds after which `try_transfers` leaves the rest to the leader balancer."""
 _NO_BUCKET = "-"
 
 _log = structlog.get_logger("dwd.failover")

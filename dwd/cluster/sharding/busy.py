@@ -25,7 +25,7 @@ def find_running_backup(view: JobView) -> str:
 
 
 def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
-    """Maps each shard to the oldest live job that affects it. A merge or split also affects its new shards."""
+    """Maps each shard to the oldest unfinished job that affects it. A merge or split also affects its new shards."""
     jobs: dict[GroupId, JobRow] = {}
     shard_map = view.topology().shard_map
     groups = [entry.group for entry in shard_map.ranges]
@@ -41,7 +41,7 @@ def jobs_by_shard(view: JobView) -> dict[GroupId, JobRow]:
 
 
 def find_shard_job(view: JobView, group: GroupId) -> JobRow | None:
-    """Returns the oldest live job that concerns this shard."""
+    """Returns the oldest unfinished split, merge or move job that affects the shard, or None."""
     return jobs_by_shard(view).get(group)
 
 

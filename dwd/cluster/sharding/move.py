@@ -149,7 +149,7 @@ class MoveKind:
                 if reached(shard, move):
                     return
                 if _find_conflict(self._meta.view.topology(), shard, move):  # this node's copy may be behind
-                    await self._confirm_conflict(shard, move)
+                    await self._raise_if_conflict_confirmed(shard, move)
             except (Conflict, NotFound):
                 await _repin(job, move, move.before)
                 raise
@@ -157,7 +157,7 @@ class MoveKind:
             await job.report(blocker=words.format(source=source, target=target))
             await job.wait(POLL_SECONDS)
 
-    async def _confirm_conflict(self, shard: ShardFacts, move: Details) -> None:
+    async def _raise_if_conflict_confirmed(self, shard: ShardFacts, move: Details) -> None:
         if trouble := _find_conflict(await self._read_topology(), shard, move):
             raise trouble
 
@@ -261,7 +261,7 @@ def _find_conflict(topology: Topology, shard: ShardFacts, move: Details) -> Conf
 
 
 async def _repin(job: RunningJob, move: Details, pin: str) -> None:
-    """Replaces the job's membership pin with `pin`, unless the pin has changed since."""
+    """Sets the shard's membership pin to `pin`, but only if the current pin is still the one that this job set."""
     try:
         _ = await job.control(SetSetting(name=pins.pin_setting_name(move.group), value=pin, expected=move.during))
     except Conflict as error:

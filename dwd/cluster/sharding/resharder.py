@@ -55,7 +55,7 @@ SWITCHING_SECONDS = 0.02
 WAITING_SECONDS = 1.0
 IDLE_SECONDS = 60.0
 STRAGGLERS_SECONDS = 30.0
-"""How long a split or merge waits for slow voters to create the children. Later voters receive snapshots."""
+"""How long a split or merge waits for slow voters to create the children. Any slower voter gets a snapshot."""
 
 _log = structlog.get_logger("dwd.sharding")
 
@@ -112,7 +112,7 @@ class Resharder:
 
     @property
     def idle_seconds(self) -> float:
-        if self._is_switching():
+        if self._is_switching_to_children():
             return SWITCHING_SECONDS
         return WAITING_SECONDS if self._list_running() else IDLE_SECONDS
 
@@ -129,11 +129,11 @@ class Resharder:
                     copying |= await self._advance_voter(change)
             if self._meta.leads(CONTROL_GROUP):
                 with _collect_errors(errors):
-                    await self._end_if_over(change)
+                    await self._end_if_complete_or_abandoned(change)
         if topology := self._meta.view.topology_or_none():
             with _collect_errors(errors):
                 await self._drop_leftovers(topology.shard_map)
-        if errors and not self._is_switching():
+        if errors and not self._is_switching_to_children():
             raise errors[0]
         if errors:
             _log.warning("split or merge is blocked", code=errors[0].code, error=errors[0].message)
@@ -144,7 +144,7 @@ class Resharder:
         topology = self._meta.view.topology_or_none()
         return () if topology is None else topology.shard_map.reshardings
 
-    def _is_switching(self) -> bool:
+    def _is_switching_to_children(self) -> bool:
         return any(
             self._node in change.voters and _are_all_voters_ready(change) and not self._is_done(change)
             for change in self._list_running()
@@ -230,13 +230,13 @@ class Resharder:
         return True
 
     async def _publish(self, one: Resharding, children: list[GroupId]) -> None:
-        """Adds the children to the shard map once they serve. Every voter tries, so no single one can delay it."""
+        """Adds the children to the shard map once they serve. Every voter tries, so a slow one causes no delay."""
         if all(map(self._host.leader_node, children)):
             for child in children:
                 await self._meta.read_group(child, GetShardStanding(), deadline=self._make_deadline())
             await self._meta.control(PublishResharding(resharding=one.id), deadline=self._make_deadline())
 
-    async def _end_if_over(self, change: Resharding) -> None:
+    async def _end_if_complete_or_abandoned(self, change: Resharding) -> None:
         """Ends a resharding that is complete, or whose job ended before any parent closed."""
         if change.published:
             waited = self._clock.monotonic() - self._published_at.setdefault(change.id, self._clock.monotonic())
@@ -250,7 +250,7 @@ class Resharder:
             await self._meta.control(EndResharding(resharding=change.id), deadline=self._make_deadline())
 
     async def _drop_leftovers(self, shard_map: ShardMap) -> None:
-        """Discards unneeded copies, and drops the replicas of shards that were replaced."""
+        """Discards unneeded copies of parent shards, and drops the replicas of shards that were replaced."""
         if not shard_map.last_group:
             return
         if self._stored is None:

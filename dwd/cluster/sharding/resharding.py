@@ -40,7 +40,7 @@ BACKUP_TRACKS = "backup.track"
 LOOK_SECONDS = 0.1
 TRIM_LOOK_SECONDS = 0.5
 READY_SECONDS_MAX = 3_600.0
-"""How long voters get to copy the shard. It is limited because the voters cannot change until the job ends."""
+"""How long voters get to copy the shard. There is a limit because membership is frozen until the job ends."""
 
 
 @frozen

@@ -33,7 +33,7 @@ Without the argument, the shard is split at its median key.
 
 
 class SplitKind:
-    """Implements `dwd.meta.jobs.kinds.JobKind`."""
+    """The job that splits a shard. Its arguments are `shard` and, optionally, the split key `at`."""
 
     name = "shard.split"
 

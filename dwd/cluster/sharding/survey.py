@@ -33,7 +33,7 @@ class ShardSurvey:
         self._view, self._reporters = view, reporters
 
     async def fetch_shards(self) -> tuple[ShardFacts, ...]:
-        """Returns all shards in the order of keys."""
+        """Fetches the state of all shards, in key order."""
         reports = await self._fetch_reports(None, (), keys=False)
         return combine_shard_reports(self._view.topology().shard_map.ranges, reports)
 

@@ -32,7 +32,7 @@ SETTLE_SECONDS = 300.0
 """How long a new leader of the control Raft group waits before it removes nodes.
 
 After a power failure, other nodes may still be starting. Autopilot also waits this long after a refused removal, since
-planning queries all nodes. If the setting `autopilot.grace` is shorter, it is used instead.
+planning queries all nodes. If the setting `autopilot.grace` is shorter than this, that setting applies instead.
 """
 CALL_SECONDS = 20.0
 REMOVALS_READ = 100

@@ -47,10 +47,10 @@ class Maintenance:
         """
         self._meta, self._clock, self._now_ms = meta, clock, now_ms
         self._recorded: set[Absence] = set()
-        """The expired absences whose end is already in the event history."""
+        """The expired maintenance notices whose end is already in the event history."""
 
     async def begin(self, nodes: Sequence[NodeRow], seconds: int, *, by: str, reason: str) -> None:
-        """Starts maintenance on the nodes, replacing any current one. Raises InvalidArgument."""
+        """Starts maintenance on the nodes, replacing any existing notice. Raises InvalidArgument."""
         if not 0 < seconds <= SECONDS_MAX:
             raise InvalidArgument(
                 "node.maintenance_time",
@@ -78,7 +78,7 @@ class Maintenance:
                 )
 
     async def work(self) -> Progress:
-        """Removes expired absence notices, but keeps a maintenance notice while its node is down."""
+        """Removes expired notices of every `AbsenceKind`, but keeps a maintenance notice while its node is down."""
         if not self._meta.leads(CONTROL_GROUP):
             return Progress.IDLE
         topology, now_ms = self._meta.view.topology(), self._now_ms()

@@ -20,7 +20,7 @@ from dwd.meta.view import ControlView
 
 
 class ControlTopology:
-    """Implements `dwd.blocks.placement.topology.Topology`. Its cache is rebuilt when the cluster's topology changes."""
+    """Provides devices and layouts as the block store's `Topology`, cached until the cluster topology changes."""
 
     def __init__(self, node: NodeId, view: ControlView) -> None:
         self._node = node

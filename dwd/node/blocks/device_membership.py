@@ -29,7 +29,7 @@ CALL_SECONDS = 5.0
 START_SECONDS = 15.0
 """The longest time that startup waits for the decision whether to format empty device directories."""
 COPY_AFTER_SECONDS = 60.0
-"""How long a device must work both here and on another node before the local disk counts as a clone."""
+"""How long the same device id must be in service here and on another node before the local disk counts as a clone."""
 COPY_WAITS_MS = 600_000
 """How long the original device must have been failed before its clone may replace it.
 
@@ -90,7 +90,7 @@ class DeviceMembership:
                     await self._readmit_device(slot, slot.device)
                 elif slot.is_empty and await self._may_format(slot):
                     allowed.append(slot)
-                await self._mark_displaced_lost(slot)
+                await self._queue_displaced_as_lost(slot)
             except DwError as error:
                 errors.append(error)
         if formats := [self._monitor.check_soon(slot, may_format=True) for slot in allowed]:
@@ -101,7 +101,10 @@ class DeviceMembership:
         return Progress.IDLE
 
     async def _readmit_device(self, slot: DeviceDir, device: OwnDevice) -> None:
-        """Asks the cluster to readmit a device that it has marked as lost or retired, or lists on another node."""
+        """Asks the cluster to readmit an open device that is listed as lost, retired or on another node.
+
+        If the device may not return, this stores the reason in `slot.rejected` instead.
+        """
         row = self._meta.view.topology().device(device.id)
         is_new = slot not in self._seen or self._seen[slot][0] is not device
         if row is not None and row.state is DeviceState.RETIRED and not self._is_excluded(slot):
@@ -115,7 +118,7 @@ class DeviceMembership:
         if row is None or (row.node == self._node and row.state is not DeviceState.LOST):
             slot.rejected = ""
             self._set_excluded(slot, excluded=row is not None and row.state is DeviceState.RETIRED)
-        elif reason := self._find_rejection(slot, row):
+        elif reason := self._explain_readmission_refusal(slot, row):
             slot.rejected = f"device {hex_id(device.id)} {reason}"
         else:
             await self._propose_readmission(slot, device.id, even_retired=False)
@@ -127,7 +130,7 @@ class DeviceMembership:
         known = self._opener.known
         known.update(slot.path, replace(known.entries[slot.path], excluded=excluded))
 
-    def _find_rejection(self, slot: DeviceDir, row: DeviceRow) -> str:
+    def _explain_readmission_refusal(self, slot: DeviceDir, row: DeviceRow) -> str:
         topology = self._meta.view.topology()
         here, owner = topology.node(self._node), topology.node(row.node)
         if row.state is DeviceState.RETIRED:
@@ -170,7 +173,7 @@ class DeviceMembership:
         absent = expected - {other.id for other in self._opener.slots if other.content is Content.DEVICE}
         return not absent or await self._can_rebuild(absent)
 
-    async def _mark_displaced_lost(self, slot: DeviceDir) -> None:
+    async def _queue_displaced_as_lost(self, slot: DeviceDir) -> None:
         """Queues devices that this directory held earlier to be reported to the cluster as lost.
 
         A device is queued only if another device now occupies the directory and the old device's data can be rebuilt.

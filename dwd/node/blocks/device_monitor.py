@@ -44,7 +44,8 @@ class DeviceMonitor:
     async def start(self) -> None:
         """Opens all directories, without waiting long for a slow one.
 
-        Raises Conflict or VersionRefused if the settings list only directories of other daemons or clusters.
+        Raises Conflict or VersionRefused if all directories are newly configured, and each belongs to another daemon,
+        another cluster or a later release.
         """
         opener = self.opener
         all_are_new = all(slot.id is None for slot in opener.slots)

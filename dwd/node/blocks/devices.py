@@ -82,7 +82,7 @@ class DeviceDir:
     has_old_token: bool = False
     """Whether a new random token must be written to the directory, to mark it as the newest copy of its device.
 
-    An old token shows that fragments may be missing. So it is replaced only after the cluster has been told of that.
+    An old token shows that fragments may be missing. So it is kept until the cluster knows the device is suspect.
     """
     rejected: str = ""
     """Why the cluster does not use the device that is open here."""

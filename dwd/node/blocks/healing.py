@@ -133,7 +133,7 @@ def _build_rebuilder(
     store: ErasureBlockStore,
     router: FragmentRouter,
 ) -> NodeRebuilder:
-    """Builds the rebuilder. Rebuilds run in the device processes, if there are any."""
+    """Builds the component that rebuilds lost fragments. It uses the devices' child processes, if there are any."""
     settings, clock = node_context.settings, node_context.clock
     rebuilder = Rebuilder(
         topology=topology,

@@ -49,7 +49,7 @@ _Members = tuple[LayoutDevice, ...]
 
 
 class LayoutWorker:
-    """The worker that keeps the layout's devices equal to the cluster's devices that accept data."""
+    """The worker that creates a new layout whenever the devices that accept data differ from those in the layout."""
 
     name = "blocks.layout"
 
@@ -140,7 +140,7 @@ class RetireWorker:
     idle_seconds = 5.0
 
     def __init__(self, *, meta: MetaClient, clock: Clock, after_seconds: float) -> None:
-        """`after_seconds` is how long a layout must be in force before its predecessor may retire."""
+        """Creates the worker. A layout may retire once the next layout has been active for `after_seconds`."""
         self._meta = meta
         self._clock = clock
         self._after_ms = int(after_seconds * 1000)
@@ -190,7 +190,10 @@ class RetireWorker:
         return any(row.epoch < below and not row.retired for row in self._meta.view.topology().layouts)
 
     async def _read_oldest_epoch(self, default: LayoutEpoch) -> LayoutEpoch:
-        """Returns the oldest epoch that any shard uses, from linearizable reads. Raises Unavailable."""
+        """Returns the oldest layout epoch that any shard uses, or `default` if that is older.
+
+        The reads are linearizable. Raises Unavailable.
+        """
         oldest = default
         for group in self._meta.shards():
             counts = await self._meta.read_group(group, GetCounts(), deadline=self._make_deadline())

@@ -17,7 +17,7 @@ from dwd.meta.shard_time import read_shard_times
 
 
 class MetaBlockOwner:
-    """Implements `dwd.blocks.healing.orphans.BlockOwner`."""
+    """Looks up blocks in the metadata shards that own them (`dwd.blocks.healing.orphans.BlockOwner`)."""
 
     def __init__(self, meta: MetaClient, catalogue: BlockCatalogue) -> None:
         self._meta = meta

@@ -20,7 +20,7 @@ PAGE_SECONDS = 60.0
 
 
 class NodeBlockReports:
-    """Implements `dwd.api.admin.context.BlockReports`."""
+    """Gives the admin API this node's device usage and block health (`dwd.api.admin.context.BlockReports`)."""
 
     def __init__(
         self,

@@ -23,7 +23,7 @@ JsonFlag = Annotated[bool, typer.Option("--json", help="Print JSON for scripts."
 
 
 def seconds_option(least: int, meaning: str) -> Any:
-    """Declares an option that takes a number of seconds, or a duration."""
+    """Declares an option that takes a number of seconds or a duration, of at least `least` seconds."""
 
     def parse_seconds(text: object) -> float:
         with suppress(ValueError):

@@ -29,7 +29,7 @@ LATEST = datetime(2100, 1, 1, tzinfo=UTC)
 
 
 def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -> list[Fault]:
-    """Returns all problems found. Skips `own_ports`, on which this node's daemon already listens."""
+    """Returns all problems found. It does not try to bind `own_ports`, on which this node's daemon already listens."""
     return [
         *_check_clock(clock),
         *_check_fips(settings),

@@ -58,15 +58,15 @@ def load_with_former_names(path: Path | None, env: Mapping[str, str]) -> tuple[S
 
 
 def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Settings, list[FormerName], list[Fault]]:
-    """Loads the settings, and returns the faults instead of raising. Do not use the settings if there are any."""
+    """Returns the settings, the deprecated names used and the faults. Do not use settings that have faults."""
     tree, faults = ({}, []) if path is None else _parse(path)
     variables = dict(env)
     former = [*rename_deprecated_keys(tree), *rename_deprecated_variables(variables, ENV_PREFIX)]
     faults += [name.fault for name in former if not name.is_accepted]
     origins: dict[str, str] = {}
     faults += _apply_environment(tree, variables, origins)
-    faults += _drop_unknown(tree, Settings, ())
-    _choose_processes(tree)
+    faults += _drop_unknown_keys(tree, Settings, ())
+    _default_process_counts_to_auto(tree)
     settings, refused = _validate(tree, origins)
     faults += refused
     if "worker_bytes_max" not in settings.gateway.model_fields_set:
@@ -75,7 +75,7 @@ def load_with_faults(path: Path | None, env: Mapping[str, str]) -> tuple[Setting
     wrong = {fault.path.partition(" ")[0] for fault in faults}
     for fault, about in find_setting_conflicts(settings):
         if not wrong.intersection(about):
-            faults.append(_add_origin(fault, origins))
+            faults.append(_add_source_variable(fault, origins))
     return settings, former, faults
 
 
@@ -127,7 +127,7 @@ def _parse(path: Path) -> tuple[Tree, list[Fault]]:
 
 
 def _apply_environment(tree: Tree, env: Mapping[str, str], origins: dict[str, str]) -> list[Fault]:
-    """Applies the environment's values to `tree`, and records in `origins` which variable set each path."""
+    """Applies the environment's values to `tree`, and records in `origins` which variable set each key."""
     known = {
         f"{ENV_PREFIX}{section}_{key}".upper(): (section, key)
         for section, model in sections_of(Settings).items()
@@ -150,7 +150,7 @@ def _apply_environment(tree: Tree, env: Mapping[str, str], origins: dict[str, st
     return faults
 
 
-def _choose_processes(tree: Tree) -> None:
+def _default_process_counts_to_auto(tree: Tree) -> None:
     """Defaults the process counts to "auto", which chooses them from this machine's resources.
 
     The default is applied here, and not in `Settings`, so that `Settings()` is the same on every machine.
@@ -164,7 +164,7 @@ def _choose_processes(tree: Tree) -> None:
         blocks["device_processes"] = can_fit_device_processes(len(devices))
 
 
-def _drop_unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
+def _drop_unknown_keys(tree: Tree, model: type[BaseModel], place: Place) -> list[Fault]:
     """Removes the keys that `model` does not have from `tree`, and returns a fault for each."""
     faults = []
     sections = sections_of(model)
@@ -173,13 +173,17 @@ def _drop_unknown(tree: Tree, model: type[BaseModel], place: Place) -> list[Faul
         if key not in model.model_fields:
             del tree[key]
             what = "unknown section" if not place else "unknown key"
-            faults.append(_key_fault(path=_format_path(here), message=what, hint=_suggest(key, model, place)))
+            faults.append(
+                _key_fault(path=_format_path(here), message=what, hint=_suggest_section_or_key(key, model, place))
+            )
         elif key in sections:
             nested = tree[key]
             rows = nested if isinstance(nested, list) else [nested]
             for index, row in enumerate(rows):
                 if isinstance(row, dict):
-                    faults += _drop_unknown(row, sections[key], (*here, index) if isinstance(nested, list) else here)
+                    faults += _drop_unknown_keys(
+                        row, sections[key], (*here, index) if isinstance(nested, list) else here
+                    )
     return faults
 
 
@@ -191,7 +195,7 @@ def _validate(tree: Tree, origins: Mapping[str, str]) -> tuple[Settings, list[Fa
     except ValidationError as error:
         for detail in error.errors(include_url=False, include_context=False):
             place = detail["loc"]
-            faults.append(_add_origin(_build_value_fault(place, detail), origins))
+            faults.append(_add_source_variable(_build_value_fault(place, detail), origins))
             _remove_value(tree, place)
     try:
         return Settings.model_validate(tree), faults
@@ -262,7 +266,7 @@ def sections_of(model: type[BaseModel]) -> dict[str, type[BaseModel]]:
     return sections
 
 
-def _suggest(key: str, model: type[BaseModel], place: Place) -> str:
+def _suggest_section_or_key(key: str, model: type[BaseModel], place: Place) -> str:
     """Suggests the section that has this exact key, or else the most similar key in this section."""
     homes = [
         name for name, section in sections_of(Settings).items() if key in section.model_fields and place[:1] != (name,)
@@ -282,7 +286,7 @@ def _format_path(place: Place) -> str:
     return text
 
 
-def _add_origin(fault: Fault, origins: Mapping[str, str]) -> Fault:
+def _add_source_variable(fault: Fault, origins: Mapping[str, str]) -> Fault:
     variable = origins.get(fault.path)
     if variable is None:
         return fault

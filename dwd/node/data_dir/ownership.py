@@ -57,7 +57,7 @@ def become_owner(directory: Path, *, code: str = "node.not_owner") -> None:
 
 
 def _stat_target(directory: Path) -> tuple[os.stat_result, bool]:
-    """Returns the target's status, and whether a symlink led to it. One descriptor gives both, to avoid a race."""
+    """Returns the directory's stat, and whether a symlink led to it. One descriptor gives both, to avoid a race."""
     descriptor = os.open(directory, os.O_PATH | os.O_CLOEXEC)
     try:
         return os.fstat(descriptor), Path(f"/proc/self/fd/{descriptor}").readlink() != directory.absolute()

@@ -1,4 +1,4 @@
-"""Locks the data directory and checks its owner, so that neither a second daemon nor another node can use it."""
+"""Locks the data directory and checks which node it belongs to, so that no other daemon or node can use it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ class DataClaim:
 
 
 def lock_data_dir(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId) -> DataClaim:
-    """Locks the data directory and checks its owner. An empty directory is marked as this node's.
+    """Locks the data directory and checks which node it belongs to. An empty directory is marked as this node's.
 
     Raises Conflict if another daemon holds the lock. Raises VersionRefused for data of another node or a later release
     series. Raises StorageFailed if the directory cannot be created, is not writable, or holds unknown files.

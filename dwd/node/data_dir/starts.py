@@ -61,8 +61,8 @@ class StartTokens:
     def renew(self, directory: Path) -> None:
         """Writes a new token, which marks the directory as current. Raises StorageFailed.
 
-        After this, `is_outdated_copy` returns False. So if the directory was old, first make the response to that
-        durable.
+        After this, `is_outdated_copy` returns False. So if the directory is an old copy, first record durably that
+        its data may be incomplete.
         """
         present, new = self._read_token(directory), self._rng.token_bytes(TOKEN_BYTES).hex()
         self._save(directory, [present, new])

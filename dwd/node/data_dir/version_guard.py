@@ -1,7 +1,7 @@
 """Stops a node whose binary is too old for its cluster, and records the cluster's active version in node.json.
 
-The active version determines which data formats the cluster may use. A binary that starts later reads it to check that
-it supports the data.
+The active version determines which data formats the cluster may use. At startup, a binary reads the recorded version
+to check that it supports the data.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The daemon's proxy for a device that runs in its own process. It outlasts restarts of that process.
+"""The daemon's proxy for a device that runs in its own process. The proxy survives restarts of that process.
 
 Invariants: the device counts as FAILED while its process does not respond. After a failed write or sync, no new process
 opens the device until the daemon restarts.
@@ -207,7 +207,7 @@ class DeviceProcess:
         if self._is_responsive and self._supervisor.replaced:
             self.setup.on_restart()
 
-    def _connect_sibling(self, streams: socket.socket) -> None:
+    def _forward_socket_to_other_device(self, streams: socket.socket) -> None:
         """Forwards a socket from this device's process to another device's process.
 
         The sending process opened the stream with a `LocalDialer`.
@@ -236,7 +236,7 @@ class DeviceProcess:
             _ = tasks.spawn(serve_ipc_calls(calls, setup.calls, setup.clock, tasks), name="calls")
             child = self._child = _Child(self, process, IpcClient(heartbeats, setup.clock, tasks))
             child.streams = streams
-            asyncio.get_running_loop().add_reader(streams, self._connect_sibling, streams)
+            asyncio.get_running_loop().add_reader(streams, self._forward_socket_to_other_device, streams)
             stack.callback(asyncio.get_running_loop().remove_reader, streams)
             stack.callback(child.metrics.close)
             stack.callback(increments.register_gatherer(self._supervisor.collect_report))

@@ -31,7 +31,7 @@ from dwd.runtime.tasks import Tasks
 
 
 class ProcessFragments:
-    """Implements `DeviceService`."""
+    """A `DeviceService` that forwards each call to the process of the device concerned."""
 
     def __init__(self, node: NodeId, clock: Clock, tasks: Tasks) -> None:
         self.pacing = Pacing(clock)

@@ -1,4 +1,4 @@
-"""Implements the `DeviceHost` interface for devices that each run in their own process.
+"""Starts and manages one process per device, behind the same interface as `DeviceHost`.
 
 The devices' background work runs in their processes, but the daemon triggers each step of it. `dwctl worker` can
 therefore show, throttle and pause that work like any of the daemon's own.
@@ -155,7 +155,7 @@ class _Steps:
 
 
 class _Scrub(_Steps):
-    """Runs the scrub worker in each process, and implements `Scrubbing`."""
+    """Runs the scrub worker in each device process, and forwards scrub requests to those processes (`Scrubbing`)."""
 
     def __init__(
         self, processes: Mapping[DeviceId, DeviceProcess], tasks: Tasks, period_days: Callable[[], float]
@@ -184,7 +184,7 @@ class _Scrub(_Steps):
         )
 
     async def drop_order(self, order: str) -> None:
-        """Turns the running scrubs that the job `order` requested into ordinary ones, on all serving devices."""
+        """Withdraws the scrub request `order` from all serving devices. Its scrubs continue as background scrubs."""
         _ = await asyncio.gather(
             *(process.call_and_record_status(DeviceServer.drop_scrub_order, order) for process in self._list_serving())
         )

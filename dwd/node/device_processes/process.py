@@ -95,9 +95,9 @@ def _accept_stream(streams: socket.socket, handler: FragmentHandler, tasks: Task
 
 
 async def _serve_stream(connection: socket.socket, stream: NewStream, handler: FragmentHandler) -> None:
-    """Serves fragment requests on the socket, and then shuts it down.
+    """Serves fragment requests on the socket, and then shuts the socket down.
 
-    Closing it would not end the connection, because the daemon may hold a copy of the socket.
+    Closing the socket would not end the connection, because the daemon may hold a copy of the socket.
     """
     carrier: Opened[Buffer]
     with connection, suppress(OSError):

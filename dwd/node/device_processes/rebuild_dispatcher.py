@@ -37,7 +37,7 @@ _log = structlog.get_logger("dwd.blocks")
 
 @frozen
 class RebuildDispatcher:
-    """Implements `NodeRebuilder`. `fallback` runs in the daemon."""
+    """A `NodeRebuilder` that delegates to device processes. `fallback` rebuilds in the daemon when they cannot."""
 
     processes: Mapping[DeviceId, DeviceProcess]
     fallback: NodeRebuilder

@@ -31,7 +31,7 @@ PROBES_KEPT = 8
 
 
 class RebuildService:
-    """Implements `ProcessRebuilds`."""
+    """Serves the daemon's rebuild requests in a device process, and opens a session on demand (`ProcessRebuilds`)."""
 
     def __init__(
         self,

@@ -44,7 +44,10 @@ FetchLayout = Callable[[LayoutEpoch], Awaitable[bytes]]
 
 
 class RebuildSession:
-    """Holds a rebuild's connections until `close`. `siblings` is the socket for reaching the node's other devices."""
+    """Runs rebuilds, and keeps their connections open until `close`.
+
+    `siblings` is the socket for reaching the node's other devices.
+    """
 
     def __init__(
         self, first_call: bytes, device: DeviceId, local: Fragments, siblings: socket, fetch: FetchLayout, clock: Clock

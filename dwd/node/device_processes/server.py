@@ -140,7 +140,7 @@ class DeviceServer:
         return self._build_status()
 
     async def work(self, name: str) -> tuple[Progress, float]:
-        """Runs one step of a worker, and also returns its `idle_seconds`."""
+        """Runs one step of the worker called `name`, and returns the worker's progress and `idle_seconds`."""
         worker = next(item for item in (*self._host.upkeep, self._host.scrub) if item.name == name)
         return await worker.work(), worker.idle_seconds
 
@@ -182,7 +182,7 @@ class ShardServer:
 
 
 class ShardClient:
-    """Implements `BlockRows` in the process of a device."""
+    """Lets a device process ask the daemon which blocks still exist (`BlockRows`)."""
 
     def __init__(self, line: IpcClient) -> None:
         self._line = line

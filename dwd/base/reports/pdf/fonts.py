@@ -93,7 +93,7 @@ class SystemFonts:
 
     @cached_property
     def _files(self) -> list[Path]:
-        """The suitable font files in the directories of the XDG Base Directory Specification."""
+        """The font files in the XDG data directories, except those that match `_UNSUITED`."""
         user_dir = os.environ.get("XDG_DATA_HOME") or f"{os.environ.get('HOME', '')}/.local/share"
         system_dirs = os.environ.get("XDG_DATA_DIRS") or "/usr/local/share:/usr/share"
         paths = (

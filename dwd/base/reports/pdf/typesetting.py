@@ -47,7 +47,8 @@ def width_of(line: Line) -> float:
 def typeset_lines(text: str, standard: str, fonts: SystemFonts, width: float) -> list[Line]:
     """Shapes the text and wraps it into lines, whose pieces are ordered from left to right.
 
-    `width` is the maximum line width, in thousandths of the font size.
+    `standard` names the standard PDF font to use where possible. `width` is the maximum line width, in thousandths of
+    the font size.
     """
     lines = (line for part in text.split("\n") for line in _wrap_lines(_shape_pieces(part, standard, fonts), width))
     return [in_visual_order(line, lambda piece: piece.level) for line in lines]

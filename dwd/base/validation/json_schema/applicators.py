@@ -16,7 +16,7 @@ from dwd.base.work import Work
 
 
 def all_of(nodes: Sequence[Node]) -> Part:
-    """Implements allOf. It also serves for $ref, which behaves like an allOf with a single schema."""
+    """Returns a check that a value matches every schema in `nodes`, for the keywords allOf and $ref."""
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         for node in nodes:
@@ -65,7 +65,7 @@ def none_of(nodes: Sequence[Node]) -> Part:
 
 
 def if_then_else(nodes: Sequence[Node]) -> Part:
-    """Implements the keywords `if`, `then` and `else`. `nodes` holds their three schemas, in that order."""
+    """Returns a conditional check. `nodes` holds the schemas of `if`, `then` and `else`, in that order."""
     condition, then, otherwise = nodes
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
@@ -76,7 +76,7 @@ def if_then_else(nodes: Sequence[Node]) -> Part:
 
 
 def match_pattern(pattern: Pattern) -> Part:
-    """Implements the `pattern` keyword. The regular expression may match any part of a string."""
+    """Returns a check that the regular expression matches some part of a string, for the keyword `pattern`."""
 
     def validate(validator: Validator, value: Json, place: Place) -> Work[Failure | None]:
         text = str(value)
@@ -90,7 +90,7 @@ def match_pattern(pattern: Pattern) -> Part:
 
 
 def dependent_schema(name: str) -> Callable[[Sequence[Node]], Part]:
-    """Implements one entry of dependentSchemas. Its schema applies only to objects that have the member `name`."""
+    """Returns the builder of a dependentSchemas check, which applies only to objects that have the member `name`."""
 
     def build_applicator(nodes: Sequence[Node]) -> Part:
         validate_all = all_of(nodes)

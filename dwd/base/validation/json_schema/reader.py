@@ -51,7 +51,7 @@ class Reader:
     def __init__(self, document: Json) -> None:
         self._document = document
         self._nodes: dict[int, Node] = {}
-        """The nodes, keyed by the `id()` of their source object in the document."""
+        """The compiled schemas, keyed by the `id()` of their source object in the document."""
         self._unread: list[tuple[Node, Given, str]] = []
 
     def read(self) -> Work[Node]:
@@ -77,7 +77,7 @@ class Reader:
         return self._nodes[id(spec)]
 
     def _compile_node(self, node: Node, spec: Given, place: str) -> None:
-        self._refuse_unknown(spec, place)
+        self._reject_unsupported_keywords(spec, place)
         for keyword, value in spec.items():
             try:
                 if keyword in CHECKS:
@@ -90,7 +90,7 @@ class Reader:
         self._compile_members(node, spec, place)
         self._compile_items(node, spec, place)
 
-    def _refuse_unknown(self, spec: Given, place: str) -> None:
+    def _reject_unsupported_keywords(self, spec: Given, place: str) -> None:
         if spec.get("$schema", DIALECT) != DIALECT:
             raise invalid_schema_error(
                 place, f"$schema must be {DIALECT}", hint="for most schemas of other drafts, changing $schema is enough"
@@ -108,12 +108,12 @@ class Reader:
     def _compile_applicators(self, node: Node, spec: Given, place: str) -> None:
         """Compiles the keywords that apply subschemas to the value itself."""
         for holder in ("$defs", "definitions"):
-            self._read_map(spec, holder, place)
+            self._read_subschema_map(spec, holder, place)
         if "$ref" in spec:
             node.add_applicator(object, applicators.all_of, [self._resolve_ref(spec["$ref"], place)])
         for keyword, part in _LISTS.items():
             if keyword in spec:
-                node.add_applicator(object, part, self._read_list(spec, keyword, place))
+                node.add_applicator(object, part, self._read_subschema_list(spec, keyword, place))
         if "not" in spec:
             node.add_applicator(object, applicators.none_of, [self._get_or_queue_node(spec["not"], f"{place}/not")])
         if "if" in spec:
@@ -122,15 +122,15 @@ class Reader:
                 for keyword in ("if", "then", "else")
             ]
             node.add_applicator(object, applicators.if_then_else, branches)
-        for name, schema in self._read_map(spec, "dependentSchemas", place).items():
+        for name, schema in self._read_subschema_map(spec, "dependentSchemas", place).items():
             node.add_applicator(dict, applicators.dependent_schema(name), [schema])
 
     def _compile_members(self, node: Node, spec: Given, place: str) -> None:
         if _MEMBER_KEYWORDS.isdisjoint(spec):
             return
-        patterns = self._read_map(spec, "patternProperties", place)
+        patterns = self._read_subschema_map(spec, "patternProperties", place)
         members = applicators.Members(
-            named=self._read_map(spec, "properties", place),
+            named=self._read_subschema_map(spec, "properties", place),
             like=[(_compile_pattern(text, f"{place}/patternProperties"), schema) for text, schema in patterns.items()],
             others=self._get_or_queue_node(spec.get("additionalProperties", True), f"{place}/additionalProperties"),
             names=self._get_or_queue_node(spec.get("propertyNames", True), f"{place}/propertyNames"),
@@ -141,7 +141,7 @@ class Reader:
         if isinstance(spec.get("items"), list):
             raise invalid_schema_error(f"{place}/items", "use prefixItems for a list of schemas")
         if "prefixItems" in spec or "items" in spec:
-            first = self._read_list(spec, "prefixItems", place) if "prefixItems" in spec else []
+            first = self._read_subschema_list(spec, "prefixItems", place) if "prefixItems" in spec else []
             others = self._get_or_queue_node(spec.get("items", True), f"{place}/items")
             node.parts.append((list, applicators.Items(first=first, others=others).hold))
         if "contains" in spec:
@@ -159,13 +159,13 @@ class Reader:
         if spec.get("uniqueItems"):
             node.parts.append((list, applicators.check_unique_items))
 
-    def _read_list(self, spec: Given, keyword: str, place: str) -> list[Node]:
+    def _read_subschema_list(self, spec: Given, keyword: str, place: str) -> list[Node]:
         schemas = spec[keyword]
         if not isinstance(schemas, list) or not schemas:
             raise invalid_schema_error(f"{place}/{keyword}", "expected a list of schemas")
         return [self._get_or_queue_node(schema, f"{place}/{keyword}/{index}") for index, schema in enumerate(schemas)]
 
-    def _read_map(self, spec: Given, keyword: str, place: str) -> dict[str, Node]:
+    def _read_subschema_map(self, spec: Given, keyword: str, place: str) -> dict[str, Node]:
         schemas = spec.get(keyword, {})
         if not isinstance(schemas, dict):
             raise invalid_schema_error(f"{place}/{keyword}", "expected an object of schemas")

@@ -72,7 +72,7 @@ class Node:
         self.steps += check.steps
 
     def add_applicator(self, kind: type, part: Callable[[Sequence[Node]], Part], nodes: Sequence[Node]) -> None:
-        """Adds the applicator `part`, which applies `nodes` to values of `kind`."""
+        """Adds the applicator that `part` builds from the subschemas `nodes`. It applies to values of type `kind`."""
         self.same_value.extend(nodes)
         self.parts.append((kind, part(nodes)))
 

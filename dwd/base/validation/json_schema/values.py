@@ -23,7 +23,7 @@ def is_json_equal(one: Json, other: Json) -> bool:
 def all_differ(validator: Validator, values: list[Json]) -> Work[bool]:
     """Returns whether all values are distinct."""
     numbers: dict[Hashable, int] = {}
-    """Interned values. Equal values share a number, so comparisons go only one level deep."""
+    """Maps each distinct value to an ID. Arrays and objects are compared by the IDs of their elements."""
     seen: set[int] = set()
     for value in values:
         number = yield from _intern_value(validator, value, numbers)

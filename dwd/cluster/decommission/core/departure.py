@@ -37,7 +37,7 @@ LISTED_MAX = 12
 class Arrival:
     """The data that a remaining device will receive.
 
-    `takes` is the number of bytes. `free` is the device's current free space, or None if unknown.
+    `takes` is the size of that data in bytes. `free` is the device's current free space, or None if unknown.
     """
 
     device: DeviceId
@@ -73,7 +73,8 @@ class Departure:
 def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor: NodeRow | None = None) -> Departure:
     """Predicts the effects of removing `node`.
 
-    If `dead`, its data is rebuilt from other nodes instead of moved. `successor` replaces it as far as possible.
+    If `dead`, the node's data is rebuilt from other nodes instead of moved. The node `successor` takes its place in the
+    layout as far as possible.
     """
     changes = quorum.predict_group_changes(facts, node.node)
     after = plan_layout_without(facts, node.node, successor)

@@ -46,7 +46,7 @@ def describe_broken_goals(facts: Facts, after: Layout | None, changes: Collectio
 def describe_lost_goals(
     policies: Mapping[Policy, str], topology: Topology, before: Layout, after: Layout
 ) -> Iterator[str]:
-    """Yields a sentence for each survival goal that `before` meets and `after` does not.
+    """Yields a sentence for each survival goal that the layout `before` meets and the layout `after` does not.
 
     `policies` maps each policy to one of its buckets.
     """

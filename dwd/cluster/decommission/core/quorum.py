@@ -18,7 +18,7 @@ from dwd.meta.core.membership import LOSSES_DEFAULT, compute_target_members, fin
 class GroupChange:
     """The effect of a node's departure on one of its groups.
 
-    `survived_*` is how many more voters may fail. It is negative if too few voters work to form a quorum.
+    `survived_*` is how many more voters may fail. It is negative if the working voters are fewer than a quorum.
     """
 
     group: GroupId

@@ -1,6 +1,6 @@
 """Fetches each node's certificate issuer and trusted CAs over gRPC.
 
-A CA rotation uses this to wait until the nodes have switched.
+A CA rotation uses this to wait until the nodes have switched to the new CA.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class Held:
 
 
 class GrpcCertificates:
-    """Implements `dwd.node.identity.authority_job.Certificates`."""
+    """Asks nodes about their certificates over gRPC (`dwd.node.identity.authority_job.Certificates`)."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

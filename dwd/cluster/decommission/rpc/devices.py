@@ -17,7 +17,7 @@ SERVING = frozenset({"active", "draining", "read_only"})
 
 
 class GrpcDeviceFleet:
-    """Implements `dwd.cluster.decommission.device_facts.DeviceFleet`. It lists devices through this node's own API."""
+    """The gRPC `DeviceFleet`, which sends scrub requests to nodes and reads progress through this node's own API."""
 
     def __init__(self, node: NodeId, channels: Channels) -> None:
         self._node = node

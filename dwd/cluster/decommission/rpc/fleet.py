@@ -22,7 +22,7 @@ SOUND = frozenset({"leader", "replicate", "probe", "snapshot"})
 
 
 class GrpcFleet:
-    """Implements `dwd.cluster.decommission.gather.Fleet`. It lists groups through this node's own API."""
+    """The gRPC `Fleet`, which asks this node's own API for Raft groups and health, and each node for device space."""
 
     def __init__(self, node: NodeId, channels: Channels, view: ControlView) -> None:
         self._node = node
@@ -37,7 +37,7 @@ class GrpcFleet:
         return tuple(_decode_group(group) for group in reply.groups)
 
     async def troubles(self) -> tuple[str, ...]:
-        """Fetches the reasons why the cluster is unhealthy. Returns none if it is healthy."""
+        """Fetches the reasons why the cluster is unhealthy. The result is empty if it is healthy."""
         stub = admin_pb2_grpc.AdminStub(self._channels.to(self._node))
         reply = await call(stub.ClusterStatus, admin_pb2.ClusterStatusRequest(), seconds=GROUPS_SECONDS, mutation=False)
         return () if reply.health == "healthy" else tuple(reply.reasons)

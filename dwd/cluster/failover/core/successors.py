@@ -16,7 +16,7 @@ from dwd.meta.core.leaderships import Leading, LedGroup, Move, plan_moves
 from dwd.raft.core.types import MemberRole
 
 MOVES_MAX = 64
-"""The most moves that are planned from one snapshot of the groups."""
+"""The most leadership transfers that are planned from one snapshot of the groups."""
 
 
 def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
@@ -29,7 +29,7 @@ def eligible_nodes(topology: Topology) -> frozenset[NodeId]:
 
 
 def list_leader_candidates(group: GroupFacts, takers: Collection[NodeId]) -> dict[NodeId, int]:
-    """Returns the other voters that could lead the group now, each with its priority."""
+    """Returns the voters in `takers`, except the leader, that could lead the group now, each with its priority."""
     return {
         member.node: member.priority
         for member in group.configuration.members
@@ -67,7 +67,7 @@ def plan_failover_moves(
 def plan_failback_moves(
     groups: Sequence[GroupFacts], coming: Collection[NodeId], takers: frozenset[NodeId]
 ) -> tuple[Move, ...]:
-    """Returns the next moves that give the returning nodes their share of leaderships."""
+    """Plans the next transfers that give the returning nodes their share of leaderships."""
     wanted = {
         group.group
         for group in groups

@@ -11,7 +11,7 @@ ASK_SECONDS = 2.0
 
 
 class GrpcTraffic:
-    """Implements `dwd.cluster.failover.context.Traffic`."""
+    """Asks a node over gRPC how many requests it is still serving (`dwd.cluster.failover.context.Traffic`)."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

@@ -49,7 +49,7 @@ _OWN_HOLDS = frozenset({Hold.SINGLE_KEY, Hold.MOVING_LOAD, Hold.NO_KEYS})
 
 @frozen
 class Situation:
-    """The cluster's state in one measurement window. `shards` are in key order; `job` names a live shard job."""
+    """The cluster's state in one measurement window. `shards` are in key order; `job` names an unfinished shard job."""
 
     now_ms: int
     topology: Topology
@@ -58,7 +58,7 @@ class Situation:
     ledger: ChangeBudget
     job: str = ""
     concerned: Collection[GroupId] = ()
-    """The shards that live jobs work on. The jobs cause part of their load."""
+    """The shards that unfinished jobs work on. Part of these shards' load comes from the jobs, not from clients."""
     backup: str = ""
     """The name of a running backup job, if any. A split would send the backup back to its last checkpoint."""
 
@@ -101,7 +101,9 @@ class ShardBalancer:
         if criteria is None or seen.rules.paused:
             return ()
         overloaded = [
-            shard for shard in self._list_eligible(seen) if needs_split(shard, self.watches[shard.group], criteria)
+            shard
+            for shard in self._list_shards_ready_for_change(seen)
+            if needs_split(shard, self.watches[shard.group], criteria)
         ]
         return tuple(
             sorted(overloaded, key=lambda shard: -seen.rules.compute_highest_pressure(shard).share)[:SPLITS_LOOKED_AT]
@@ -137,11 +139,11 @@ class ShardBalancer:
         if self._windows >= criteria.hot_windows and not seen.job and (move := self._propose_move(seen, criteria)):
             yield move
 
-    def _list_eligible(self, seen: Situation) -> list[ShardFacts]:
+    def _list_shards_ready_for_change(self, seen: Situation) -> list[ShardFacts]:
         return [shard for shard in seen.shards if shard.leader and not self.watches[shard.group].rest]
 
     def _propose_merge(self, seen: Situation, criteria: Criteria) -> Decision | None:
-        free = {shard.group for shard in self._list_eligible(seen)}
+        free = {shard.group for shard in self._list_shards_ready_for_change(seen)}
         cold = seen.rules.operations_limit * criteria.merge_below / criteria.split_at
         for left, right in pairwise(seen.shards):
             watches = self.watches[left.group], self.watches[right.group]
@@ -191,7 +193,7 @@ class ShardBalancer:
 
 
 def _apply_limits(proposal: Decision, state: Situation) -> Decision:
-    """Checks a proposed action against the cluster-wide limits."""
+    """Returns the proposal, marked as deferred if a cluster-wide limit, another job or dry-run mode prevents it."""
     rules, ledger = state.rules, state.ledger
     if proposal.held:
         return proposal

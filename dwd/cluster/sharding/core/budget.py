@@ -36,7 +36,7 @@ class ChangeBudget:
     hours: tuple[Spending, ...] = ()
 
     def count_moved_keys(self, now_ms: int) -> int:
-        """Returns the keys moved within 24 hours."""
+        """Returns the number of keys moved in the last 24 hours."""
         return sum(hour.keys for hour in self._list_recent(now_ms))
 
     def gap_left_seconds(self, now_ms: int, gap_seconds: int) -> float:

@@ -11,7 +11,7 @@ from enum import StrEnum
 from dwd.base.frozen import frozen
 
 MERGED_OBJECTS_MAX = 100_000
-"""The size limit of a merge. It is small because requests wait while two shards merge."""
+"""The most objects that two shards may hold together to be merged. It is low because requests wait during a merge."""
 
 
 class Mode(StrEnum):

@@ -63,7 +63,10 @@ class Decision:
         return replace(self, considered=(*self.considered, remark), held=self.held or held)
 
     def with_warnings(self, warnings: Sequence[str]) -> Decision:
-        """Returns a copy with the warnings from the job's plan added. Any warning stops a merge, which is optional."""
+        """Returns a copy with the warnings from the job's plan added.
+
+        A merge is never essential, so any warning marks it as refused.
+        """
         held = Hold.REFUSED if warnings and self.action is Action.MERGE else self.held
         return replace(self, considered=(*self.considered, *warnings), held=held)
 

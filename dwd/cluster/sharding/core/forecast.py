@@ -54,7 +54,7 @@ class Seasons:
     weekly: tuple[float, ...] = (0.0,) * HOURS_A_WEEK
 
     def predict_load(self, slot: int) -> float | None:
-        """Returns the expected load in a 15-minute slot since the Unix epoch, or None if there is no data for it."""
+        """Returns the expected load in `slot`, or None if unknown. Slots are 15-minute periods from the Unix epoch."""
         daily = self.daily[slot % SLOTS_A_DAY]
         if self.base is None or daily is None:
             return None

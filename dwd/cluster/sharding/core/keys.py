@@ -87,7 +87,7 @@ def compute_key_load(recent: LoadSketch, recent_seconds: float, earlier: LoadSke
 def sum_key_loads(parts: Sequence[KeyLoad]) -> KeyLoad:
     """Sums the replicas' key loads, and keeps the HOT_KEYS hottest keys.
 
-    If a replica does not list a key, its upper bound `unlisted` is added to both the key's rate and its error.
+    If a replica does not list a key, that replica's upper bound `unlisted` is added to the key's rate and error.
     """
     unlisted = sum(part.unlisted for part in parts)
     totals: defaultdict[bytes, list[float]] = defaultdict(lambda: [unlisted, unlisted])
@@ -126,7 +126,7 @@ def find_load_median(load: KeyLoad, start: bytes, end: bytes, *, trickle: float)
     spread = Spread.SHARED
     if share >= SINGLE_KEY_SHARE or not key:
         spread = Spread.SINGLE_KEY
-    elif len(earlier) >= SAMPLES_MIN and not _splits_load(_find_median(earlier)[0], sample):
+    elif len(earlier) >= SAMPLES_MIN and not _leaves_load_on_both_sides(_find_median(earlier)[0], sample):
         spread = Spread.MOVING
     return Median(spread=spread, key=key, left_share=left, hottest=hottest.key, hottest_share=share)
 
@@ -154,6 +154,6 @@ def _find_median(sample: Sample) -> tuple[bytes, float]:
     return best
 
 
-def _splits_load(key: bytes, sample: Sample) -> bool:
+def _leaves_load_on_both_sides(key: bytes, sample: Sample) -> bool:
     left = sum(weight for drawn, weight in sample if drawn < key) / sum(weight for _, weight in sample)
     return SIDE_SHARE_MIN <= left <= 1 - SIDE_SHARE_MIN

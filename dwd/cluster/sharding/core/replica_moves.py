@@ -25,10 +25,10 @@ from dwd.meta.core.membership import compute_target_members, find_pinned_members
 GAP = 2
 """The minimum difference in replica counts that causes a move. At 1, a replica would move back and forth."""
 RELIEF = 0.8
-"""The load that a move off a busy node may leave on either node, as a fraction of the busy node's current load."""
+"""After a move off a busy node, source and target may each have at most this fraction of the source's former load."""
 NODES_A_ZONE = 8
 TRIES_MAX = 32
-"""The maximum number of moves examined in a large cluster. NODES_A_ZONE likewise limits the nodes per zone."""
+"""The most candidate moves of each kind to check fully. NODES_A_ZONE limits the nodes considered in each zone."""
 
 
 @frozen
@@ -77,7 +77,7 @@ def next_move(
 def choose_move_target(
     topology: Topology, shards: Sequence[ShardFacts], shard: ShardFacts, source: NodeId
 ) -> NodeId | None:
-    """Returns the emptiest node that could take the replica.
+    """Returns the node with the fewest replicas that could take the shard's replica from `source`, or None.
 
     It prefers a node from which automatic placement would not move the replica again.
     """
@@ -140,7 +140,10 @@ class _Nodes:
         return as_spread and find_pinned_members(self._topology, shard.group) is None
 
     def propose_count_moves(self, targets: Sequence[Holding]) -> Iterator[Move]:
-        """Yields moves from full nodes to empty ones. The replica that best evens out their load comes first."""
+        """Yields moves from nodes with many replicas to nodes with few.
+
+        For each pair of nodes, the replica that best evens out their load comes first.
+        """
         emptiest = self._limit_per_zone(sorted(targets, key=lambda item: (item.replicas, item.operations, item.node)))
         for source in self._limit_per_zone(
             sorted(self.takers, key=lambda item: (-item.replicas, -item.operations, item.node))

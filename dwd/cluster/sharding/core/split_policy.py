@@ -60,7 +60,10 @@ def describe_load_spread(median: Median) -> str:
 
 
 def _split_by_load(split: Decision, median: Median, share: float) -> Decision:
-    """Splits at the load median, if that helps. `share` is the current or forecast load relative to the limit."""
+    """Returns the decision with the load median as its split key, or deferred if such a split would not help.
+
+    `share` is the current or forecast load relative to the limit.
+    """
     holds = {Spread.IDLE: Hold.NO_KEYS, Spread.SINGLE_KEY: Hold.SINGLE_KEY, Spread.MOVING: Hold.MOVING_LOAD}
     if median.spread is Spread.SINGLE_KEY and median.key and share * (1 - median.hottest_share) >= 1:
         split = split.with_remark(f"the other keys are above the limit even without {key_text(median.hottest)}")

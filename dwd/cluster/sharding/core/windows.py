@@ -39,7 +39,7 @@ class Windows:
 
     def close(self, now: float, length: float) -> None:
         """Ends the running window."""
-        self._faded = self._compute_sums(now, length)
+        self._faded = self._compute_decayed_sums(now, length)
         self._earlier, self._last = self._last, _Window(traffic=self._running, seconds=now - self._began)
         self._began, self._running = now, Traffic()
 
@@ -48,7 +48,7 @@ class Windows:
 
         Every replica applies every write, so only one replica of a shard should pass `with_writes`.
         """
-        *sums, seconds = self._compute_sums(now, length)
+        *sums, seconds = self._compute_decayed_sums(now, length)
         reads, reading, writes, log_bytes, writing = (figure / max(seconds, SECONDS_MIN) for figure in sums)
         if not with_writes:
             return Load(reads=reads, processor=reading)
@@ -70,7 +70,7 @@ class Windows:
             parts.append(compute_key_load(recent, seconds, earlier, max(self._earlier.seconds, SECONDS_MIN)))
         return sum_key_loads(parts)
 
-    def _compute_sums(self, now: float, length: float) -> list[float]:
+    def _compute_decayed_sums(self, now: float, length: float) -> list[float]:
         seconds = now - self._began
         decay = FADE ** (seconds / length)
         return [

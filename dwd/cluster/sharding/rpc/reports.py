@@ -18,7 +18,7 @@ ASK_SECONDS = 3.0
 
 
 class GrpcReporters:
-    """Implements `dwd.cluster.sharding.survey.Reporters`. This node's own gauges are read directly."""
+    """Fetches shard reports from other nodes over gRPC, and from this node directly (`survey.Reporters`)."""
 
     def __init__(self, node: NodeId, gauges: Gauges, channels: Channels) -> None:
         self._node, self._gauges, self._channels = node, gauges, channels

@@ -1,4 +1,4 @@
-"""Checks that a bucket's survival goal is achievable when it is set, using only this node's copy of the topology.
+"""Checks that a bucket's new survival goal is achievable, using only this node's copy of the topology.
 
 A survival goal names the kind of failure domain, such as a zone, whose loss the bucket must survive.
 

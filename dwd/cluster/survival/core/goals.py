@@ -35,7 +35,7 @@ class GoalState(StrEnum):
 
 @frozen
 class BucketGoal:
-    """A bucket whose policy has a survival goal. `shards` store its keys."""
+    """A bucket whose policy has a survival goal. `shards` are the shards that store its objects' metadata."""
 
     bucket: str
     policy: Policy
@@ -61,7 +61,7 @@ class GoalChecker:
 
     def check_goal(self, aim: BucketGoal) -> GoalStatus:
         kept = GoalStatus(state=GoalState.KEPT, reason=f"any one {aim.policy.goal} can be lost")
-        return self.find_obstacle(aim) or self._check_stored_blocks(aim) or self._check_risk(aim) or kept
+        return self.find_obstacle(aim) or self._check_stored_blocks(aim) or self._find_current_risk(aim) or kept
 
     def find_obstacle(self, aim: BucketGoal) -> GoalStatus | None:
         """Returns a status that explains why this cluster cannot meet the goal for new objects, or None if it can."""
@@ -69,7 +69,7 @@ class GoalChecker:
         if layout is None:
             return _build_unmet_status("the cluster has no devices yet", "add a device")
         more = f"add {goal}s" if goal in {Goal.DEVICE, Goal.NODE} else f"add nodes in more {goal}s"
-        if reason := self._check_quorum(self._mended, aim):
+        if reason := self._describe_quorum_risk(self._mended, aim):
             return _build_unmet_status(reason, f"{more}: a quorum needs three")
         if aim.policy not in self._written:
             choice = choose_for_layout(aim.policy, layout, self._snapshot.topology)
@@ -99,12 +99,12 @@ class GoalChecker:
                 )
         return None
 
-    def _check_risk(self, aim: BucketGoal) -> GoalStatus | None:
+    def _find_current_risk(self, aim: BucketGoal) -> GoalStatus | None:
         goal, now = aim.policy.goal, self._now.compute_current_margin()
         down = "bring the failed nodes or devices back online; see `dwctl topology tree`"
         if not {CONTROL_GROUP, *aim.shards}.isdisjoint(now.stopped):
             return _build_risk_status("its metadata has no quorum", down)
-        if reason := self._check_quorum(self._now, aim):
+        if reason := self._describe_quorum_risk(self._now, aim):
             return _build_risk_status(reason, down)
         for scheme in aim.stock.blocks:
             if (domain := self._now.find_fatal_domain(goal, scheme, self._snapshot.list_layouts(scheme))) is not None:
@@ -117,7 +117,7 @@ class GoalChecker:
         doubts = aim.stock.list_caveats()
         return _build_risk_status("; ".join(doubts), "see `dwctl heal status`") if doubts else None
 
-    def _check_quorum(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
+    def _describe_quorum_risk(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
         goal = aim.policy.goal
         if (analysis, goal) not in self._fatal:
             self._fatal[analysis, goal] = analysis.find_quorum_risks(goal)

@@ -70,7 +70,7 @@ class LossAnalysis:
         self.nodes = {
             n for n, row in self._rows.items() if (mended or row.liveness is Liveness.UP) and n not in without
         }
-        """The nodes that run."""
+        """The nodes that count as up in this analysis."""
         self._working = [
             (group, (group.voters if mended else group.voters & group.working) & self.nodes) for group in picture.groups
         ]
@@ -116,7 +116,7 @@ class LossAnalysis:
         return None
 
     def find_quorum_risks(self, level: Goal) -> Mapping[GroupId, Hashable]:
-        """Returns the groups that would lose their quorum with one failure domain, each mapped to such a domain.
+        """Returns the groups that would lose their quorum if one failure domain failed, each with such a domain.
 
         Groups that already have no quorum are omitted.
         """

@@ -133,7 +133,7 @@ class _TreeBuilder:
 
 
 def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost) -> Branch:
-    """Builds a parent branch, with the health and the notes that all its children share."""
+    """Builds a parent branch with the notes and health that all its children share. Mixed health gives DEGRADED."""
     healths = {child.health for child in children}
     return Branch(
         level=level,

@@ -1,1 +1,1 @@
-"""The code with which the daemon supervises and serves its gateway workers. It starts in `pool`."""
+"""The code with which the daemon supervises and serves its gateway workers. The entry point is `pool`."""

@@ -101,7 +101,7 @@ class _Request:
         self.pace: DownloadPace | None = None
 
     async def run(self, server: S3Server, passed: Forwarded) -> None:
-        """Executes the request. Returns once the worker has taken the last step, or has stalled for STALL_SECONDS."""
+        """Executes the request. Returns once the worker has fetched the last `Step`, or stalls for STALL_SECONDS."""
         last: bytes | Exception = bytes([Step.END])
         try:
             with tracing.record_for_caller(server.clock, "daemon.carry_out", wanted=passed.traced) as recording:

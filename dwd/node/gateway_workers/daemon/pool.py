@@ -1,8 +1,8 @@
 """Manages a node's gateway workers (extra processes that serve S3) and their listening sockets.
 
-Invariant: the daemon keeps every listening socket open. While a socket's worker is not serving, the daemon accepts its
-connections instead. So a worker that dies loses only its own connections, and a node whose workers cannot start still
-serves S3.
+Invariant: the daemon keeps every listening socket open. While a socket's worker is not serving, the daemon accepts that
+socket's connections instead. So a worker that dies loses only its own connections, and a node whose workers cannot
+start still serves S3.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class WorkerPool:
         return [worker.status() for worker in self._workers]
 
     def why_not_started(self) -> str:
-        """Returns a not-ready message until every worker has served or failed once, and then an empty string."""
+        """Returns a not-ready message until every worker has started serving or has failed once, and then ""."""
         starting = any(worker.state is GatewayWorkerState.STARTING and not worker.replaced for worker in self._workers)
         return "gateway workers are starting" if starting or not self._workers else ""
 

@@ -85,7 +85,7 @@ class WorkerRpcHandler:
         )
 
     def apply_report(self, found: WorkerReport) -> None:
-        """Passes a worker's report to the components that process the same data for the daemon."""
+        """Passes the bad fragments, access log lines, counts and other data in a worker's report to their consumers."""
         self._store.reports.put_back(found.reports)
         if found.reports and self._store.reports.on_report is not None:
             self._store.reports.on_report()
@@ -118,10 +118,12 @@ class WorkerRpcHandler:
         )
 
     async def _confirm_freshness(self, _call: IpcCall) -> bytes:
-        """Confirms that this node's replica of the control Raft group is up to date, and returns its age in seconds.
+        """Confirms that this node's replica of the control Raft group is up to date.
 
-        It also waits for the startup check of whether this region's disks were rolled back. A worker starts serving as
-        soon as it has its first reply to this call.
+        Returns the encoded number of seconds since the replica was last known to be up to date.
+
+        The call also waits for the startup check of whether this region's disks were rolled back. A worker starts
+        serving as soon as it has its first reply to this call.
         """
         await self._meta.freshness.ensure()
         await self._await_first_check()
