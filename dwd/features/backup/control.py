@@ -139,7 +139,7 @@ def _split_settings(dr: DrContext) -> tuple[dict[str, list[tuple[str, str]]], li
     """Splits the settings into those that another cluster can use and those that fit only this cluster.
 
     The first result maps bucket names to (name, value) pairs, with cluster-wide settings under "". The second is a list
-    of (key, value) pairs.
+    of (key, value) pairs, where a key combines a setting's name and scope.
     """
     portable, local = defaultdict[str, list[tuple[str, str]]](list), []
     for row in dr.meta.view.topology().settings:

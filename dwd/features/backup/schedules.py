@@ -63,7 +63,7 @@ async def set_schedule(
 
 
 class Scheduler:
-    """The worker that starts what is due."""
+    """The worker that starts each scheduled job when it is due."""
 
     name = "dr.schedule"
     idle_seconds = 5.0

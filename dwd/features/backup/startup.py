@@ -45,7 +45,7 @@ def start(context: FeatureContext) -> None:
 
 
 class LazyRestores:
-    """Implements `Restores` until a request or a job first needs `InstantRestores`, which then replaces it."""
+    """A placeholder that loads `InstantRestores` when a request first needs it, and is then replaced by it."""
 
     def __init__(self, context: FeatureContext) -> None:
         self._context = context

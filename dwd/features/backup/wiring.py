@@ -81,8 +81,8 @@ async def backup_warning(context: FeatureContext) -> str:
 def instant_restores(context: FeatureContext) -> InstantRestores:
     """Builds the node's `InstantRestores`, which reads objects from a backup while they are still being restored.
 
-    It replaces the placeholder `LazyRestores`. Requests then call it directly, even after a restore has ended. That
-    gives it the chance to close the backup that the restore used.
+    It replaces the placeholder `LazyRestores`. Requests then call `InstantRestores` directly, even after a restore has
+    ended, so that it can close the backup that the restore used.
     """
     dr = dr_context(context)
     dr.objects.restores.port = restores = InstantRestores(Sources(dr))

@@ -1,4 +1,4 @@
-"""Releases the changelog holds and the keys of deleted buckets that backups no longer need.
+"""Releases changelog holds, and deleted buckets' encryption keys, once backups no longer need them.
 
 A changelog hold makes a shard retain its changes until they are backed up. This module also applies each backup
 policy's size limit to its hold.
@@ -60,10 +60,10 @@ class HoldSweeper:
         for record in orphans:
             await self._cursors.remove(record.name, expected=record.revision)
         for name, bound in bounds.items():
-            await self._record_limit(name, bound)
+            await self._save_hold_limit_in_cursor(name, bound)
         return Progress.IDLE
 
-    async def _record_limit(self, name: str, bound: int) -> None:
+    async def _save_hold_limit_in_cursor(self, name: str, bound: int) -> None:
         if (record := await self._cursors.find(name)) and record.value.hold_bytes != bound:
             await self._cursors.update(name, lambda old: replace(old or PolicyCursor(), hold_bytes=bound))
 

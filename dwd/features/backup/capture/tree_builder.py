@@ -59,7 +59,7 @@ class Cursor:
     source: Source
     hold: str
     since: Stamp
-    """The changes after this timestamp have to be applied."""
+    """The timestamp after which the run starts to apply changes to the tree."""
     started_unix_ms: int
     previous: str = ""
     """The path of the manifest that this backup builds on. It is empty for a full backup."""
@@ -148,7 +148,7 @@ class TreeBuilder:
         await self._replay_archive(stream)
         while self._applied_until < self._cursor.cut:
             try:
-                await self._replay_history(stream, buckets)
+                await self._replay_changelog_batch(stream, buckets)
             except Conflict as error:
                 if error.code != HISTORY_LOST or not await self._replay_archive(stream):
                     raise
@@ -157,7 +157,7 @@ class TreeBuilder:
     def _applied_until(self) -> Stamp:
         return max(self._cursor.since, self._cursor.reached)
 
-    async def _replay_history(self, stream: int, buckets: set[str]) -> None:
+    async def _replay_changelog_batch(self, stream: int, buckets: set[str]) -> None:
         images, reached = await self.hold.read_changes(
             self.streams[stream], self._applied_until, self._cursor.cut, CHANGES_BYTES
         )
@@ -207,10 +207,10 @@ class TreeBuilder:
 
 
 async def repack_tree(writer: Writer, tree: str, spend: Callable[[int], Awaitable[None]]) -> str:
-    """Moves a tree's blobs out of packs of which it uses less than half, and returns the resulting tree's path.
+    """Moves a tree's blobs out of mostly unused packs, and returns the resulting tree's path.
 
-    Only the tree changes, because pages reference blobs, not packs. An old pack is pruned with the last backup that
-    references it.
+    A pack is mostly unused if the tree needs less than half of it. The tree's page files stay the same, because they
+    reference blobs, not packs. An old pack is pruned with the last backup that references it.
 
     A repeated call copies only what is left. `spend` is called with the number of bytes read.
     """
@@ -273,7 +273,7 @@ async def _find_sparse_packs(writer: Writer, pages: Sequence[Page]) -> set[str]:
 
 
 async def _refresh_packs(writer: Writer, page: Page) -> Page:
-    """Returns the page with the packs that hold its blobs now."""
+    """Returns a copy of the page entry that lists the packs which now hold its blobs."""
     held = await writer.blobs.bytes_by_pack(await _list_blobs(writer, page))
     return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()))
 

@@ -25,7 +25,7 @@ _LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]
 
 
 async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> Kept[Repo]:
-    """Returns the record of a repository. Raises NotFound, and Conflict backup.read_only."""
+    """Returns the record of a repository. Raises NotFound, or Conflict if it is read-only and `writable` is set."""
     record = await repos(dr).find(name)
     if record is None:
         hint = "run `dwctl backup repo list`"

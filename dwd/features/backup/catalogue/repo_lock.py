@@ -107,7 +107,11 @@ def repo_locks(dr: DrContext) -> Records[RepoLock]:
 async def read_claims(dr: DrContext, repo: str) -> RepoLock:
     """Returns the claims that are still valid."""
     record = await repo_locks(dr).find(repo)
-    return _drop_stale_claims(dr, record.value, await _find_ended_jobs(dr, record.value)) if record else RepoLock()
+    return (
+        _drop_stale_claims(dr, record.value, await _find_jobs_with_void_claims(dr, record.value))
+        if record
+        else RepoLock()
+    )
 
 
 def evicted_archive_ends(dr: DrContext, repo: str) -> Records[ArchiveEnd]:
@@ -252,7 +256,7 @@ async def release_exclusive(dr: DrContext, repo: str, job: RunningJob) -> bool:
 
 
 async def defer_withdrawal(dr: DrContext, repo: str, job: RunningJob, owed: Withdrawal | None) -> None:
-    """Records the removal markers that the job has yet to write. Raises Busy if the job lost the exclusive lock."""
+    """Records the deletions whose marker files are still unwritten. Raises Busy if the job lost the exclusive lock."""
 
     def set_withdrawal(lock: RepoLock) -> RepoLock:
         if lock.closed_by != job.id:
@@ -307,13 +311,13 @@ async def _update_lock(
     dr: DrContext, repo: str, change: Callable[[RepoLock], RepoLock], *, fence: Fence | None = None
 ) -> RepoLock:
     record = await repo_locks(dr).find(repo)
-    over = await _find_ended_jobs(dr, record.value) if record else set()
+    over = await _find_jobs_with_void_claims(dr, record.value) if record else set()
     return await repo_locks(dr).update(
         repo, lambda old: change(_drop_stale_claims(dr, old or RepoLock(), over)), fence=fence
     )
 
 
-async def _find_ended_jobs(dr: DrContext, lock: RepoLock) -> set[JobId]:
+async def _find_jobs_with_void_claims(dr: DrContext, lock: RepoLock) -> set[JobId]:
     """Returns the jobs whose claims are void: finished jobs, and a paused holder of the exclusive lock.
 
     The jobs are read from the control Raft group's quorum, because the local replica may be out of date.

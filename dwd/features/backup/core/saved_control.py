@@ -86,7 +86,7 @@ class SavedRecord:
 
 @frozen
 class SavedRecords:
-    """The saved records. `left_out` lists the tables, kinds and damaged records that operators must recreate."""
+    """The saved records. `left_out` names the unsaved or damaged state that operators must recreate."""
 
     records: tuple[SavedRecord, ...] = ()
     left_out: tuple[str, ...] = ()

@@ -1,7 +1,7 @@
 """Extracts the objects of a backup to plain files, without a cluster. The daemon must not use this blocking code.
 
 An object is written to `<bucket>/<key>`. If that path is unsafe or already taken, the object is written to
-`_keys/<digest>` instead, where the digest is the SHA-256 of that path. The path itself is then stored in
+`_keys/<digest>` instead, where the digest is the SHA-256 of `<bucket>/<key>`. The original path is then stored in
 `_keys/<digest>.key`.
 
 Invariant: the output directory starts empty, and no symbolic link is created in it. A path without ".." therefore
@@ -74,7 +74,7 @@ async def read_plaintext(view: View, version: SavedVersion) -> AsyncIterator[Buf
 
 
 async def read_disabled_keys(reader: Reader, view: View) -> set[str]:
-    """Returns the names of the encryption keys that were last saved as not enabled.
+    """Returns the names of the encryption keys whose most recently saved state is not ENABLED.
 
     Raises whatever `read_named_key_states` raises.
     """
@@ -83,12 +83,12 @@ async def read_disabled_keys(reader: Reader, view: View) -> set[str]:
 
 
 def named_key_of(version: SavedVersion) -> str:
-    """Returns the name of the key that encrypts a version, or nothing. Raises Corrupt, VersionRefused."""
+    """Returns the name of a version's named encryption key, or "" if it has none. Raises Corrupt or VersionRefused."""
     return decode_key_envelope(version.content.sealing).name
 
 
 def create_empty_directory(directory: Path) -> None:
-    """Makes the directory. Raises AlreadyExists unless it is empty, and StorageFailed."""
+    """Creates the directory if it is missing. Raises AlreadyExists if it is not empty, or StorageFailed."""
     try:
         directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
         if any(directory.iterdir()):

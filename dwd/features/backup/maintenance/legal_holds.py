@@ -26,7 +26,10 @@ LOCK_KIND = "backup.lock"
 
 
 async def read_legal_hold(repository: Repository, manifest: Manifest) -> str:
-    """Returns the reason for a legal hold, or "". It checks the file itself, because listings may be incomplete."""
+    """Returns the reason for a backup's legal hold, or "" if it has none.
+
+    The hold's file is looked up by its path, because listings may be incomplete.
+    """
     path = numbered_path("holds", manifest.number)
     try:
         return (await repository.load(path)).decode() if await repository.target.exists(path) else ""

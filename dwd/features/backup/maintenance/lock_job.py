@@ -120,7 +120,7 @@ async def _list_files(repository: Repository, number: int) -> set[str]:
 async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:
     """Sets or clears the files' holds, resuming after the job's cursor.
 
-    A missing file does not stop it; that error is returned at the end.
+    Missing files are skipped. Returns the error for one of them, or None if no file was missing.
     """
     missing, sign = None, b"+" if held else b"-"
     if not job.cursor.startswith(sign):  # a successor must not skip the files that this pass changes

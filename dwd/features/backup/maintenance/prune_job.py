@@ -217,7 +217,7 @@ class PruneKind:
         await repository.release_reserve()
         if not await _try_write_markers(job, repository, what):
             await repo_lock.defer_withdrawal(dr, name, job, replace(what, packs=owed.packs if owed else ()))
-            await _retire_by_deleting(job, repository, scan, what)
+            await _delete_manifests_and_segments(job, repository, scan, what)
         await _delete(job, repository, owed.packs if owed else ())
         async for files in batches(scan.iter_unused_files()):
             if swept := [file.path for file in files if _is_prunable(file.path)]:
@@ -263,7 +263,9 @@ async def _try_write_markers(job: RunningJob, repository: Repository, what: With
     return False
 
 
-async def _retire_by_deleting(job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal) -> None:
+async def _delete_manifests_and_segments(
+    job: RunningJob, repository: Repository, scan: RepoScan, what: Withdrawal
+) -> None:
     """Deletes the manifests of the removed backups, and unused segments if the removal markers still do not fit.
 
     These files go before the data, so that the repository never lists a backup whose data is missing.

@@ -124,7 +124,7 @@ async def record_archive_ends(dr: DrContext, name: str, repository: Repository) 
 
 
 async def remove_repo(dr: DrContext, name: str) -> None:
-    """Forgets a repository and its history, and leaves its files. Raises NotFound, Conflict."""
+    """Removes the cluster's records of a repository, but not its files. Raises NotFound, or Conflict if in use."""
     await require_repo(dr, name)
     claims = await repo_lock.read_claims(dr, name)
     users = [f"policy {record.name}" async for record in policies(dr).each() if record.value.repo == name]

@@ -63,7 +63,7 @@ class ScannedFile:
 
 
 async def ignore_tick() -> None:
-    """Implements a `Tick` that does nothing."""
+    """Does nothing. It is the `Tick` for callers that need no callback."""
 
 
 def find_incomplete_backups(chain: Chain) -> list[str]:
@@ -150,7 +150,7 @@ class RepoScan:
             for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
                 folder = archive_folder_path(manifest.policy, end.hold)
                 promised[folder] = max(promised.get(folder, 0), end.stamp)
-            await self._mark([manifest], manifest.id)
+            await self._mark_files_needed_by([manifest], manifest.id)
             if manifest.number not in ending and not await self._is_archive_pruned(manifest):
                 archives.setdefault(archive_folder_path(manifest.policy, manifest.hold), []).append(manifest)
         self._oldest = [bases[0] for bases in archives.values()]
@@ -259,7 +259,7 @@ class RepoScan:
         for start in base.positions:
             walk = SegmentWalk(self._repository, base, start)
             async for segments in batches(walk.segments(until)):
-                await self._mark(segments, user)
+                await self._mark_files_needed_by(segments, user)
             whole &= walk.covered >= until
             if walk.hole is not None or walk.covered < promised:
                 hole = walk.hole or make_missing_error(
@@ -282,7 +282,7 @@ class RepoScan:
         for folder, start in (*starts.items(), (control, oldest.cut)):  # control is last, because segments name it
             async for listed in batches(list_archive_entries(self._repository, folder, after=f"{folder}{start:016x}")):
                 entries = [file for file in listed if is_needed_after(file, oldest)]
-                await self._mark(entries, f"the archive of {oldest.policy}")
+                await self._mark_files_needed_by(entries, f"the archive of {oldest.policy}")
                 for entry in entries:
                     if isinstance(entry, ControlEntry):
                         if entry.previous > seen:
@@ -291,7 +291,7 @@ class RepoScan:
         if (named := self._named.get(archive, 0)) > seen:
             self._record_finding(make_missing_error(f"{control}{named:016x}-*"))
 
-    async def _mark(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
+    async def _mark_files_needed_by(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
         repository, parameters = self._repository, [(source.path,) for source in needers]
         known = {
             path

@@ -60,7 +60,10 @@ def schedule_name(repo: str, work: str) -> str:
 
 
 async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *, zone: str = "UTC", by: str) -> None:
-    """Sets a schedule, or removes it where `cron` is "off". Raises InvalidArgument, and as `require_repo` does."""
+    """Schedules the maintenance task `work`, or removes its schedule if `cron` is "off".
+
+    Raises InvalidArgument, and whatever `require_repo` raises.
+    """
     if work not in WORKS:
         raise InvalidArgument(
             "backup.work", f"cannot schedule {work[:32]!r}", hint=f"specify one of: {', '.join(WORKS)}"

@@ -64,7 +64,10 @@ class Inventory:
 
 
 async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *, made: str) -> AsyncIterator[Inventory]:
-    """Yields each volume once it is written and read back. Raises AlreadyExists, InvalidArgument, Corrupt."""
+    """Exports the repository, and yields each volume's inventory once the volume is written and read back.
+
+    Raises AlreadyExists, InvalidArgument or Corrupt.
+    """
     await require_empty(DirectoryTarget(to))
     scan = RepoScan(repository)
     chain = await scan.scan_all({})
@@ -99,9 +102,10 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
 
 
 async def import_volume(volume: Repository, to: Target | None) -> tuple[Inventory, list[int]]:
-    """Verifies a volume and copies it, unless `to` is None. It can be repeated, and volumes may come in any order.
+    """Verifies a volume, and copies it to the destination `to` if one is given.
 
-    Returns its inventory, and the volumes that the destination still lacks. Raises Corrupt, AlreadyExists.
+    The call is idempotent, and volumes may come in any order. Returns the volume's inventory, and the numbers of the
+    volumes that the destination still lacks. Raises Corrupt or AlreadyExists.
     """
     listed = await volume.target.get(INVENTORY)
     verify_signed_file(volume.key.public, INVENTORY, HEAD + listed + await volume.target.get(SIGNATURE))

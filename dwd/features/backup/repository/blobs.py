@@ -59,7 +59,7 @@ class BlobWriter:
         self._preferred = frozenset(packs)
 
     def set_excluded_packs(self, packs: Collection[str]) -> None:
-        """Counts these packs as absent from now on."""
+        """Sets the packs to treat as absent when looking up blobs, replacing the previous set."""
         self._avoided = frozenset(packs)
 
     async def find_missing(self, blobs: Collection[bytes]) -> set[bytes]:
@@ -85,7 +85,7 @@ class BlobWriter:
         self._open.size += len(box)
 
     async def flush(self) -> None:
-        """Returns when the blobs that were put before are durable."""
+        """Uploads all blobs added before this call, and returns once they are durable."""
         for pack in [pack for pack in (*self._closed, self._open) if pack.boxes]:
             while pack is self._open or pack in self._closed:
                 await (self._upload_ended.wait() if pack.is_uploading else self._upload_next())

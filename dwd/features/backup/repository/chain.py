@@ -53,7 +53,7 @@ class Chain:
 async def read_chain(repository: Repository, *, stubs: bool = True, newest: int = 0) -> Chain:
     """Reads the manifests and checks their signatures and links. `newest` is a number known to have been written.
 
-    Without `stubs`, only the stubs after the newest manifest are read.
+    If `stubs` is false, only the stubs after the newest manifest are read.
     """
     paths, damage = await _find_paths(repository, newest)
     live = max((number for number, path in paths.items() if path.startswith("manifests/")), default=0)
@@ -117,7 +117,7 @@ async def append_manifest(repository: Repository, draft: Manifest, known: int = 
 
 
 async def replace_with_stub(repository: Repository, number: int) -> None:
-    """Replaces a manifest by its stub. It can be repeated. The files that the manifest named stay."""
+    """Replaces a manifest with its stub, but keeps the files that the manifest references. The call is idempotent."""
     path, stub = numbered_path("manifests", number), numbered_path("stubs", number)
     if not await repository.target.exists(stub):
         link, digest = await read_manifest_or_stub(repository, path)
@@ -157,11 +157,11 @@ async def _find_paths(repository: Repository, newest: int) -> tuple[dict[int, st
     numbers = sorted({0, *paths, max([newest, *paths]) + 1})
     for low, high in pairwise(numbers):
         for number in range(low + 1, min(high, low + 1 + HOLE_NUMBERS_MAX)):
-            path = await _probe_number(repository, number)
+            path = await _probe_manifest_or_stub(repository, number)
             paths[number] = path or numbered_path("manifests", number)
             hidden += [number] if path else []
     number = numbers[-1]
-    while path := await _probe_number(repository, number):
+    while path := await _probe_manifest_or_stub(repository, number):
         paths[number] = path
         hidden.append(number)
         number += 1
@@ -174,7 +174,7 @@ async def _list_paths(repository: Repository) -> dict[int, str]:
     return {number: path for path in paths if (number := parse_path_number(path))}
 
 
-async def _probe_number(repository: Repository, number: int) -> str:
+async def _probe_manifest_or_stub(repository: Repository, number: int) -> str:
     for folder in ("stubs", "manifests"):
         if await repository.target.exists(path := numbered_path(folder, number)):
             return path

@@ -65,7 +65,7 @@ def parse_identity(text: str) -> Identity:
 
 
 def read_identity(path: Path) -> Identity:
-    """Reads an identity file, and blocks meanwhile. Raises InvalidArgument."""
+    """Reads an identity file with blocking I/O. Raises InvalidArgument."""
     try:
         return parse_identity(read_keys(path).decode())
     except OSError as error:
@@ -73,7 +73,7 @@ def read_identity(path: Path) -> Identity:
 
 
 def wrap(recipient: str, secret: bytes) -> bytes:
-    """Returns the secret in a form that only the recipient's identity opens. Raises InvalidArgument."""
+    """Encrypts the secret so that only the recipient's private key can decrypt it. Raises InvalidArgument."""
     public = X25519PublicKey.from_public_bytes(_parse_key(_PUBLIC, recipient, "recipient"))
     try:
         return _SUITE.encrypt(secret, public, info=_INFO)

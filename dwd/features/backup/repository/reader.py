@@ -144,7 +144,9 @@ class Reader:
         if stamp is None:
             return await self.view(*await self.latest(policy=policy, scope=scope))
         chain = await read_chain(self.repository, stubs=False)
-        earlier = [backup for backup in _select_widest(chain.manifests, policy, scope) if backup.cut <= stamp]
+        earlier = [
+            backup for backup in _filter_preferring_whole_cluster(chain.manifests, policy, scope) if backup.cut <= stamp
+        ]
         errors: list[DwError] = []
         for manifest in _newest_per_policy(earlier):
             try:
@@ -164,7 +166,7 @@ class Reader:
         Raises NotFound, and Corrupt if damage may hide a newer state.
         """
         chain = await read_chain(self.repository, stubs=False)
-        candidates = _newest_per_policy(_select_widest(chain.manifests, policy, scope))
+        candidates = _newest_per_policy(_filter_preferring_whole_cluster(chain.manifests, policy, scope))
         sound, newest = (
             {backup.number for backup in chain.manifests},
             max((backup.number for backup in candidates), default=0),
@@ -210,7 +212,7 @@ def _filter_manifests(manifests: Sequence[Manifest], policy: str, scope: Scope |
     return sorted((backup for backup in fitting if policy in {"", backup.policy}), key=lambda backup: backup.cut)
 
 
-def _select_widest(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:
+def _filter_preferring_whole_cluster(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:
     whole = _filter_manifests(manifests, policy, Scope()) if scope is None and not policy else []
     return whole or _filter_manifests(manifests, policy, scope)
 

@@ -83,7 +83,7 @@ class Repository:
         self.index = Index(target, key, scratch)
 
     async def reload(self) -> Config:
-        """Reads the newest configuration. Raises Corrupt also if it is older than one that was seen before."""
+        """Reads the newest configuration. Raises Corrupt if it is damaged, rolled back, or another repository's."""
         known = self.config
         newest = await read_config(self.target)
         if newest.public != self.key.public:
@@ -224,7 +224,7 @@ async def create_repository(
 
 
 async def require_empty(target: Target) -> None:
-    """Raises AlreadyExists unless a repository can be created there."""
+    """Raises AlreadyExists if the target has any file outside `partial/`, the folder of temporary files."""
     async for file in target.files():
         if not file.path.startswith("partial/"):
             raise _make_not_empty_error()
@@ -321,7 +321,7 @@ class Index:
         self._database = _get_index_database(scratch, key.public)
 
     async def find(self, blobs: Collection[bytes]) -> list[BlobPlace]:
-        """Returns all known places of these blobs."""
+        """Returns the pack and byte range of every indexed copy of these blobs."""
         statement = "SELECT blob, pack, start, length FROM blobs WHERE blob=?"
 
         def read(db: apsw.Connection) -> list[BlobPlace]:

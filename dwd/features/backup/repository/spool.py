@@ -28,7 +28,7 @@ A = TypeVar("A")
 
 
 class ScratchDatabase:
-    """A temporary database that is created on first use and vanishes with its last user. A failure empties it."""
+    """A temporary database that is created on first use and deleted on garbage collection. A failure empties it."""
 
     def __init__(self, directory: Path, schema: LiteralString) -> None:
         self._directory = directory
@@ -37,7 +37,7 @@ class ScratchDatabase:
         self._connection: apsw.Connection | None = None
 
     async def run(self, work: Callable[[apsw.Connection], A]) -> A:
-        """Does the work in a thread. Raises StorageFailed, Busy."""
+        """Runs `work` as one transaction in a thread. Raises StorageFailed or Busy."""
         return await asyncio.to_thread(self._run, work)
 
     def _run(self, work: Callable[[apsw.Connection], A]) -> A:

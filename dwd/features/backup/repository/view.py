@@ -27,7 +27,7 @@ class View:
     """A read-only snapshot at the timestamp `stamp`. It is safe for concurrent tasks and needs no closing.
 
     `Reader` creates it. The control state is the cluster-wide metadata, such as buckets and users. `control_paths`
-    holds the path of its snapshot in effect at `stamp`, followed by the path of the next snapshot, if any.
+    holds the path of the control state in effect at `stamp`, followed by the path of the next saved one, if any.
     """
 
     def __init__(

@@ -147,9 +147,9 @@ class Writer:
             automatic=automatic,
             archived=archived,
         )
-        await self._retain([self.repository.config.path, tree, draft.control, *pages, *packs], cut)
+        await self._apply_object_lock([self.repository.config.path, tree, draft.control, *pages, *packs], cut)
         manifest = await append_manifest(self.repository, draft, newest)
-        await self._retain([manifest.path], cut)
+        await self._apply_object_lock([manifest.path], cut)
         return manifest
 
     async def write_segment(
@@ -174,7 +174,9 @@ class Writer:
             if not await self.blobs.is_usable(pack):
                 raise Busy("repository.pruned_meanwhile", f"{pack} was pruned in the meantime", hint="try again")
         await self._store_at(segment.path, plain)
-        await self._retain([segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)]))
+        await self._apply_object_lock(
+            [segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)])
+        )
 
     async def archive_control_state(self, policy: str, hold: int, stamp: Stamp, control: bytes) -> None:
         """Archives the cluster-wide metadata, such as buckets and users, as of the timestamp `stamp`.
@@ -189,7 +191,7 @@ class Writer:
         await self._check_still_owner()
         await self._store_at(path, control)
         self._controls[policy, hold] = stamp
-        await self._retain([path], stamp)
+        await self._apply_object_lock([path], stamp)
 
     async def store(self, folder: str, plain: bytes) -> str:
         """Writes a file that is named by its content and the configuration's generation, and returns its path."""
@@ -220,7 +222,7 @@ class Writer:
         days = self.repository.config.lock_days
         return stamp_ms(stamp) + days * DAY_MS if days else 0
 
-    async def _retain(self, paths: list[str], stamp: Stamp) -> None:
+    async def _apply_object_lock(self, paths: list[str], stamp: Stamp) -> None:
         if until := self._locked_until(stamp):
             await for_each_concurrent(
                 paths, lambda path: self.repository.target.retain(path, until), at_once=CALLS_AT_ONCE

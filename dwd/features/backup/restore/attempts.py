@@ -120,7 +120,7 @@ def list_open_restores(dr: DrContext) -> list[Attempt]:
 
 
 async def end_attempt(dr: DrContext, job: JobId) -> None:
-    """Forgets the attempt of a job, if it made one. The last attempt at a restore closes the shared tracker."""
+    """Deletes a job's attempt record, if any, and closes the trackers that no other attempt uses."""
     known = {record.value.job: record.value async for record in _attempts(dr).each()}
     if attempt := known.pop(job, None):
         for tracker in sorted({job, attempt.tracker} - {remaining.tracker for remaining in known.values()}):
@@ -185,7 +185,7 @@ class AttemptSweeper:
         return False
 
     async def _expire(self, same: Sequence[Attempt]) -> None:
-        """Ends expired attempts. The first goes last, because it records when the tracking of changes began."""
+        """Ends one restore's expired attempts. The oldest ends last, because it records when change tracking began."""
         dr = self._dr
         for attempt in (*same[1:], same[0]):
             row, record = dr.meta.view.job(attempt.job), await restorations(dr).find(zero_padded_name(attempt.job))

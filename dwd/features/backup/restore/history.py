@@ -41,7 +41,7 @@ class Proof:
 
 @frozen
 class Earlier:
-    """The attempts at the same restore that did not finish. `started` is when the first of them was asked for."""
+    """The earlier, unfinished attempts at the same restore. `started` is when the first attempt was requested."""
 
     jobs: tuple[JobId, ...] = ()
     tracker: JobId | None = None
@@ -99,6 +99,6 @@ async def read_restore_record(dr: DrContext, job: JobId) -> Restoration:
 
 
 async def trim_restore_records(dr: DrContext) -> None:
-    """Removes the oldest records of jobs that are over."""
+    """Removes the oldest restore records beyond KEPT_MAX, except those of jobs that have not ended."""
     live = {row.job for row in dr.meta.view.live_jobs()}
     await restorations(dr).trim(KEPT_MAX, spare=lambda restoration: restoration.job in live)

@@ -1,4 +1,8 @@
-"""Restores IAM policies, providers, groups and roles. An entity is skipped if its permissions would change."""
+"""Restores IAM policies, providers, groups and roles.
+
+An entity is skipped if this cluster has a different one of that name, or if it references an entity that is not
+restored.
+"""
 
 from __future__ import annotations
 

@@ -57,7 +57,7 @@ from dwd.runtime.silence import limit_inactivity
 
 
 class InstantRestores:
-    """Implements `dwd.objects.restores_port.Restores`."""
+    """Looks up versions that are not yet restored, for the object layer (`dwd.objects.restores_port.Restores`)."""
 
     def __init__(self, sources: Sources) -> None:
         self.sources, self._dr = sources, sources.dr
@@ -148,7 +148,7 @@ class InstantRestores:
 
 
 class _BackupSource:
-    """Implements `RemoteSource`."""
+    """A `RemoteSource` that reads one object version from the backup repository."""
 
     def __init__(self, source: Source, row: BucketRow, item: Item, budget: ByteBudget, deadline: float) -> None:
         self._source, self._row, self._item, self._budget, self._deadline = source, row, item, budget, deadline
@@ -163,7 +163,7 @@ class _BackupSource:
         return array("q", accumulate(block.plain or block.length for block in self._item.saved.blocks))
 
     def find_block_end(self, position: int) -> int | None:
-        """Implements `KnowsBlocks`."""
+        """Returns the end offset of the block that contains byte `position`, or None if no block contains it."""
         index = bisect_right(self._block_ends, position)
         return self._block_ends[index] if index < len(self._block_ends) else None
 

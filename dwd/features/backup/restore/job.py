@@ -92,7 +92,7 @@ class RestoreKind:
         except DwError as error:
             is_of_cluster = error.code.startswith(("meta.", "raft.", "rpc."))
             is_unreadable = not is_of_cluster and (view is None or isinstance(error, Corrupt | StorageFailed))
-            if spec.versions is not VersionChoice.NONE or not is_unreadable or not await self._is_unfinished(spec):
+            if spec.versions is not VersionChoice.NONE or not is_unreadable or not await self._can_abandon(spec):
                 raise
             if spec.accounts or spec.connect:
                 error.hint = "to abandon the restore without its backup, omit --accounts and --connect"
@@ -104,7 +104,7 @@ class RestoreKind:
                 estimates=(f"the backup cannot be used: {error.message}",),
             )
 
-    async def _is_unfinished(self, spec: RestoreSpec) -> bool:
+    async def _can_abandon(self, spec: RestoreSpec) -> bool:
         if self._dr.meta.version(CONTROL_GROUP) < attempts.VERSION:
             return False
         pending = not spec.scope.bucket and await pending_restores(self._dr).find(spec.repo) is not None

@@ -122,7 +122,7 @@ def _serves_reads_from_backup(row: JobRow) -> bool:
 def manual_steps(source: Source, control: SavedControl) -> tuple[str, ...]:
     """Lists the steps that operators must still take before a restored cluster replaces the lost one.
 
-    Returns one sentence for each task. Only a restore of another cluster's accounts leaves any.
+    Returns one sentence for each task. The result is empty unless another cluster's accounts are restored.
     """
     if not source.spec.accounts or source.view.manifest.cluster == source.dr.cluster:
         return ()

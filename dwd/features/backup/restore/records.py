@@ -51,7 +51,7 @@ async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl)
 
 
 async def list_paused_records(dr: DrContext, when: Resumed | None = None) -> list[SavedRecord]:
-    """Returns the paused records, under the paths that they will have."""
+    """Returns the paused records, each with the path that it will have once it is resumed."""
     await dr.meta.refresh_view(deadline=dr.deadline())
     records = [decrypt_record(dr, row) async for row in iter_local_records(dr, PAUSED)]
     named = (replace(record, path=record.path.removeprefix(_PAUSED)) for record in records)
@@ -69,7 +69,7 @@ async def discard_paused_record(job: RunningJob, record: SavedRecord) -> None:
 
 
 def paused_summary(paths: Iterable[str]) -> str:
-    """Counts by kind the records that come back paused, like "alert channel (2), schedule (1)"."""
+    """Summarizes how many of these records are restored as paused, such as "alert channel (2), schedule (1)"."""
     rules = (find_backup_rule(path.removeprefix(_PAUSED)) for path in paths)
     counts = Counter(rule.noun for rule in rules if rule and rule.resumed is not Resumed.AT_ONCE)
     return ", ".join(f"{noun} ({count:,})" for noun, count in counts.items())

@@ -92,7 +92,7 @@ class Settings:
         if self.restores_accounts:
             yield from self._restore_settings(control)
             for name, settings in control.deleted_buckets:
-                yield from self._restore_overrides(name, (pair for pair in settings if pair[0] in FRAMEWORKS))
+                yield from self._restore_bucket_settings(name, (pair for pair in settings if pair[0] in FRAMEWORKS))
             yield from () if self._spec.drill else self._iam.commands(control.entities)
             for user in control.users:
                 yield from self._restore_user(replace(user, keys=(), iam=()) if self._spec.drill else user)
@@ -137,7 +137,7 @@ class Settings:
                 self.notes.append(f"remote {remote.row.name} is restored only with --connect")
 
     def named_key(self, name: str, status: Standing) -> Iterator[ControlCommand]:
-        """Yields the commands that create a missing named key and give a new key its saved status."""
+        """Yields the commands that create a named encryption key with its saved status, if the key is missing."""
         row = self._view.named_key(name)
         if row is None:
             sealed = OpenedKeys(self._dr.ring, purpose=NAMED_PURPOSE).encrypt_key(name, new_key())
@@ -168,7 +168,7 @@ class Settings:
             )
             if saved.quota != NO_QUOTA:
                 yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
-            yield from self._restore_overrides(name, saved.settings)
+            yield from self._restore_bucket_settings(name, saved.settings)
         if LIFECYCLE in self._view.documents(name):
             self.notes.append(f"the lifecycle rules of bucket {name} use the original dates of the restored objects")
         kinds = self._select_document_kinds(
@@ -250,7 +250,7 @@ class Settings:
                 edits.append(SettingEdit(key=name, value=value))
         yield from self._plan_settings_change(edits)
 
-    def _restore_overrides(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
+    def _restore_bucket_settings(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
         yield from self._plan_settings_change(
             [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings)]
@@ -271,7 +271,7 @@ class Settings:
 
     def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
         row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
-        if self._has_other_rights(user):
+        if self._exists_with_different_permissions(user):
             self.notes.append(
                 f"user {user.name} has different permissions in this cluster, so its access keys are not restored"
             )
@@ -301,7 +301,8 @@ class Settings:
         restored = (
             user
             for user in control.users
-            if not self._has_other_rights(user) and not self._iam.find_missing_reference(dict(user.iam))
+            if not self._exists_with_different_permissions(user)
+            and not self._iam.find_missing_reference(dict(user.iam))
         )
         users = {"", *(user.name for user in restored)}
         for row in (token for token in control.tokens if not token.created_by.startswith(SINGLE_SIGN_ON)):
@@ -317,7 +318,7 @@ class Settings:
                     created_by=row.created_by,
                 )
 
-    def _has_other_rights(self, user: SavedUser) -> bool:
+    def _exists_with_different_permissions(self, user: SavedUser) -> bool:
         row = self._view.user(user.name)
         if row is None or self.may_configure(row):
             return False

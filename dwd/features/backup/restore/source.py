@@ -38,7 +38,7 @@ BATCH_OBJECT_BYTES = 256 * MIB
 
 
 class _EvenDisabled:
-    """Looks up named keys as if all were enabled.
+    """Looks up named encryption keys as if all were enabled.
 
     Objects under a disabled key can therefore be restored, although clients still cannot read them.
     """
@@ -65,7 +65,7 @@ class Source:
         self._owners: dict[str, str] | None = None
 
     def was_running(self, at: Stamp) -> bool:
-        """Returns whether this restore, or an earlier attempt at it, was under way then."""
+        """Returns whether this restore, or an earlier attempt at it, was under way at the timestamp `at`."""
         return at > self._asked or any(began < at <= ended for began, ended in self.earlier.ran)
 
     async def control(self) -> SavedControl:

@@ -103,7 +103,10 @@ class RestoreVerifier:
                 await self._verify_data(item, item.latest_lookup, actual)
 
     async def _verify_data(self, item: Item, sought: SoughtVersion, there: InspectedVersion) -> SavedVersion | None:
-        """Returns the version as it was read back, or None where a client changed it during the reading."""
+        """Checks a version's data against the backup, and repairs unreadable data if the version predates the restore.
+
+        Returns the version as it was read back, or None if a client changed it during the read.
+        """
         unreadable = False
         try:
             back = await self._read_back(item, there)
@@ -203,7 +206,7 @@ def _make_mismatch_error(item: Item, what: str) -> DwError:
 
 
 def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
-    """Adds a batch's saved versions to the proof, and logs those that lack their data."""
+    """Adds a batch's saved versions to the digest and counts in `proof`, and logs those that lack their data."""
     unsaved = [item for item in batch if item.saved.lacks_data and not item.is_conflict_record]
     for item in unsaved:
         _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)

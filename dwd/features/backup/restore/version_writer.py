@@ -158,7 +158,7 @@ class VersionWriter:
         return stored
 
     async def _commit(self, item: Item, command: ShardCommand, blocks: set[StoredBlock]) -> None:
-        """Proposes a command. Releases its blocks only if the command certainly had no effect."""
+        """Proposes a command that references `blocks`. They may be discarded only if it certainly had no effect."""
         self._uncommitted -= blocks
         try:
             await self._propose(self._find_shard(item), command)
@@ -236,7 +236,8 @@ async def iter_latest_pending(source: Source, items: Sequence[Item]) -> AsyncIte
 async def _make_delete_marker(source: Source, unsaved: Item) -> Item:
     """Returns a delete marker to stand in for a version whose data the backup lacks.
 
-    The marker is just older than that version, so that another backup can still restore the version as current.
+    The marker is just older than that version, so that another backup can still restore the version as current. If
+    another saved version has that timestamp, the marker is just newer instead.
     """
     name, stamp = unsaved.saved.name, unsaved.content.modified
     taken = [

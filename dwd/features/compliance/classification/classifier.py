@@ -75,7 +75,7 @@ class _Stored:
 class Classifier:
     """Edits classifications. With `preview`, it only reports what would change.
 
-    Every change raises NotFound objects.no_such_bucket, and Unavailable while an upgrade is under way.
+    Any edit may raise NotFound objects.no_such_bucket, or Unavailable while an upgrade is under way.
     """
 
     def __init__(self, context: Context, *, preview: bool = False) -> None:
@@ -95,7 +95,7 @@ class Classifier:
         deleted = {record.name: record.value async for record in self._records.each() if record.name != ALL_BUCKETS}
         view = self._context.meta.view
         existing = ((name, view.classification(name)) for name in view.buckets_with_document(CLASSIFICATION))
-        return (deleted if self._has_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
+        return (deleted if self._cluster_supports_records() else {}) | dict(await run_in_steps(collect(existing, 16)))
 
     async def read_cluster_rules(self) -> Classification:
         """Returns the cluster-wide retentions and legal holds.
@@ -173,7 +173,7 @@ class Classifier:
             _ = edit(await self.read_cluster_rules())
         if self._preview:
             return planned
-        if self._has_records():
+        if self._cluster_supports_records():
             await self._migrate_cluster_rules()
             if everywhere:
                 _ = await self._apply_edit(ALL_BUCKETS, edit)
@@ -236,7 +236,7 @@ class Classifier:
             )
 
     async def _read_stored(self, name: str) -> _Stored:
-        record = await self._records.find(name) if self._has_records() else None
+        record = await self._records.find(name) if self._cluster_supports_records() else None
         if record is not None:
             return _Stored(value=record.value, revision=record.revision)
         if name == ALL_BUCKETS:
@@ -245,7 +245,7 @@ class Classifier:
         document = await read_document(self._context, name, CLASSIFICATION, deadline=self._deadline())
         return _Stored(value=decode_classification(document), row=row, document=document)
 
-    def _has_records(self) -> bool:
+    def _cluster_supports_records(self) -> bool:
         return self._context.meta.version(CONTROL_GROUP) >= RECORDS_VERSION
 
     def _deadline(self) -> float:

@@ -32,7 +32,7 @@ RENEWALS = {
 
 @frozen
 class Age:
-    """The age of one key, or for how long a certificate is valid."""
+    """The age of the keyring or of an access key, or the validity period of a certificate."""
 
     kind: KeyKind
     name: str

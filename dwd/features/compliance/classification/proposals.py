@@ -92,12 +92,15 @@ class Proposals:
         return record.value
 
     async def close(self, proposal: Proposal, *, dismissed_by: str = "") -> None:
-        """Removes an accepted proposal, or marks a dismissed one. Also removes outdated proposals."""
+        """Removes an accepted proposal, or marks a dismissed one.
+
+        Also removes the proposals of deleted buckets, and the earliest dismissals beyond KEPT_MAX.
+        """
         if dismissed_by:
             await self._records.put(proposal.name, replace(proposal, dismissed_by=dismissed_by))
         else:
             await self._records.remove(proposal.name)
-        await self._trim_deleted_buckets()
+        await self._remove_proposals_of_deleted_buckets()
         dismissed = [
             (record.revision, record.name) async for record in self._records.each() if record.value.dismissed_by
         ]
@@ -105,15 +108,15 @@ class Proposals:
             await self._records.remove(name)
 
     async def _make_room(self, new: Proposal) -> bool:
-        """Removes the proposals of deleted buckets, and returns whether `new` is absent and has room."""
+        """Removes the proposals of deleted buckets, and returns whether `new` is absent and fits within KEPT_MAX."""
         # The view returns one page, so with long keys it can miss a stored proposal.
         if self._clock.monotonic() < self._full_until or await self._records.find(new.name):
             return False
-        await self._trim_deleted_buckets()
+        await self._remove_proposals_of_deleted_buckets()
         if sum(not proposal.dismissed_by for proposal in await self.all()) < KEPT_MAX:
             return True
         self._full_until = self._clock.monotonic() + FULL_RETRY_SECONDS
         return False
 
-    async def _trim_deleted_buckets(self) -> None:
+    async def _remove_proposals_of_deleted_buckets(self) -> None:
         await self._records.trim(0, spare=lambda stored: self._view.bucket(stored.bucket) is not None)

@@ -123,14 +123,14 @@ class Assessor:
     ) -> ScopeStatus:
         now = self._clock.unix_ms()
         before = _index_by_check(old, now)
-        standings = tuple(_with_since(result, before, now) for result in results)
+        standings = tuple(_with_state_start_time(result, before, now) for result in results)
         status = ScopeStatus(scope=scope, looked_ms=now, standings=standings, valid_ms=GAP_MS)
         written_ms, confirmed_ms = self._logged.get(scope, (0, now))
         # The events of another process's write may be lost, and a write that failed here may have committed.
         confirm = old is not None and (old.value.looked_ms != written_ms or now - confirmed_ms >= RETEST_MS)
         if confirm or old is None or old.value.standings != standings or now - old.value.looked_ms >= CONFIRM_MS:
             changed = [result for result in status.standings if _has_changed(before.get(result.check), result)]
-            await self.store.write(scope, old, status, *_build_events(changed, before))
+            await self.store.write(scope, old, status, *_build_violation_events(changed, before))
             self._log_gap(old, now)
             for result in changed:
                 was = before[result.check].state if result.check in before else ""
@@ -203,7 +203,7 @@ def _index_by_check(record: Kept[ScopeStatus] | None, now_ms: int) -> dict[Check
     return {status.check: status for status in record.value.statuses_at(now_ms)} if record else {}
 
 
-def _with_since(new: CheckStatus, before: Mapping[CheckId, CheckStatus], now_ms: int) -> CheckStatus:
+def _with_state_start_time(new: CheckStatus, before: Mapping[CheckId, CheckStatus], now_ms: int) -> CheckStatus:
     old = before.get(new.check)
     return replace(new, since_ms=old.since_ms if old and old.state is new.state else now_ms)
 
@@ -212,7 +212,7 @@ def _has_changed(old: CheckStatus | None, new: CheckStatus) -> bool:
     return old is None or (old.state, old.why) != (new.state, new.why)
 
 
-def _build_events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -> Iterator[RecordEvent]:
+def _build_violation_events(changed: list[CheckStatus], before: Mapping[CheckId, CheckStatus]) -> Iterator[RecordEvent]:
     for status in changed:
         scope, was_violated = status.scope, status.check in before and before[status.check].state is State.VIOLATED
         what = f"{status.check} of {scope.framework.label} for {describe_scope(scope)}"

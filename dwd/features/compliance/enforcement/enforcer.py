@@ -55,7 +55,7 @@ _COPIES = frozenset({"CopyObject", "UploadPartCopy"})
 
 
 class Enforcer:
-    """Enforces the enabled frameworks through the middleware check `check`."""
+    """Enforces the enabled frameworks. The API middleware calls `check` for each request."""
 
     def __init__(
         self, *, meta: MetaClient, clock: Clock, access: GrantStore, sessions: Sessions, safeguards: Safeguards

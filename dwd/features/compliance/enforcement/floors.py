@@ -28,7 +28,7 @@ _GUESSING = Detector.BRUTE_FORCE
 
 @frozen(kw_only=False)
 class Floor:
-    """A required bound on one setting. `suffices` compares a value with `bound`."""
+    """A required bound on one setting. `suffices(value, bound)` returns whether a value meets it."""
 
     check: CheckId
     setting: AnySetting

@@ -58,7 +58,7 @@ class GrantStore:
         self.emergencies = VerifiedRecords("compliance.emergency", Grant, meta=meta, clock=clock, ring=ring)
         self.canary_holders: dict[str, Holder] = {}
         self.canary_grant: Grant | None = None
-        """The grant of a running self-test. Like its key holders, it exists only on this node."""
+        """The grant of a running self-test. Like `canary_holders`, it exists only on this node."""
 
     def find_person(self, who: str, credential: str) -> Holder | None:
         """Returns the person who made a request, or None if the access key or token is not assigned to anyone.
@@ -177,7 +177,11 @@ class GrantStore:
         return await self.emergencies.update(emergency.name, add_review)
 
     async def sweep(self) -> None:
-        """Removes the records of deleted keys and buckets, expired grants, and the oldest reviews."""
+        """Removes the records that are no longer needed.
+
+        These are the assignments of deleted access keys and tokens, grants that have expired or whose bucket was
+        deleted, and the oldest reviewed uses of emergency access beyond REVIEWED_KEPT.
+        """
         view, now = self._meta.view, self._clock.unix_ms()
         async for name, _ in self.holders.each():
             if view.access_key(name).key is None and view.api_token(name) is None:

@@ -165,14 +165,14 @@ class Safeguards:
     def _protect_last_policy(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         for scope in switches.scopes_requiring(CheckId.BACKUPS):
-            if _is_last(request, message.name, [name for name, _ in self.iter_backup_policies(scope.bucket)]):
+            if _is_only_entry(request, message.name, [name for name, _ in self.iter_backup_policies(scope.bucket)]):
                 what = f"{message.name} is the last backup policy that covers {describe_scope(scope)}"
                 raise refusal(CheckId.BACKUPS, scope.framework, what, hint="create another policy first")
 
     def _protect_last_drill(self, request: Request, switches: Switches) -> None:
         message: Any = request.message
         framework = switches.anywhere.get(CheckId.DRILLS)
-        if framework and not message.cron and _is_last(request, message.scenario, self.list_scheduled_drills()):
+        if framework and not message.cron and _is_only_entry(request, message.scenario, self.list_scheduled_drills()):
             what = f"{message.scenario} is the last scheduled drill"
             raise refusal(CheckId.DRILLS, framework, what, hint="schedule another drill first")
 
@@ -188,7 +188,7 @@ def format_encryption_hint(bucket: str) -> str:
     return f"run `dwctl bucket set {bucket} --encryption on`"
 
 
-def _is_last(request: Request, name: str, names: list[str]) -> bool:
+def _is_only_entry(request: Request, name: str, names: list[str]) -> bool:
     """Returns whether `name` is the only entry in `names`.
 
     For a self-test, other entries are ignored. Otherwise a cluster with two policies or drills could never test the

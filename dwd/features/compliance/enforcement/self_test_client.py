@@ -54,9 +54,9 @@ class Persona(Enum):
     """Sends unsigned requests."""
     SHARED_KEY = auto()
     PERSON = auto()
-    """The key is assigned to a person."""
+    """The access key is assigned to a person."""
     GRANTED = auto()
-    """The person also has a grant for the keys under PREFIX, with role `custodian` and purpose `operations`."""
+    """The person also has a grant for the objects under PREFIX, with role `custodian` and purpose `operations`."""
     OWNER = auto()
     """The bucket's own access rules allow this caller. Its writes must carry `If-Match`, so that they fail."""
 

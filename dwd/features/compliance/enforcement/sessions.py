@@ -62,7 +62,7 @@ class Sessions:
         return LOGOFF.effective_value(self._meta.view.topology()) * 1_000
 
     def record_activity(self, subject: str, framework: Framework) -> Awaitable[None] | None:
-        """Records activity.
+        """Records a request by the subject, which extends its session.
 
         If the session seems expired, returns an awaitable that rechecks it, and raises PermissionDenied if it has
         expired.
@@ -78,7 +78,7 @@ class Sessions:
         Without a quorum the session starts on this node only, so that operators can still restore the quorum. If
         `framework` is given, an expired single sign-on session cannot be restarted, and PermissionDenied is raised.
         """
-        if framework and self._signed_on_ms(subject) and not self._is_active(subject):
+        if framework and self._sso_token_issued_ms(subject) and not self._is_active(subject):
             await self._recheck_session(subject, framework)
         self._mark_active(subject)
         with suppress(DwError, TimeoutError):
@@ -107,7 +107,7 @@ class Sessions:
             self._mark_active(subject)
         elif self._local_use_ms(subject) or self._saved_use_ms(subject):
             what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
-            hint = "sign in again: run `dwctl login`" if self._signed_on_ms(subject) else _AGAIN
+            hint = "sign in again: run `dwctl login`" if self._sso_token_issued_ms(subject) else _AGAIN
             raise refusal(CheckId.LOGOFF, framework, what, hint=hint)
         else:
             await self.sign_in(subject)
@@ -128,9 +128,9 @@ class Sessions:
         return self._local_use_ms(subject) > ended_ms or self._saved_use_ms(subject) > ended_ms
 
     def _local_use_ms(self, subject: str) -> int:
-        return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._signed_on_ms(subject)
+        return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._sso_token_issued_ms(subject)
 
-    def _signed_on_ms(self, subject: str) -> int:
+    def _sso_token_issued_ms(self, subject: str) -> int:
         """Returns when the subject's token was issued by single sign-on, or 0 if the subject is no such token."""
         kind, _, name = subject.partition("/")
         row = self._meta.view.api_token(name) if kind == "token" else None

@@ -107,7 +107,7 @@ class SettingsWatch:
         _ = [name async for name, _ in self._baselines.each()]
         if self.look()[0] is None:
             rows, history = self._meta.view.stored_settings()
-            await self._baselines.put(_ONE, make_baseline(filter(self._is_setting, rows), history.version))
+            await self._baselines.put(_ONE, make_baseline(filter(self._is_watched_setting, rows), history.version))
 
     async def finish_enabling(self, scope: Scope) -> None:
         """Finishes enabling a compliance framework that another region switched on.
@@ -128,10 +128,12 @@ class SettingsWatch:
             await self._meta.control(change, deadline=self._clock.monotonic() + CALL_SECONDS)
 
     def look(self) -> tuple[Baseline | None, dict[str, str]]:
-        """Returns the expected settings, or None if they cannot be determined, and the stored settings."""
+        """Returns the pair (expected settings, stored settings). The first is None if it cannot be determined."""
         baseline = self._baselines.read_cached().get(_ONE)
         rows, history = self._meta.view.stored_settings()
-        stored = {row.name: row.value for row in rows if self._is_setting(row) and not self._is_orphan(row.name)}
+        stored = {
+            row.name: row.value for row in rows if self._is_watched_setting(row) and not self._is_orphan(row.name)
+        }
         return baseline and advance_baseline(baseline, history, self._is_orphan), stored
 
     def describe_drift(self) -> str:
@@ -156,13 +158,14 @@ class SettingsWatch:
             return f"{join_first_few(keys, 3)} was edited directly in the database"
         return REPAIRED if self._repairs.is_recent() else ""
 
-    def _is_setting(self, row: SettingRow) -> bool:
+    def _is_watched_setting(self, row: SettingRow) -> bool:
         return split_key(row.name)[0] in self._names
 
     def _is_orphan(self, key: str, changed: Stamp | None = None) -> bool:
         """Returns whether a per-node or per-bucket setting refers to a node or bucket that no longer exists.
 
-        A bucket of the same name that was created after `changed` counts as a different bucket.
+        A bucket of the same name that was created after `changed` counts as a different bucket. From
+        RECORDS_VERSION on, a setting that enables a framework for a bucket never counts as orphaned.
         """
         view, (_, scope) = self._meta.view, split_key(key)
         if scope.bucket and is_framework_setting(key) and self._meta.version(CONTROL_GROUP) >= RECORDS_VERSION:

@@ -68,7 +68,7 @@ class Holders:
         return entries + [_describe_token(row) async for row in tokens if row.expires_unix_ms > now_ms]
 
     async def list_all_access(self) -> list[Entry]:
-        """Returns the accounts with their keys and their rights to buckets, and what buckets grant to everyone."""
+        """Returns each account with its access keys and bucket rights, plus an entry for any rights of EVERYONE."""
         accounts, granted = await self.list_accounts(), await self._collect_bucket_rights()
         accounts += [Entry(holder=EVERYONE, rights=())] if granted[EVERYONE] else []
         owners = {key: holder.person async for key, holder in self._access.holders.each()}

@@ -162,7 +162,7 @@ class Incidents:
 
         The timeline is read first, so the incident is never older than the timeline's revision.
         """
-        key = _to_key(name)
+        key = _to_record_name(name)
         timeline = await self._timelines.find(key)
         record = timeline and (await self._open.find(key) or await self._closed.find(key))
         if not timeline or not record:
@@ -181,7 +181,11 @@ class Incidents:
     async def _store(
         self, incident: Incident, timeline: Timeline, verb: str, *, revision: int, also: tuple[SetRecord, ...] = ()
     ) -> None:
-        key, body, timeline = _to_key(incident.id), to_json(incident), await self._add_events(incident, timeline)
+        key, body, timeline = (
+            _to_record_name(incident.id),
+            to_json(incident),
+            await self._add_events(incident, timeline),
+        )
         records = [SetRecord(path=f"{_TIMELINE}/{key}", body=to_json(timeline), expected=revision), *also]
         records.append(SetRecord(path=f"{_OPEN}/{key}", body=b"" if incident.status == CLOSED else body))
         if incident.status == CLOSED:
@@ -214,5 +218,5 @@ class Incidents:
         return self._clock.monotonic() + CALL_SECONDS
 
 
-def _to_key(name: str) -> str:
+def _to_record_name(name: str) -> str:
     return zero_padded_name(parse_number(name.removeprefix("i")) or 0)

@@ -48,7 +48,10 @@ async def stream_zip_package(
     *,
     unix_ms: int,
 ) -> AsyncGenerator[bytes, None]:
-    """Yields the zip file. `heading` has the manifest's first fields. Raises InvalidArgument or a member's error."""
+    """Yields the zip file in chunks. `heading` holds the manifest's fields that precede its list of files.
+
+    Raises InvalidArgument if there are too many files, and whatever fetching a file's content raises.
+    """
     writer = _Writer(unix_ms)
     with writer.archive:
         async for member in members:

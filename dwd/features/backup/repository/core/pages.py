@@ -37,7 +37,7 @@ def apply_row_changes(rows: Iterable[Row], changes: Iterable[Row]) -> list[Row]:
 
 
 def encode_page(rows: Iterable[Row]) -> bytes:
-    """Returns the rows as they are stored."""
+    """Encodes the rows as the unencrypted content of a page file."""
     return join_fields(chain.from_iterable(rows))
 
 

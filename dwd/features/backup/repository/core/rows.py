@@ -4,7 +4,7 @@ All numbers are big-endian. "fields" is a sequence of length-prefixed byte strin
 
     fields    (length u32 | bytes)*
     sort key  bucket | 00 | key, with 00 written as 00 ff | 00 00 | version u64
-    row       fields: facts, etag, checksum, headers, sealing, inline, parts, blocks
+    value     fields: facts, etag, checksum, headers, sealing, inline, parts, blocks
     facts     size u64 | modified u64 | locked until u64 | lock mode u8 | legal hold, marker, versioned, inline: u8 each
     parts     fields, each: size u64 | checksum
     blocks    fields, each: length u32 | crc32c u32 | plain u32 | packing u32 | within u64 | blob size u8 | blob | salt
@@ -26,7 +26,7 @@ from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
 from dwd.meta.core.shard.replication.rows import Content, ContentPart
 
 Row = tuple[bytes, bytes]
-"""A sort key and its row. An empty row says that the version was removed."""
+"""A sort key and its value. An empty value means that the version was removed."""
 
 _FACTS = struct.Struct(">QQQB????")
 _BLOCK = struct.Struct(">IIIIQB")
@@ -78,7 +78,7 @@ def encode_row(version: SavedVersion | None) -> bytes:
 
 
 def decode_row(key: bytes, row: bytes) -> SavedVersion:
-    """Returns the version that a sort key and its row describe."""
+    """Decodes a version from its sort key and the value that `encode_row` returned."""
     facts, etag, checksum, headers, sealing, inline, parts, blocks = split_fields(row)
     size, modified, until, mode, hold, marker, versioned, is_inline = _FACTS.unpack(facts)
     content = Content(

@@ -87,7 +87,7 @@ def archive_folder_path(policy: str, hold: int) -> str:
 
 
 def parse_archive_path(path: str) -> Segment | ControlEntry | None:
-    """Returns what a path names, or None if it names no file of the archive."""
+    """Parses the path of a segment or a control state snapshot. Returns None for any other path."""
     if match := _SEGMENT.fullmatch(path):
         hold, shard, last, watermark, after = (int(digits, 16) for digits in match.groups()[1:])
         return Segment(policy=match[1], hold=hold, shard=shard, after=after, last=last, watermark=Stamp(watermark))

@@ -39,7 +39,7 @@ A = TypeVar("A")
 
 
 class DirectoryTarget:
-    """Implements `Target`. The first put makes the directory."""
+    """A `Target` that stores a repository's files in a directory. The first `put` creates the directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root

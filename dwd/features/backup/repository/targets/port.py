@@ -37,13 +37,13 @@ class Target(Protocol):
         ...
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
-        """Returns the bytes, or fewer where the file ends. Raises Corrupt repository.missing."""
+        """Reads up to `length` bytes from `offset`. Raises Corrupt repository.missing if the file does not exist."""
         ...
 
     async def exists(self, path: str) -> bool: ...
 
     def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
-        """Yields in order all files below `folder`, which ends with a slash, whose paths are greater than `after`."""
+        """Yields, in order, the files below `folder` whose paths sort after `after`. A folder ends with a slash."""
         ...
 
     async def delete(self, path: str) -> None:

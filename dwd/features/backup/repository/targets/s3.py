@@ -51,7 +51,7 @@ _IF_ABSENT = Precondition(if_none_match=("*",))
 
 
 class S3Target:
-    """Implements `Target`."""
+    """A `Target` that stores a repository's files as objects under a key prefix in an S3 bucket."""
 
     def __init__(self, bucket: HttpBucket, prefix: str) -> None:
         self._bucket = bucket
@@ -182,7 +182,7 @@ class LockedWrite:
     Hazard: a paused or slow writer may continue after its lock has expired, and then overwrites the file. Locks may
     therefore expire only for file names under which all writers store the same data.
 
-    The lock files begin with `prefix`. `expires` allows a stale lock to be broken.
+    The keys of the lock files begin with `prefix`. `expires` allows a stale lock to be broken.
     """
 
     def __init__(self, bucket: HttpBucket, prefix: str, *, expires: bool) -> None:

@@ -94,7 +94,7 @@ class Chooser:
             yield self._make_item(older)
 
     def finish(self) -> Iterator[Item]:
-        """Yields the latest version of the last key."""
+        """Yields the buffered version, which is the latest of its object key, if it is to be restored."""
         newest, self._newest = self._newest, None
         if newest and (self._spec.versions is VersionChoice.ALL or not newest.content.marker):
             yield self._make_item(newest, replace(newest.name, version=DRAFTED))

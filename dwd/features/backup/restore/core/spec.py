@@ -46,9 +46,9 @@ class RestoreSpec:
     accounts: bool
     """Also restores users, access keys, tokens and cluster settings."""
     connect: bool
-    """Whether to also restore what contacts other servers or acts automatically.
+    """Whether to also restore the configurations that contact other servers or act automatically.
 
-    That is remote S3 servers, lifecycle rules, notifications, access logs, alert channels and SIEM sinks.
+    These are remote S3 servers, lifecycle rules, notifications, access logs, alert channels and SIEM sinks.
     """
     instant: bool
     """Serves reads of not yet restored objects from the repository, even in buckets that existed before."""

@@ -163,7 +163,7 @@ class DataClassesServicer(classes_pb2_grpc.DataClassesServicer):
     async def _report_changes(
         self, changes: Sequence[Change], reason: str, context: Context, *, protects: bool = True
     ) -> pb.ClassChanges:
-        """Records an event for each bucket that changed."""
+        """Records an event for each changed bucket, and builds the reply. `protects` adds replication warnings."""
         for change in (change for change in changes if change.before != change.after):
             gains, losses = (
                 describe_additions(change.before, change.after),

@@ -21,7 +21,7 @@ class CardScanner:
 
     `feed` and `end` return the first number found, masked, or an empty string.
 
-    `allowed` lists masked numbers to ignore. Their last four digits may be stars too.
+    `allowed` lists masked numbers to ignore. An entry that ends in `****` matches any last four digits.
     """
 
     def __init__(self, allowed: Collection[str] = ()) -> None:

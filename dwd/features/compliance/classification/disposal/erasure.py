@@ -36,7 +36,7 @@ TRIES_MAX = 3
 
 
 def shards_of(listing: Listing, owners: Sequence[str]) -> list[GroupId]:
-    """Returns the shards that have keys of these buckets."""
+    """Returns the metadata shards that hold the objects of the buckets named in `owners`."""
     return sorted({group for owner in owners for group in listing.meta.holders(owner)})
 
 

@@ -52,7 +52,7 @@ class Inventory:
     Data that was protected at this time is kept, even if the protection ends while the job runs.
     """
     classes: bytes
-    """The digest of the bucket's classification. The job ends when that changes."""
+    """The digest of the bucket's classification. The job fails if the classification changes."""
     key: str = ""
     version: int = 0
     versions: int = 0
@@ -78,7 +78,7 @@ class Inventory:
     lenders: tuple[str, ...] = ()
     """Other buckets in which some of the blocks were first stored."""
     remote: int = 0
-    """Blocks that lie in a remote tier."""
+    """The number of blocks that are stored in a remote tier."""
     oldest: Stamp | None = None
     """When the oldest version was written."""
     named: bool = False

@@ -198,13 +198,12 @@ class DisposalKind:
                 elif not goes and row.key == going:
                     keys, going = keys if row.marker else [*keys, row.key], ""
             await for_each_concurrent(
-                keys, partial(_put_marker, job, listing, bucket, inventory.until), at_once=MARKERS_AT_ONCE
+                keys, partial(_put_delete_marker, job, listing, bucket, inventory.until), at_once=MARKERS_AT_ONCE
             )
             await job.report()
 
     async def _collect_garbage(self, job: RunningJob, stock: Stock) -> None:
-        """Rewrites bundles (blocks that small objects share) without the deleted data, and waits for garbage
-        collection.
+        """Rewrites blocks shared by small objects to drop the deleted data, and waits for garbage collection.
 
         It repeats both steps until the number of referenced blocks and the set of shards stop changing. One round may
         miss bytes if a copy of an object is deleted meanwhile, or if a shard splits or merges.
@@ -317,8 +316,8 @@ def require_no_hold(disposal: Disposal, classification: Classification) -> None:
         raise SafetyRefused("disposal.held", message, hint=f"run `dwctl compliance hold release {hold.name}` first")
 
 
-async def _put_marker(job: RunningJob, listing: Listing, bucket: BucketRow, until: Stamp, key: str) -> None:
-    """Adds a delete marker as a new version, so that it replaces none even if versioning is suspended."""
+async def _put_delete_marker(job: RunningJob, listing: Listing, bucket: BucketRow, until: Stamp, key: str) -> None:
+    """Adds a delete marker as a new version, so that it overwrites no version even if versioning is suspended."""
     named = (NamedVersion(key=key, version=CURRENT),)
     command = DeleteVersions(
         bucket=bucket.name, bucket_epoch=bucket.epoch, until=until, marking=Versioning.ENABLED, versions=named

@@ -29,7 +29,7 @@ class Traces:
     archived: bool = False
     """Whether a backup retains the bucket's changelog, which may still contain the data."""
     unpurged: set[DeviceId] = field(default_factory=set)
-    """Devices that answered, and could not search and compact their volumes."""
+    """The devices that answered the block lookup, but could not search and compact their volumes."""
     with_orphans: set[DeviceId] = field(default_factory=set)
     """Devices with fragments of the bucket that no metadata references. An interrupted rewrite leaves such copies."""
 

@@ -19,7 +19,10 @@ _CANARY = Peer(kind=PeerKind.OPERATOR, name=NAME, node_id=None, expires_unix_ms=
 
 
 class SelfTestInvoker:
-    """Implements `dwd.features.compliance.enforcement.self_test_client.AdminCall`."""
+    """Calls an admin API method as the self-test's operator (see `self_test_client.AdminCall`).
+
+    The call is a dry run unless `carry_out` is true.
+    """
 
     def __init__(self, middleware: Middleware, servicers: Servicers) -> None:
         self._invoker = AdminInvoker(servicers, middleware)

@@ -26,7 +26,7 @@ async def buckets_of(view: ControlView, scope: Scope) -> AsyncIterator[BucketRow
 
 
 async def pick_test_bucket(view: ControlView, scope: Scope) -> str:
-    """Returns the bucket on which self-tests are tried. Raises Unavailable."""
+    """Returns the scope's first active bucket, for use in self-tests. Raises Unavailable if there is none."""
     async for row in buckets_of(view, scope):
         return row.name
     raise Unavailable("compliance.no_bucket", "there is no bucket to run the self-test on", hint="create a bucket")

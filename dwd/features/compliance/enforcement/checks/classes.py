@@ -163,7 +163,7 @@ class ClassChecks:
 
 @contextmanager
 def expect_refusal(what: str, *codes: str) -> Iterator[None]:
-    """Raises NotRefused unless the block fails with one of these codes. Unrelated errors propagate."""
+    """Raises NotRefused unless the `with` body fails with one of these codes. Unrelated errors propagate."""
     try:
         yield
     except DwError as error:

@@ -55,7 +55,7 @@ class ContinuityChecks:
             return violation("no drill is scheduled", "schedule one with `dwctl drill schedule`")
         for name in scheduled:
             hint = f"run `dwctl drill run {name}`"
-            if name not in last or self._is_older(last[name].began_unix_ms, DRILL_DAYS_MAX):
+            if name not in last or self._is_older_than_days(last[name].began_unix_ms, DRILL_DAYS_MAX):
                 return violation(f"drill {name} has not run in the last year", hint)
             if last[name].result is not Result.PASSED:
                 return violation(f"drill {name} did not pass", f"fix the problems in its report, then {hint}")
@@ -86,7 +86,7 @@ class ContinuityChecks:
             (entry.value.last for entry in policy_cursors(self.dr).read_local(view, policy) if entry.name == policy),
             None,
         )
-        if last is None or self._is_older(stamp_ms(last.cut), BACKUP_DAYS_MAX):
+        if last is None or self._is_older_than_days(stamp_ms(last.cut), BACKUP_DAYS_MAX):
             return violation(f"policy {policy} has no backup from the last month", f"run `dwctl backup run {policy}`")
         results = {
             entry.name: entry.value
@@ -99,11 +99,11 @@ class ContinuityChecks:
         read_ms = max(
             (result.ended_unix_ms for depth, result in results.items() if depth != Depth.CATALOGUE), default=0
         )
-        if self._is_older(read_ms, BACKUP_DAYS_MAX):
+        if self._is_older_than_days(read_ms, BACKUP_DAYS_MAX):
             return violation(f"the content of repository {repo} was not verified in the last month", hint)
         return None
 
-    def _is_older(self, unix_ms: int, days: int) -> bool:
+    def _is_older_than_days(self, unix_ms: int, days: int) -> bool:
         return self.clock.unix_ms() - unix_ms > days * DAY_MS
 
 

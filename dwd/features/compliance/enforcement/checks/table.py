@@ -28,9 +28,10 @@ from dwd.features.intrusion.wiring import intrusion_worker
 
 @frozen(kw_only=False)
 class SampledCheck:
-    """Implements `Check`. The self-test's result names the tested node, so that no report claims a wider test.
+    """A `Check` that pairs a self-test with an optional probe for existing violations.
 
-    A check without a probe relies only on the code that rejects requests.
+    The self-test's result names the tested node, so that no report claims a wider test. A check without a probe relies
+    only on the code that rejects requests.
     """
 
     node: str

@@ -22,7 +22,7 @@ class Value:
 
 @frozen
 class Baseline:
-    """The settings as they should be at one version, by key."""
+    """The expected value of each setting at one version of the settings history."""
 
     version: int
     values: Mapping[str, Value]

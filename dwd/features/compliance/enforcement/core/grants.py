@@ -19,7 +19,7 @@ from dwd.net.middleware.request import OF_OBJECTS, Effect
 
 EMERGENCY_SECONDS_MAX = 4 * 3_600
 REVIEW_MS = 3 * DAY_MS
-"""Emergency access is to be reviewed within this time after its end."""
+"""The time allowed for reviewing an emergency access, counted from when the access ends."""
 
 
 class Purpose(StrEnum):

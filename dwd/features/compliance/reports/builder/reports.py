@@ -55,7 +55,7 @@ async def build_compliance_report(context: FeatureContext, scope: Scope, period:
     If samples of some evidence cannot be read, the report says so.
     """
     assessment, store = await assess_controls(context, scope), CheckStore(meta=context.meta, clock=context.clock)
-    if not scope.bucket and (late := await _list_late_scopes(store, scope, period)):
+    if not scope.bucket and (late := await _list_scopes_enabled_late(store, scope, period)):
         assessment = replace(assessment, scope=f"{assessment.scope}; only partly covered: {join_first_few(late, 20)}")
     history = await read_audited_history(context, scope, period)
     samples = {
@@ -89,7 +89,7 @@ def _describe_scope(scope: Scope, enabled: Sequence[str]) -> str:
     return f"nothing, because {label} is not enabled"
 
 
-async def _list_late_scopes(store: CheckStore, scope: Scope, period: Period) -> list[str]:
+async def _list_scopes_enabled_late(store: CheckStore, scope: Scope, period: Period) -> list[str]:
     """Lists the buckets, or the cluster, for which the framework was enabled only after the period began.
 
     A report combines the states of all buckets, so it would otherwise hide that some were covered only partly.
@@ -167,13 +167,13 @@ async def stream_evidence_package(
             "reports/": "The report for each framework.",
         },
     }
-    members = _generate_members(context, frameworks, period, origin, reporting)
+    members = _generate_package_files(context, frameworks, period, origin, reporting)
     async with aclosing(stream_zip_package(members, heading, reader.sign, unix_ms=origin.made_unix_ms)) as pieces:
         async for piece in pieces:
             yield piece
 
 
-async def _generate_members(
+async def _generate_package_files(
     context: FeatureContext, frameworks: Sequence[Framework], period: Period, origin: Origin, reporting: asyncio.Lock
 ) -> AsyncIterator[Member]:
     yield Member(name=TRAIL, content=partial(_stream_audit_export, context, period))

@@ -31,7 +31,7 @@ from dwd.features.slo.months import MonthlyReports
 from dwd.features.vulnerabilities.wiring import cluster_scans
 
 Source = Callable[[FeatureContext, Period, str], AsyncIterator[Member]]
-"""Yields the evidence files for a period. The last argument is their path in the package."""
+"""A function that yields the evidence files for a period. Its last argument is their path in the package."""
 
 
 async def _collect_self_tests(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:

@@ -154,8 +154,8 @@ def status_at_end(spans: Sequence[StatePeriod]) -> Status:
 def status_of_control(checks: Sequence[Status]) -> Status:
     """Returns the status of a control, which has the state of its worst check.
 
-    An enforced control dates from when the last of its checks became enforced. A violated control dates from the
-    earliest of its current violations.
+    For an enforced control, `since_unix_ms` is when the last of its checks became enforced. For a violated control, it
+    is when the earliest of its current violations began.
     """
     if not checks:
         return YOURS

@@ -56,7 +56,7 @@ def compute_corrections(
         spans = _skip_clock_skew(_clip_spans(stored, change.at_ms, following.at_ms), change.after)
         violated = _proves_violation(change, following, spans)
         state, why = (State.VIOLATED, VIOLATION_MISSING) if violated else (State.NOT_ASSESSED, UNCONFIRMED)
-        for span in _find_differing(spans, change.after, following.before):
+        for span in _find_overstated_spans(spans, change.after, following.before):
             if span.from_ms < now_ms - DELIVERY_MS:
                 mark = Mark(check=check, state=state, why=why)
                 timeline += Entry(at_ms=span.from_ms, marks=(mark,)), Entry(at_ms=span.to_ms)
@@ -99,7 +99,9 @@ def _skip_clock_skew(spans: Sequence[StatePeriod], logged: str) -> Sequence[Stat
     return spans[1:] if is_late and spans[0].to_ms - spans[0].from_ms < GAP_MS else spans
 
 
-def _find_differing(spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None) -> Iterator[StatePeriod]:
+def _find_overstated_spans(
+    spans: Sequence[StatePeriod], logged: str, logged_at_end: str | None
+) -> Iterator[StatePeriod]:
     """Yields the spans in which the stored history claims a better state than the audit log shows.
 
     The spans lie between two audit events. `logged` is the state after the first event, and `logged_at_end` is the

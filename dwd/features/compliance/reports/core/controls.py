@@ -50,7 +50,7 @@ class Implementation:
 
 @frozen
 class Evidence:
-    """Something that an assessor can look at. `path` is its file or folder in an evidence package.
+    """One kind of evidence for an assessor. `path` is its file or folder in an evidence package.
 
     `query` selects records of the audit log, by the fields of `dwd.features.audit.recording.core.queries.Query`.
     """
