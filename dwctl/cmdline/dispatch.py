@@ -33,7 +33,7 @@ def run(load: Load, words: Sequence[str]) -> int:
             and not words[1].startswith("-")
             and words[1] not in list_subcommands(tree.build_declared_tree(load(HELP[0])))
         ):
-            _print_topic("-".join(word for word in words[1:] if word not in HELP))
+            _print_manual_topic("-".join(word for word in words[1:] if word not in HELP))
             return Exit.DONE
         words = [*words[1:], HELP[0]]
     words = tree.insert_implied_verb(words)
@@ -75,7 +75,7 @@ def _print_help(name: str, command: Any) -> None:
     print_styled(help_text(build_help_page(name, command), terminal_width(sys.stdout), colours=has_colours(sys.stdout)))
 
 
-def _print_topic(topic: str) -> None:
+def _print_manual_topic(topic: str) -> None:
     from dwctl import manual
 
     if topic != "topics":

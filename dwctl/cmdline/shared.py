@@ -1,4 +1,4 @@
-"""Adds shared options to each command, depending on what it does and on the options that it declares.
+"""Adds shared options to each command, depending on what the command does and on the options that it declares.
 
 * A command with `--json` gets `--output` and `--quiet`.
 * A command that changes something gets `--dry-run`, unless it has its own.
@@ -56,7 +56,7 @@ def _declare_options(
     shared_output: Annotated[Format | None, typer.Option("--output", help="Output format.")] = None,
     shared_quiet: Annotated[bool, typer.Option("--quiet", "-q", help="Print only names, IDs and errors.")] = False,
 ) -> None:
-    """Declares the shared options the way that typer reads them."""
+    """A dummy command whose signature declares the shared options to typer."""
 
 
 @cache

@@ -29,7 +29,7 @@ def _convert_to_unit(text: str, unit: str) -> str:
 
 
 def _lowercase_keywords(*words: str) -> Rewrite:
-    """Returns a rewrite that lowercases these keywords and leaves other values unchanged."""
+    """Returns a function that lowercases these keywords and leaves other values unchanged."""
     return lambda text: text.lower() if text.lower() in words else text
 
 

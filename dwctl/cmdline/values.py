@@ -36,7 +36,7 @@ CHILD_SECONDS_MAX = 10
 VALUES_MAX = 5_000
 
 Values = Iterable[tuple[str, str]]
-"""Words with their descriptions."""
+"""Pairs of a completion value and its description."""
 LEVEL_DEFAULT = 1
 """The default zstd level. On text and JSON, level 3 saves little more at half the speed (docs/adr/0010)."""
 LEVEL_MAX = 19
@@ -157,7 +157,7 @@ def look_up(kinds: Sequence[str], context: str | None) -> dict[str, str]:
             return {name: path for name, (path, _) in list_contexts().items()}
         cluster = find_cluster(context)
         cache = _ensure_cache_path(cluster, kinds)
-        _refresh(cluster, kinds, cache)
+        _refresh_cache(cluster, kinds, cache)
         return dict(json.loads(cache.read_text()))
     except (DwError, OSError, ValueError):
         return {}
@@ -189,7 +189,7 @@ def _ensure_cache_path(cluster: ClusterContext, kinds: Sequence[str]) -> Path:
     return folder / f"{hashlib.sha256(bytes(cluster.path.resolve())).hexdigest()[:16]}-{'-'.join(kinds)}.json"
 
 
-def _refresh(cluster: ClusterContext, kinds: Sequence[str], cache: Path) -> None:
+def _refresh_cache(cluster: ClusterContext, kinds: Sequence[str], cache: Path) -> None:
     """Forks a child to refresh the cache, and waits up to LIMIT_SECONDS for it to exit and close the pipe."""
     ended, alive = os.pipe()
     if os.fork():

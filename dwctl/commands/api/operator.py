@@ -181,7 +181,7 @@ def _format_time_left(operator: operators_pb2.OperatorInfo, now_ms: int) -> str:
 
 
 def _build_document(operator: operators_pb2.OperatorInfo, now_ms: int) -> dict[str, object]:
-    """Returns the operator as a document, with null `days_left` if the expiry is unknown."""
+    """Returns the operator's fields for JSON output. `days_left` is None if the certificate's expiry is unknown."""
     left = round((operator.ends_unix_ms - now_ms) / DAY_MS, 2) if operator.ends_unix_ms else None
     return {**as_document(operator), "days_left": left}
 

@@ -64,13 +64,13 @@ class FinalizeKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Checks that the cluster can be finalized, and lists the migrations and whether they prevent a rollback."""
-        pace, target = _parse_pace(arguments), self._engine.newest
+        pace, target = _parse_rows_per_second(arguments), self._engine.newest
         upgrade = await self._read_open_upgrade()
         if running_job := next((row for row in self._context.meta.view.live_jobs() if row.kind == FINALIZE), None):
             raise _make_finalizing_error(running_job.job)
         active = await self._require_ready()
         lowest = min(ledger.version for ledger in (await self._engine.read_migration_histories()).values())
-        pending = await self._list_unfinished()
+        pending = await self._list_unfinished_migrations()
         if upgrade is None and lowest == target and not pending:
             message = f"the cluster is already finalized at release {series_for_active_version(target).name}"
             raise Conflict("upgrade.nothing_to_finalize", message, hint="see `dwctl upgrade history`")
@@ -88,7 +88,7 @@ class FinalizeKind:
             lines=(
                 f"raise the active version to {target} (release {series_for_active_version(target).name})",
                 *map(_describe_migration, migrations),
-                *(f"keep {edit.key} = {edit.value}" for edit in self._list_former_defaults(upgrade, active)),
+                *(f"keep {edit.key} = {edit.value}" for edit in self._list_edits_to_keep_defaults(upgrade, active)),
                 "daemons of earlier releases can no longer start or join after this",
                 *(() if irreversible else ("a rollback is still possible after this",)),
             ),
@@ -108,7 +108,7 @@ class FinalizeKind:
 
     async def run(self, job: RunningJob) -> None:
         """Runs the current step: the dry run, raising the active version, or migrating the rows."""
-        details, pace = from_json(Details, job.plan.details), _parse_pace(job.arguments)
+        details, pace = from_json(Details, job.plan.details), _parse_rows_per_second(job.arguments)
         if details.version != self._engine.newest:
             raise Conflict(
                 "job.plan_changed",
@@ -127,7 +127,7 @@ class FinalizeKind:
             await self._record_manual_upgrade(job, series_for_active_version(active).name, by)
         try:
             if job.step_name == RAISE:
-                if edits := self._list_former_defaults(await self._store.newest(), active):
+                if edits := self._list_edits_to_keep_defaults(await self._store.newest(), active):
                     reason = f"the default of release {series_for_active_version(active).name}"
                     await job.control(ChangeSettings(edits=edits, by=FINALIZE, reason=reason))
                 await self._engine.activate(job, by=by)
@@ -140,7 +140,7 @@ class FinalizeKind:
 
     async def verify(self, job: RunningJob) -> None:
         """Marks the upgrade as finalized. Raises Conflict if a migration is unfinished."""
-        if unfinished := await self._list_unfinished():
+        if unfinished := await self._list_unfinished_migrations():
             message = f"{unfinished[0].description} has not finished in every group"
             raise Conflict(commands.UNFINISHED, message, hint="run `dwctl upgrade finalize` to continue")
         await self._set_phase(job, Phase.FINALIZED)
@@ -153,7 +153,7 @@ class FinalizeKind:
         """Records in the upgrade that this job was canceled. The phase remains FINALIZING."""
         await self._set_phase(job, Phase.FINALIZING, f"job {job_name(job.id)} was cancelled")
 
-    def _list_former_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
+    def _list_edits_to_keep_defaults(self, upgrade: Upgrade | None, active: int) -> tuple[SettingEdit, ...]:
         """Returns edits that store the current default of each setting whose default is about to change.
 
         Without them, raising the active version would change the values in effect.
@@ -181,7 +181,7 @@ class FinalizeKind:
         return active
 
     async def _await_automatic_versions(self, job: RunningJob) -> int:
-        """Waits for the active version to reach AUTOMATIC, and returns the active version.
+        """Waits for the version increases that need no operator, and returns the active version.
 
         A cluster with data from release 0.1 first raises its version to AUTOMATIC by itself. No upgrade can be recorded
         until then.
@@ -191,7 +191,7 @@ class FinalizeKind:
             await job.wait(LOOK_SECONDS)
         return active
 
-    async def _list_unfinished(self) -> list[MigrationStatus]:
+    async def _list_unfinished_migrations(self) -> list[MigrationStatus]:
         statuses = [status for status in await self._engine.survey() if status.state is not State.APPLIED]
         if changed := next((status for status in statuses if status.state is State.CHANGED), None):
             raise checksum_changed_error(str(changed.description), "the migration history of a group")
@@ -245,7 +245,7 @@ class FinalizeKind:
             await self._store.change(upgrade.number, change, fence=job.fence)
 
 
-def _parse_pace(arguments: Mapping[str, str]) -> int:
+def _parse_rows_per_second(arguments: Mapping[str, str]) -> int:
     pace = parse_number(arguments.get(PACE, str(ROWS_PER_SECOND)))
     if set(arguments) - {PACE} or pace is None or pace not in PACES:
         raise bad_arguments_error(f"finalization accepts only a valid {PACE}", f"specify {PACES[0]} to {PACES[-1]}")

@@ -47,7 +47,7 @@ _log = structlog.get_logger("dwd.upgrade")
 
 
 class HookSwitcher:
-    """Implements `dwd.features.upgrade.ports.Switcher`."""
+    """A `Switcher` that changes a node's release by running the operator's hook program."""
 
     def __init__(self, program: Path, clock: Clock, *, seconds: float = RUN_SECONDS) -> None:
         self._program, self._clock, self._seconds = program, clock, seconds

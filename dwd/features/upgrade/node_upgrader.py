@@ -7,7 +7,7 @@ therefore find every node that may be out of service. It finishes those nodes be
 
 Hazard: a runner that has lost its lease must not switch a node to another release. The lease is therefore confirmed
 just before a switch request is sent, and the request expires soon afterwards. The receiver may ignore that expiry: the
-supervisor process of release 1.1 does, and an operator's hook program may. Then only the runner checks it.
+supervisor process of release 1.1 does, and an operator's hook program may. Then only the runner checks the expiry.
 
 Before a node restarts, two restart notices about it are stored in the control group. Every release honors them:
 
@@ -105,7 +105,7 @@ class _Waiting:
 
 
 class NodeUpgrader:
-    """Upgrades nodes, or rolls them back if `back` is set, for one job runner.
+    """Upgrades nodes, or rolls them back if `back` is set. Each runner of the job creates its own instance.
 
     If `heals` is set, a node counts as done only once the redundancy of the data is restored.
 
@@ -162,7 +162,7 @@ class NodeUpgrader:
                 progress for progress in passages if progress.is_in_progress and progress.node in snapshot.nodes
             ]
             if any(progress.stage is Stage.LEAVING for progress in passages):
-                passages = await self._hand_off_nodes(passages, snapshot)
+                passages = await self._hand_off_leaders_and_clients(passages, snapshot)
                 continue
             moved = [await self._advance(progress, snapshot) for progress in passages]
             passages = [passage for passage, _ in moved]
@@ -182,7 +182,9 @@ class NodeUpgrader:
         has_restarted = node.uptime_seconds * 1000 < now_ms - passage.stage_unix_ms
         return _find_fault(passage, await self._read_installation(node)) if has_restarted else ""
 
-    async def _hand_off_nodes(self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot) -> list[NodeUpgrade]:
+    async def _hand_off_leaders_and_clients(
+        self, passages: Sequence[NodeUpgrade], snapshot: ClusterSnapshot
+    ) -> list[NodeUpgrade]:
         names = [passage.node for passage in passages if passage.stage is Stage.LEAVING]
         going = [snapshot.nodes[name].row.node for name in names]
         await publish_restart_notices(self._context, self._job, going, self.release)

@@ -52,7 +52,7 @@ class Switcher(Protocol):
         ...
 
     async def examine(self, node: NodeRow, release: Release) -> Fitness | None:
-        """Checks whether the release could run on the node, without changes. Returns None if it cannot check."""
+        """Checks whether the release could run on the node, without switching. Returns None if it cannot check."""
         ...
 
     async def switch(self, node: NodeRow, release: Release, confirm: Confirm = confirm_always) -> None:
@@ -68,7 +68,7 @@ class Switcher(Protocol):
 
 
 class Cluster(Protocol):
-    """Observes the running cluster and transfers its leaderships. Every call has a deadline."""
+    """Observes the running cluster and moves Raft leaderships between nodes. Every call has a deadline."""
 
     async def snapshot(self) -> ClusterSnapshot:
         """Queries every daemon. An unresponsive daemon does not cause an error."""

@@ -77,15 +77,15 @@ class Preflight:
         checks.check_waivers(spec.waived)
         rows = sorted(self._meta.view.topology().nodes, key=lambda row: natural_sort_key(row.name))
         parts = await asyncio.gather(
-            _run_checks(SOURCE_SECONDS, self._check_daemons, Check.NODES, Check.CERTIFICATES),
-            _run_checks(SOURCE_SECONDS, self._check_survival, Check.QUORUM, Check.SURVIVAL),
-            _run_checks(SOURCE_SECONDS, partial(self._check_disks, rows), Check.DISK),
-            _run_checks(SOURCE_SECONDS, self._check_backups, Check.BACKUPS),
-            _run_checks(SOURCE_SECONDS, self._check_budgets, Check.ERROR_BUDGET),
+            _run_with_timeout(SOURCE_SECONDS, self._check_daemons, Check.NODES, Check.CERTIFICATES),
+            _run_with_timeout(SOURCE_SECONDS, self._check_survival, Check.QUORUM, Check.SURVIVAL),
+            _run_with_timeout(SOURCE_SECONDS, partial(self._check_disks, rows), Check.DISK),
+            _run_with_timeout(SOURCE_SECONDS, self._check_backups, Check.BACKUPS),
+            _run_with_timeout(SOURCE_SECONDS, self._check_error_budgets, Check.ERROR_BUDGET),
         )
         # Last and alone: trying a binary loads the machines, and would make sound nodes look slow to the other checks.
         release = partial(self._check_release, target, rows, switcher, fetches=spec.method is Method.KUBERNETES)
-        tried = await _run_checks(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
+        tried = await _run_with_timeout(RELEASE_SECONDS, release, Check.VERSIONS, Check.INSTALLED, Check.CONFIGURATION)
         results = {
             result.check: result
             for part in (*parts, tried, [checks.check_jobs(self._meta.view.live_jobs())])
@@ -129,7 +129,7 @@ class Preflight:
         ]
         return [checks.check_backups({status.name: status.rpo_seconds for status in statuses})]
 
-    async def _check_budgets(self) -> list[PreflightResult]:
+    async def _check_error_budgets(self) -> list[PreflightResult]:
         return [checks.check_error_budget(await SloReader(self._meta, self._survey.clock).read_current_statuses())]
 
     async def _check_release(
@@ -199,7 +199,7 @@ async def _inspect_fetching_node(row: NodeRow, target: Release, switcher: Switch
     return NodeInspection(node=row.name, silence=last_error)
 
 
-async def _run_checks(
+async def _run_with_timeout(
     seconds: float, run: Callable[[], Awaitable[list[PreflightResult]]], *covered: Check
 ) -> list[PreflightResult]:
     try:

@@ -8,8 +8,8 @@ The job has four steps:
 4. It switches the other nodes in waves, which are groups of nodes that restart together. If a node fails, the argument
    `on_failure` decides whether the upgrade stops or rolls back.
 
-`dwd.features.upgrade.core.arguments` defines the job's arguments. To resume an upgrade, pass `resume` with its number
-instead.
+`dwd.features.upgrade.core.arguments` defines the job's arguments. To resume an upgrade, pass only `resume`, set to
+the upgrade's number.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ An average over the whole soak test would hide a fault that appears late.
 
 
 class RollKind:
-    """Implements the job "upgrade.roll".
+    """The `JobKind` that plans and runs a rolling upgrade.
 
     `findings` runs the pre-flight checks. `series` returns the release series, such as 1.2, whose data formats the
     cluster currently uses.
@@ -99,7 +99,7 @@ class RollKind:
         wanted = spec.canary and resolve_node(self._context.meta.view.topology(), spec.canary).name
         require_closed(await self._store.newest())
         findings, snapshot = await self._findings(spec), await self._context.cluster.snapshot()
-        self._require_change(spec, snapshot)
+        self._require_something_to_upgrade(spec, snapshot)
         warnings = require_no_blockers(findings, spec.waived)
         upgrade = Upgrade(
             number=0,
@@ -243,7 +243,7 @@ class RollKind:
             details=to_json(upgrade),
         )
 
-    def _require_change(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
+    def _require_something_to_upgrade(self, spec: UpgradeSpec, snapshot: ClusterSnapshot) -> None:
         """Raises Conflict if there is nothing to upgrade.
 
         The pre-flight checks would also refuse, but a multi-region upgrade must distinguish this from a failed check.
@@ -317,7 +317,7 @@ class Soak:
             return SoakResult(passed=False, text=fault)
         if self._watch.seconds < STEP:
             return SoakResult(passed=True, text=f"{self._canary} was monitored too briefly to evaluate its requests")
-        served = await self._cluster.served(self._compute_window())
+        served = await self._cluster.served(self._compute_window_seconds())
         return SoakResult(passed=True, text=summarize_soak(served, self._canary, self._watch))
 
     async def _watch_for_fault(self) -> str:
@@ -359,7 +359,7 @@ class Soak:
         """
         if self._watch.seconds < STEP or not (last or self._watch.seconds - self._judged_at >= STEP):
             return ""
-        self._judged_at, whole = self._watch.seconds, self._compute_window()
+        self._judged_at, whole = self._watch.seconds, self._compute_window_seconds()
         fault = describe_regression(await self._cluster.served(whole), self._canary)
         if not fault and whole > RECENT_SECONDS:
             fault = describe_regression(await self._cluster.served(RECENT_SECONDS), self._canary)
@@ -367,7 +367,7 @@ class Soak:
         confirmed, self._suspicion = last or bool(self._suspicion), fault
         return fault if confirmed else ""
 
-    def _compute_window(self) -> int:
+    def _compute_window_seconds(self) -> int:
         """Returns the length, in seconds, of the period over which the canary's metrics are queried.
 
         Metrics are sampled every STEP seconds, so the period may end up to STEP seconds in the past. It is therefore

@@ -28,7 +28,7 @@ class RollbackGuard:
     dr: DrContext
 
     async def way_back(self, version: int) -> tuple[str, ...]:
-        """Describes a rollback to the data format `version`. Raises SafetyRefused, listing all that blocks it."""
+        """Describes a rollback to the data format `version`. Raises SafetyRefused if anything blocks it."""
         lines, refusals = list(await self.migrations.way_back(version)), dict[str, str]()
         for check in (check for kind in await load_kinds() for check in kind.rollback_checks):
             if version < check.version and (names := await check.find(self.dr)):

@@ -65,7 +65,7 @@ class Rollout:
                 await self._upgrader.complete_node_upgrades(under_way)
                 free_at = self._context.clock.monotonic()
                 continue
-            lost = self._find_lost_nodes(passages, snapshot)
+            lost = self._find_failed_nodes_to_skip(passages, snapshot)
             if failure := await self._detect_failure(
                 {n: passage for n, passage in passages.items() if n not in lost}, snapshot
             ):
@@ -111,7 +111,7 @@ class Rollout:
         )
         return next(map(_make_failure, failed), None)
 
-    def _find_lost_nodes(
+    def _find_failed_nodes_to_skip(
         self, passages: Mapping[str, NodeUpgrade], snapshot: ClusterSnapshot
     ) -> dict[str, NodeUpgrade]:
         """Returns the nodes that a forced rollback skips, because they failed in this job and are still down.
@@ -175,7 +175,7 @@ class Rollout:
     ) -> str:
         """Returns why the wave's nodes may not be stopped now, or an empty string.
 
-        The nodes in `gone` have already been switched.
+        `gone` names the wave's nodes that are already stopped or switched.
         """
         names = {node.name for node in wave}
         why = explain_unhealthy(snapshot, apart=gone) or (

@@ -68,11 +68,11 @@ class UpgradeStore:
         return _sort_by_start([record.value async for record in self._passages.each(f"{zero_padded_name(number)}/")])
 
     def read_cached_history(self, copy: RecordCopy) -> list[Upgrade]:
-        """Reads `history` from the local replica of the control group. It needs no quorum, and may be stale."""
+        """Returns the upgrades from the local replica of the control group. It needs no quorum, and may be stale."""
         return [record.value for record in self._upgrades.read_local(copy)]
 
     def read_cached_node_upgrades(self, copy: RecordCopy, number: int) -> list[NodeUpgrade]:
-        """Reads `list_node_upgrades` from the local replica of the control group."""
+        """Returns each node's progress in upgrade `number`, from the local replica of the control group."""
         return _sort_by_start(
             [record.value for record in self._passages.read_local(copy, f"{zero_padded_name(number)}/")]
         )
@@ -98,10 +98,9 @@ class UpgradeStore:
         await self._upgrades.trim(KEPT_MAX, details=self._passages, fence=job.fence)
 
     async def change(self, number: int, change: Callable[[Upgrade], Upgrade], *, fence: Fence | None) -> Upgrade:
-        """Updates an upgrade by applying `change`, which may raise to abort the update. If the phase changes, the time
-        and an event are recorded too.
+        """Updates an upgrade by applying `change`, which may raise to abort the update.
 
-        Raises Conflict unless the upgrade is the newest.
+        If the phase changes, the time and an event are recorded too. Raises Conflict unless the upgrade is the newest.
         """
 
         async def attempt() -> Upgrade:

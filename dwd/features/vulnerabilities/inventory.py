@@ -75,7 +75,7 @@ def _read_package(distribution: metadata.Distribution) -> Component | None:
 
 
 def _list_bundled_libraries() -> Iterator[tuple[str, str, str]]:
-    """Yields the package that carries each library, the library's name, and its version."""
+    """Yields (package name, library name, library version) for each native library that a package bundles."""
     import apsw
     import zstandard
     from cryptography.hazmat.backends.openssl import backend

@@ -20,8 +20,9 @@ class LocalScan:
         self._latest: Callable[[], NodeScan | None] | None = None
 
     async def components(self) -> tuple[Component, ...]:
-        """Returns the installed components. The list is cached, because the process runs the same versions until it
-        restarts.
+        """Returns the installed components.
+
+        The list is cached, because the process runs the same versions until it restarts.
         """
         self._components = self._components or await asyncio.to_thread(list_installed_components)
         return self._components

@@ -58,7 +58,7 @@ class _SavedScan:
 
 
 class ScanWatch:
-    """Scans when the period is over, and when the components, the database or the ignored findings have changed."""
+    """A worker that scans this node periodically, and when its components, the database or the ignore file change."""
 
     name = "advisories.scan"
     idle_seconds = 30.0

@@ -58,7 +58,7 @@ def change_settings(
 
 
 def format_scoped_name(name: str, scope: str) -> str:
-    """Returns "heal.pace" or "heal.pace for node n3"."""
+    """Returns a setting's name with its scope, if any, such as "heal.pace for node n3"."""
     return f"{name} for {scope}" if scope else name
 
 

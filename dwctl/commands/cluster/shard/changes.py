@@ -72,7 +72,7 @@ def _encode_key(at: str) -> str:
 def _fetch_load_median(client: Client, sink: Output, shard: int, *, force: bool) -> str:
     """Returns the key that divides the shard's load in half, in hex.
 
-    An empty string means to split at the median key instead. If the load is concentrated on a single key, a split
+    An empty string means to split by key count instead. If the load is concentrated on a single key, a split
     cannot spread it. The function then raises SafetyRefused, unless `force` is set.
     """
     reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))

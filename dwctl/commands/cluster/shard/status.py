@@ -133,7 +133,9 @@ def forecast(client: Client, sink: Output, shard: AnyShardArgument = None) -> No
     )
     checks = reply.shards[0].checks[-CHECKS_SHOWN:]
     sink.page(
-        lines, [_build_forecast_table(reply), *([_build_checks_table(checks)] if checks else [])], as_document(reply)
+        lines,
+        [_build_forecast_table(reply), *([_build_past_forecasts_table(checks)] if checks else [])],
+        as_document(reply),
     )
 
 
@@ -199,7 +201,7 @@ def _build_forecast_table(reply: shards_pb2.ForecastShardsReply) -> Table:
     return table("forecasts", (SHARD, *figures, Column(name="state", is_state=True)), rows)
 
 
-def _build_checks_table(checks: list[shards_pb2.ForecastCheck]) -> Table:
+def _build_past_forecasts_table(checks: list[shards_pb2.ForecastCheck]) -> Table:
     columns = ("when", Column(name="was forecast", is_number=True), Column(name="came", is_number=True))
     return table(
         "checks",

@@ -97,9 +97,11 @@ def history(
     since_ms = parse_since(since, now_unix_ms(), code="units.duration") if since else 0
     request = client.alerts_pb.ListAlertHistoryRequest(since_unix_ms=since_ms, matchers=matchers, limit=limit)
     reply = client.ask(client.alerts.ListAlertHistory, request)
-    sink.table(_build_times_table(reply.rules) if by_rule else _build_history_table(reply.alerts), as_document(reply))
+    sink.table(
+        _build_response_times_table(reply.rules) if by_rule else _build_history_table(reply.alerts), as_document(reply)
+    )
     if reply.all.alerts:
-        mtta, mttr = _format_means(reply.all)
+        mtta, mttr = _format_mtta_and_mttr(reply.all)
         sink.note(f"{counted(reply.all.alerts, 'alert')}, {reply.all.acknowledged} acknowledged")
         sink.note(f"MTTA {mtta}, MTTR {mttr}")
     if reply.more and not by_rule:
@@ -189,13 +191,13 @@ def _build_history_table(alerts: Iterable[alerts_pb2.AlertInfo]) -> Table:
     return table("resolved alerts", columns, rows)
 
 
-def _build_times_table(rules: Iterable[alerts_pb2.ResponseTimes]) -> Table:
+def _build_response_times_table(rules: Iterable[alerts_pb2.ResponseTimes]) -> Table:
     figures = (Column(name=name, is_number=True) for name in ("alerts", "acknowledged", "mtta", "mttr"))
-    rows = ((times.rule, str(times.alerts), str(times.acknowledged), *_format_means(times)) for times in rules)
+    rows = ((times.rule, str(times.alerts), str(times.acknowledged), *_format_mtta_and_mttr(times)) for times in rules)
     return table("resolved alerts", ("rule", *figures), rows)
 
 
-def _format_means(times: alerts_pb2.ResponseTimes) -> tuple[str, str]:
+def _format_mtta_and_mttr(times: alerts_pb2.ResponseTimes) -> tuple[str, str]:
     return (
         format_duration(times.mtta_seconds) if times.HasField("mtta_seconds") else "-",
         format_duration(times.mttr_seconds) if times.HasField("mttr_seconds") else "-",

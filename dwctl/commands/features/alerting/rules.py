@@ -45,7 +45,7 @@ def show(client: Client, sink: Output, rule: RuleArgument) -> None:
     """Show a rule's condition, meaning and suggested action."""
     reply = client.ask(client.alerts.ListAlertRules, client.alerts_pb.ListAlertRulesRequest(name=rule))
     for info in reply.rules:
-        _print(sink, info)
+        _print_rule(sink, info)
 
 
 @app.command("set", epilog="Example: dwctl alert rules set NodeDown --for 1m --severity warning")
@@ -91,10 +91,10 @@ def reset(client: Client, sink: Output, rule: RuleArgument) -> None:
 
 def _update_rule(client: Client, sink: Output, **fields: Any) -> None:
     tuned = client.change(client.alerts.TuneAlertRule, client.alerts_pb.TuneAlertRuleRequest(**fields))
-    _print(sink, tuned)
+    _print_rule(sink, tuned)
 
 
-def _print(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
+def _print_rule(sink: Output, rule: alerts_pb2.AlertRuleInfo) -> None:
     facts = {
         "condition": rule.condition,
         "fires after": _format_seconds(rule.for_seconds),

@@ -138,7 +138,12 @@ def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
     what = " ".join(
         filter(
             None,
-            ("" if record.outcome == "ok" else f"{record.outcome}:", record.action, target, _describe_grant(record)),
+            (
+                "" if record.outcome == "ok" else f"{record.outcome}:",
+                record.action,
+                target,
+                _describe_person_and_purpose(record),
+            ),
         )
     )
     return (
@@ -150,7 +155,7 @@ def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
     )
 
 
-def _describe_grant(record: audit_pb2.AuditRecord) -> str:
+def _describe_person_and_purpose(record: audit_pb2.AuditRecord) -> str:
     """Describes who accessed the data and for what purpose, such as "by jane for treatment".
 
     The person's name is taken only from the end of the record's `detail`. Clients control the rest of that text, and

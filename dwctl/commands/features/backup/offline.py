@@ -229,7 +229,10 @@ class Opened:
 
 
 async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink: Output) -> None:
-    """Verifies the volumes, and copies them unless `to` is empty. Raises Corrupt, which names the volume."""
+    """Verifies the volumes that `dwctl backup export` wrote, and copies them to the location `to`, if given.
+
+    Raises Corrupt with the path of a damaged volume.
+    """
     labels: list[str] = []
     lacking: list[int] = []
     async with open_target(to) if to else nullcontext() as target:

@@ -53,7 +53,7 @@ def add(
         name=name, location=location, recipients=recipient, escrows=escrow, lock_days=lock_days
     )
     repository = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
-    _print(sink, repository, f"next: dwctl backup policy set nightly --repo {name} --schedule daily")
+    _print_repository(sink, repository, f"next: dwctl backup policy set nightly --repo {name} --schedule daily")
 
 
 @app.command(epilog="Example: dwctl backup repo attach old /mnt/backups --identity vault.key")
@@ -80,7 +80,7 @@ def attach(
         name=name, location=location, identity=text, take_over=take_over
     )
     repository = client.change(client.repositories.AddRepository, request, seconds=TARGET_SECONDS)
-    _print(sink, repository, f"next: dwctl backup list {name}")
+    _print_repository(sink, repository, f"next: dwctl backup list {name}")
 
 
 @app.command("list", epilog="Example: dwctl backup repo list --json")
@@ -104,7 +104,7 @@ def show(sink: Output, name: RepoArgument, context: ContextOption = None) -> Non
     with admin(context) as client:
         request = client.repositories_pb.ShowRepositoryRequest(name=name)
         repository = client.ask(client.repositories.ShowRepository, request, seconds=TARGET_SECONDS)
-    _print(sink, repository)
+    _print_repository(sink, repository)
     exit_on_alarms(sink, repository.alarms)
 
 
@@ -124,7 +124,7 @@ def recipients(
     """
     confirm(f"Change who can decrypt repository {name}?", yes=yes)
     request = client.repositories_pb.ChangeRecipientsRequest(name=name, add=add, add_escrows=escrow, remove=remove)
-    _print(sink, client.change(client.repositories.ChangeRecipients, request, seconds=TARGET_SECONDS))
+    _print_repository(sink, client.change(client.repositories.ChangeRecipients, request, seconds=TARGET_SECONDS))
 
 
 @app.command(epilog="Example: dwctl backup repo schedule vault restore monthly")
@@ -140,7 +140,7 @@ def schedule(
 ) -> None:
     """Schedule verification or pruning of a repository."""
     request = client.repositories_pb.ScheduleUpkeepRequest(name=name, work=work, cron=cron, zone=zone)
-    _print(sink, client.change(client.repositories.ScheduleUpkeep, request))
+    _print_repository(sink, client.change(client.repositories.ScheduleUpkeep, request))
 
 
 @app.command(epilog="Example: dwctl backup repo remove vault --yes")
@@ -158,7 +158,7 @@ def exit_on_alarms(sink: Output, alarms: Iterable[str]) -> None:
         raise typer.Exit(Exit.FAILED)
 
 
-def _print(sink: Output, info: RepositoryInfo, *more: str) -> None:
+def _print_repository(sink: Output, info: RepositoryInfo, *more: str) -> None:
     sink.print_result(as_document(info), "\n".join((*_describe_repository(info), *more)))
 
 

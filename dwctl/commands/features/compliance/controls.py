@@ -111,7 +111,7 @@ def report(
     result = reply.report
     tables = [
         _build_period_table(result.assessment),
-        *filter(lambda candidate: candidate.rows, [_build_exceptions_table(result.assessment)]),
+        *filter(lambda candidate: candidate.rows, [_build_violations_table(result.assessment)]),
     ]
     lines = [*_summarize_report(result), *(f"wrote {path}" for path in files)]
     sink.page(lines, tables if sink.as_json or not files else (), as_document(result))
@@ -241,7 +241,7 @@ def _build_period_table(assessment: pb.Assessment) -> Table:
     return table("controls", columns, rows)
 
 
-def _build_exceptions_table(assessment: pb.Assessment) -> Table:
+def _build_violations_table(assessment: pb.Assessment) -> Table:
     lapses = sorted(
         (lapse.period.from_unix_ms, lapse.period.to_unix_ms, result.check, lapse.why)
         for result in assessment.checks

@@ -154,7 +154,7 @@ def _print_checks(sink: Output, reply: pb.ComplianceStatus, *first: str, proofs:
 
 
 def _build_table(checks: list[pb.CheckStanding]) -> Table:
-    """Builds the table of checks. A narrow terminal first drops columns that are the same in every row."""
+    """Builds the table of checks. On a narrow terminal, columns that are the same in every row are hidden first."""
     columns = (
         "check",
         Column(name="state", is_state=True),

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 EXAMPLE = "Example: dwctl top; dwctl top --filter n3; dwctl top --since 3h; dwctl top --once --interval 10 --json"
 INTERVAL_SECONDS = 2.0
 OVERVIEW_SECONDS = 6.0
-"""How long to wait for a node's overview before trying another node."""
+"""How long to wait for a node to return the cluster overview. The live view then tries another node."""
 
 
 def top(

@@ -1,4 +1,4 @@
-"""Defines a snapshot of all daemons' status, and the conditions on it that an upgrade waits for."""
+"""Defines a snapshot of every daemon's status, and the health conditions that an upgrade waits for."""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ class UpgradeSpec:
     on_failure: OnFailure = OnFailure.STOP
     auto_finalize_seconds: int | None = None
     waived: tuple[str, ...] = ()
-    """The names of the pre-flight checks that may fail."""
+    """The names of the pre-flight checks whose failure does not block the upgrade."""
     at_once: int | None = None
     """The maximum number of nodes that are down together. The buckets' failure tolerance may allow fewer."""
     leave_seconds: int = LEAVE_SECONDS
@@ -196,7 +196,7 @@ class NodeUpgrade:
     It is None if this is not a retry.
     """
     short_before: int = 0
-    """The number of blocks that already lacked fragments before the node stopped. HEALING may leave that many."""
+    """The number of blocks that lacked fragments before the node stopped. HEALING tolerates that many such blocks."""
     tries: int = 0
     """The number of attempts to run the operator's hook program for this node.
 
@@ -208,7 +208,7 @@ class NodeUpgrade:
         return self.stage not in {Stage.DONE, Stage.FAILED}
 
     def with_stage(self, stage: Stage, now_ms: int, reason: str = "") -> NodeUpgrade:
-        """Returns a copy that has entered the stage."""
+        """Returns a copy that is in `stage` and records how long the previous stage took."""
         took = {**self.took_ms, self.stage.value: max(0, now_ms - self.stage_unix_ms)}
         return replace(self, stage=stage, stage_unix_ms=now_ms, took_ms=took, reason=reason)
 

@@ -64,7 +64,7 @@ def forecast_waves(
     at_once: int | None,
     sequence: Sequence[str] | None,
 ) -> Iterator[list[NodeSnapshot]]:
-    """Yields the waves as they would be if no leadership moved."""
+    """Yields the remaining waves in order, assuming that no Raft group changes its leader."""
     left = set(pending)
     while left:
         wave = next_wave(snapshot, left, goal=goal, at_once=at_once, sequence=sequence)

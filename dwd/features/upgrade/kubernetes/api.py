@@ -30,7 +30,7 @@ FIELD_MANAGER = "dwd"
 
 
 class PodApi:
-    """Implements `ApiServer` over HTTPS."""
+    """An HTTPS client for the Kubernetes API that authenticates as the pod's service account."""
 
     def __init__(self, account_dir: Path, env: Mapping[str, str]) -> None:
         self._account_dir = account_dir

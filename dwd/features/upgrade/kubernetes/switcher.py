@@ -30,7 +30,7 @@ POLL_SECONDS = 0.5
 
 
 class KubernetesSwitcher:
-    """Implements `dwd.features.upgrade.ports.Switcher`. It is stateless, so any node can resume a switch."""
+    """A `Switcher` that patches the image of a StatefulSet. It is stateless, so any node can resume a switch."""
 
     def __init__(self, api: ApiServer, stateful_set: str, clock: Clock) -> None:
         self._api = api

@@ -40,7 +40,7 @@ ASKED_AT_ONCE = 32
 ROWS_PER_SECOND = 30_000
 """The default migration rate.
 
-Verification uses a fifth of this rate, because verifying a row counts as a quarter of migrating it.
+Verification shares this limit: verifying a row costs a quarter as much as migrating one.
 """
 BATCH_ROWS = 250
 """The initial number of rows per batch. A batch of this size costs about as much as three small writes.
@@ -50,7 +50,7 @@ A client's write to the same group is delayed by at most one batch.
 BATCH_ROWS_MAX = 1_000
 """The maximum number of rows per batch.
 
-When commits are slow, batches grow to maintain the migration rate. At this size, the migration slows down instead.
+When commits are slow, batches grow to maintain the migration rate. Once they reach this size, the rate drops.
 """
 OVERLOADED_SECONDS = 0.2
 """A commit that takes longer than this indicates an overloaded node, so batches shrink in favor of clients."""
@@ -66,7 +66,7 @@ It is also called with 0 before each proposal, and must check the job's lease.
 class MigrationEngine:
     """Runs migrations without keeping any state. Its coroutines raise whatever queries and proposals raise.
 
-    `offline` are the migrations that each node runs by itself once their version is active.
+    `offline` are the migrations that each node runs by itself on its local files, once their version is active.
     """
 
     def __init__(
@@ -130,7 +130,7 @@ class MigrationEngine:
         )
 
     async def require_ready(self) -> None:
-        """Raises unless every node runs a binary with exactly these migrations, and the settings allow them."""
+        """Raises unless every node runs a binary with the same migrations as this one, and no setting blocks them."""
         topology = await self._read_topology()
         if (limit := VERSION_MAX.effective_value(topology)) is not None and limit < self.newest:
             message = f"setting {VERSION_MAX.name} pins the cluster at version {limit}"
@@ -181,7 +181,7 @@ class MigrationEngine:
         await self._migrate_groups(job, walker, self.newest, lambda _: job.report(), version_only=True)
 
     async def migrate_rows(self, job: RunningJob, *, by: str, rows_per_second: int) -> None:
-        """Migrates and verifies the rows of every group, and reports them as the job's progress."""
+        """Migrates and verifies the rows of every group, and reports the row count as the job's progress."""
         statuses = [status for status in await self.survey() if status.description.version == self.newest]
         done = sum(status.rows_walked for status in statuses)
         total = done + sum(status.rows_left for status in statuses)
@@ -198,7 +198,7 @@ class MigrationEngine:
     async def go_back(self, job: RunningJob, version: int) -> None:
         """Reverts every group to `version` and truncates all logs, so that the earlier binary can read the data.
 
-        It waits for nodes that are down. Raises as `way_back` does.
+        It waits for nodes that are down. Raises SafetyRefused if a migration is irreversible.
         """
         await self.way_back(version)
         walker = Walker(self._meta, self._clock, self._known, job, rows_per_second=ROWS_PER_SECOND)

@@ -25,7 +25,7 @@ from dwd.runtime.files import Files
 
 @frozen
 class Applied:
-    """The record of an applied migration. Two releases read it, so it may only gain fields."""
+    """The record of an applied migration. Older and newer releases read it too, so fields may only be added."""
 
     number: int
     name: str
@@ -49,7 +49,7 @@ class MigrationHistory:
         self._directory = directory
 
     def rows(self) -> list[Applied]:
-        """Returns the applied migrations. Raises Corrupt."""
+        """Returns the applied migrations. Raises Corrupt if a record cannot be parsed."""
         names = self._files.list(self._directory) if self._files.exists(self._directory) else []
         return [self._read(self._directory / name) for name in names if name.endswith(".json")]
 

@@ -36,7 +36,7 @@ _TAKEN = "taken"
 class Images:
     """Takes file snapshots (images) inside an `open_image_directory` block.
 
-    Its methods block, and raise NoSpace image.too_large and StorageFailed.
+    Its methods block. They raise NoSpace if the copies would exceed `budget_bytes`, and StorageFailed on I/O errors.
     """
 
     def __init__(self, directory: Path, budget_bytes: int) -> None:

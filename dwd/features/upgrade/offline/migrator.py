@@ -84,7 +84,7 @@ class Migrator:
     by: str
 
     def migrate(self, stores: Sequence[Store], version: int, direction: Direction) -> list[Run]:
-        """Moves the stores toward `version`, in one direction only. The caller holds the data directory's lock."""
+        """Migrates the stores toward `version`, in `direction` only. The caller holds the data directory's lock."""
         runs = [run for store in stores for run in self._migrate_store(store, version, direction, self.history)]
         if direction is Direction.BACKWARD:
             # A crash leaves working copies, and rows of what never took effect. A device that is gone leaves rows too.
@@ -219,7 +219,7 @@ class Migrator:
 
 
 def read_store_format(path: Path, vfs: str) -> int:
-    """Returns the format of a store, or 0 where it has none. Raises StorageFailed, Corrupt."""
+    """Returns a store's format number, or 0 if none is recorded. Raises StorageFailed or Corrupt."""
     with _translate_errors(f"reading {path}"), closing(_connect(path, vfs)) as store:
         return int(store.pragma("user_version"))
 

@@ -25,7 +25,7 @@ def rename_toml_keys(text: str, names: Iterable[tuple[str, str]]) -> str:
 
 
 def find_parent_table(tree: dict[str, Any], path: str) -> tuple[dict[str, Any], str]:
-    """Returns the table that would contain a section or key, and its name in that table."""
+    """Returns the table that would contain the dotted `path`, and the last component of `path`."""
     section, _, name = path.rpartition(".")
     holder = tree.get(section) if section else tree
     return holder if isinstance(holder, dict) else {}, name

@@ -99,7 +99,10 @@ class RegionAgent:
         return record.value if record else Consent()
 
     async def allow_upgrade(self, target: str, *, by: str, waivable: Sequence[str] = ()) -> Consent:
-        """Lets other regions upgrade this one to the release. Raises InvalidArgument, NotFound."""
+        """Lets other regions upgrade this one to the release `target`, and waive the pre-flight checks in `waivable`.
+
+        Raises InvalidArgument for an invalid release or check, and NotFound if the cluster is not in a federation.
+        """
         if unknown := [check for check in waivable if check not in WAIVABLE]:
             raise bad_arguments_error(
                 f"{unknown[0][:40]!r} cannot be waived", f"checks that can be waived: {', '.join(sorted(WAIVABLE))}"

@@ -59,14 +59,14 @@ LOOK_SECONDS = 2.0
 LEAVE_SECONDS_MAX = 60
 """The longest wait for clients to leave a region, which is long enough for DNS changes.
 
-The job waits for its `hold` argument if that is shorter.
+If the job's `hold` argument is shorter, the job waits only that long.
 """
 CLAIM = "claim the regions"
 TOO_OLD = "upgrade.region_too_old"
 
 
 class RegionsKind:
-    """Implements the job "upgrade.regions" as a `JobKind`. Any region can run the job."""
+    """The `JobKind` that plans and runs a multi-region upgrade. Any region can run the job."""
 
     name = REGIONS
 
@@ -82,7 +82,7 @@ class RegionsKind:
         return await plan_rollout(spec, self._agent, self._failover, force=force)
 
     async def run(self, job: RunningJob) -> None:
-        """Claims all regions in step 0, then upgrades one region per step. A permanent error releases them."""
+        """Claims all regions in step 0, then upgrades one region per step. A permanent error ends all claims."""
         rollout = self._create_run(job)
         try:
             await (rollout.upgrade_region(rollout.regions[job.step - 1]) if job.step else rollout.claim_regions())
@@ -144,7 +144,7 @@ class _RolloutRun:
         """Releases all claimed regions, and marks those in progress as failed with `reason`.
 
         Errors from releasing a region are normally ignored. A retryable error is raised if the region's traffic may
-        still be reduced, so that the release is tried again.
+        still be reduced, so that the job tries again to end that claim.
         """
         rollout = await self._rollouts.find_by_job(self._job.id)
         for leg in rollout.legs if rollout else ():

@@ -96,7 +96,7 @@ def _build_event(before: Kept[RegionalRollout], leg: RegionStep) -> RecordEvent:
 
 
 def _describe_stage(leg: RegionStep, target: str) -> tuple[str, str]:
-    """Returns the suffixes of the event's kind and of its text."""
+    """Returns the event kind and text for the stage, without the prefixes "upgrade.region_" and "Region NAME"."""
     match leg.stage:
         case RegionStage.WAITING | RegionStage.LEAVING | RegionStage.RETURNING:
             return "shifted", f"receives {leg.percent} % of its traffic"

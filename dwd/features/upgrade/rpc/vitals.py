@@ -19,7 +19,7 @@ MACHINE_SECONDS = 5.0
 
 
 class GrpcVitals:
-    """Implements `dwd.features.upgrade.preflight.Vitals`. It queries even the local node over gRPC."""
+    """Reads daemon status and disk usage over gRPC, even from the local node. Implements `preflight.Vitals`."""
 
     def __init__(self, node: NodeId, channels: Channels) -> None:
         self._node, self._channels = node, channels

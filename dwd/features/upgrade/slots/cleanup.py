@@ -34,7 +34,11 @@ def rollback_target(activation: ActivationRecord | None) -> Release | None:
 def remove(
     release_dir: ReleaseDirectory, activation: ActivationRecord | None, release: Release, *, force: bool
 ) -> None:
-    """Removes one slot. Raises SafetyRefused, and whatever `ReleaseDirectory.remove` raises."""
+    """Removes one slot.
+
+    Raises SafetyRefused for the active release, and for the rollback target unless `force` is set. Also raises whatever
+    `ReleaseDirectory.remove` raises.
+    """
     if activation is not None and activation.release == str(release):
         raise SafetyRefused("slot.active", f"{release} is the active release", hint="activate another release first")
     if release == rollback_target(activation) and not force:

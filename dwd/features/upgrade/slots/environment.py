@@ -69,7 +69,10 @@ def find_site_packages(environment: Path) -> Path:
 
 
 def create(root: Path, libraries: Path | None) -> None:
-    """Makes an empty environment of this process's Python. `libraries` are searched after its own packages."""
+    """Creates an empty virtual environment that uses this process's Python.
+
+    `libraries` is another site-packages directory, which is searched after the new environment's own.
+    """
     base = Path(sys.executable).resolve()
     (root / _PACKAGES).mkdir(parents=True, exist_ok=True)
     (root / "bin").mkdir(exist_ok=True)
@@ -152,7 +155,7 @@ def _find_dwd_distribution(searched: Sequence[Path]) -> importlib.metadata.Distr
 
 
 def query_release(root: Path) -> Release:
-    """Asks the dwd of an environment which release it is. Raises InvalidArgument."""
+    """Returns the release that `dwd --version` prints in the environment. Raises InvalidArgument if that fails."""
     result = _run_python(root, [str(root / "bin" / "dwd"), "--version"], ASK_SECONDS)
     if result.returncode != 0:
         stderr = result.stderr.strip()[-SAID_CHARACTERS_MAX:]

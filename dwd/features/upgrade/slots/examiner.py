@@ -70,7 +70,7 @@ class Examiner:
         self._passed: _Passed | None = None
 
     async def examine(self, release: Release) -> Fitness:
-        """Returns whether the release can run here. Raises NotFound."""
+        """Reports any problems that would keep the release from running here. Raises NotFound if not installed."""
         slot = self._release_dir.require_slot(release)
         known = (series for series in SERIES if series.name == release.series)
         series = next(known, Series(name=release.series, follows="", version=0))

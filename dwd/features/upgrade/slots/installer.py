@@ -44,8 +44,9 @@ def install(
     libraries: Path | None = None,
     report: Callable[[str], None] = lambda _: None,
 ) -> InstallResult:
-    """Installs the artifact at `path`. `libraries` is an environment that provides any dependencies that the artifact
-    lacks.
+    """Installs the artifact at `path`.
+
+    `libraries` is an environment that provides any dependencies that the artifact lacks.
 
     `report` is called with a progress message before each slow step. Raises AlreadyExists if another build of the same
     release is installed. Also raises whatever `Artefact.open` and `ReleaseDirectory.lock_for_change` raise.
@@ -77,8 +78,9 @@ def install(
 
 
 def link_environment(release_dir: ReleaseDirectory, root: Path) -> InstallResult:
-    """Installs an existing virtual environment as a slot, by linking to it. No signature is needed, because whoever can
-    write the release directory can also add a trusted key.
+    """Installs an existing virtual environment as a slot, by linking to it.
+
+    No signature is needed, because whoever can write the release directory can also add a trusted key.
 
     Raises InvalidArgument, SafetyRefused, AlreadyExists, and whatever `ReleaseDirectory.lock_for_change` raises.
     """

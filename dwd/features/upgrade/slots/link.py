@@ -75,7 +75,7 @@ class ActiveLink:
 
     @contextmanager
     def lock_for_writing(self) -> Iterator[None]:
-        """Makes this process the only writer. Raises Conflict while a supervisor runs, StorageFailed."""
+        """Makes this process the only writer. Raises Conflict while a supervisor runs, or StorageFailed."""
         lock = self._directory / "lock"
         OsFiles().make_directory(self._directory)
         with ExitStack() as held:

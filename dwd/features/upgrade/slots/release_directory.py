@@ -38,8 +38,9 @@ _PUBLIC_KEY = re.compile(rb"[0-9a-f]{64}")
 
 @frozen
 class Origin:
-    """Where an installed slot came from. A link to an existing environment, or a slot from a system package, has no
-    origin.
+    """Where an installed slot came from.
+
+    A link to an existing environment, or a slot from a system package, has no origin.
     """
 
     manifest: Manifest
@@ -167,9 +168,9 @@ class ReleaseDirectory:
 
     @contextmanager
     def lock_for_change(self) -> Iterator[None]:
-        """Locks the directory for one change. Files created meanwhile are world-readable, and only their owner can
-        write them.
+        """Locks the directory for one change.
 
+        Files created meanwhile are world-readable, and only their owner can write them.
         Raises Busy, PermissionDenied, StorageFailed, NoSpace.
         """
         before = os.umask(0o022)
@@ -206,12 +207,11 @@ def hold_flock(path: Path, how: int) -> Iterator[None]:
 
 @contextmanager
 def lock_against_removal(environment: Path) -> Iterator[None]:
-    """Holds a shared lock on a virtual environment, so that it cannot be removed during the `with` block. Raises
-    OSError.
+    """Holds a shared lock on a virtual environment, so that it cannot be removed during the `with` block.
 
     Any local user can take an exclusive lock on the environment, and that must not keep a daemon from starting. So if
     the lock is unavailable, the block runs without it. The other user's lock prevents removal for as long as it is
-    held.
+    held. Raises OSError.
     """
     with ExitStack() as held:
         with suppress(BlockingIOError):

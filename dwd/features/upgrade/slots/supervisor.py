@@ -113,7 +113,10 @@ class Supervisor:
                 await self._stop_daemon(self._patience.stop_seconds)
 
     async def _reconcile(self, watchers: Tasks) -> float | None:
-        """Performs one reconciliation step. Returns when to wake up next, or None to continue at once."""
+        """Starts, replaces or checks the daemon, so that the active release keeps running.
+
+        Returns the monotonic time of the next check, or None to continue at once.
+        """
         daemon = self._daemon
         if daemon is None or daemon.slot.release != self._active_release:
             if self._clock.monotonic() < self._start_at:

@@ -13,7 +13,7 @@ from dwd.net.rpc.channels import Channels
 
 
 class SlotSwitcher:
-    """Implements `dwd.features.upgrade.ports.Switcher`. A release that is not installed raises NotFound."""
+    """A `Switcher` that calls the nodes' supervisors. It raises NotFound for a release that is not installed."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1.advisories_pb2_grpc import AdvisoriesAsyncStub
 
 ASK_SECONDS = 15.0
-"""The timeout for querying all nodes together. Each node must list its packages when it gets its first request."""
+"""The timeout for querying all nodes together. It includes time for each to list its packages on first use."""
 NODES_AT_ONCE = 64
 
 
@@ -83,7 +83,7 @@ class ClusterScans:
         return tuple(sorted(scans, key=lambda scan: natural_sort_key(scan.node)))
 
     async def collect_sbom_and_scans(self) -> dict[str, bytes]:
-        """Returns the SBOM of the cluster and the last scans of its nodes, by the names of their files."""
+        """Returns the SBOM of the cluster and the last scans of its nodes, as JSON files keyed by file name."""
         inventory, scans = await asyncio.gather(self.collect_inventory(), self.collect_last_scans())
         sbom, now = await lazy.load("dwd.features.vulnerabilities.core.sbom:sbom"), self._clock.unix_ms()
         return {

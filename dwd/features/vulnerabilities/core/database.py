@@ -5,6 +5,8 @@
     SIGNATURE                  Ed25519 of the two lines above, in hex
     SUBJECT <tab> ADVISORY     one line of JSON for each advisory; the header's `sha256` covers all these lines
 
+SUBJECT names the affected package or library, such as "pypi/aiohttp".
+
 Invariant: the header is parsed only after the signature is verified, and the advisories only after the hash is
 verified.
 """
@@ -38,7 +40,7 @@ class Head:
     Building or signing the database again from an old dump does not advance it.
     """
     products: tuple[str, ...]
-    """The native libraries that NVD was asked about."""
+    """The native libraries whose advisories were fetched from the National Vulnerability Database (NVD)."""
     count: int
     sha256: str
     by_cpe_only: bool = True
@@ -60,7 +62,7 @@ def parse_public_key(text: str) -> Ed25519PublicKey:
 def encode(
     advisories: Sequence[Advisory], *, as_of_unix_ms: int, products: Iterable[str], sign: Callable[[bytes], bytes]
 ) -> bytes:
-    """Returns the whole file. The same advisories always give the same bytes."""
+    """Returns the content of a signed database file. The same advisories always give the same bytes."""
     body = b"".join(sorted(b"%s\t%s\n" % (advisory.subject.encode(), to_json(advisory)) for advisory in advisories))
     digest = hashlib.sha256(body).hexdigest()
     head = Head(

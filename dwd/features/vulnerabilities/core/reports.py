@@ -25,7 +25,7 @@ _SCORES = {Severity.LOW: 2.0, Severity.MEDIUM: 5.5, Severity.HIGH: 8.0, Severity
 
 
 def format_severity_counts(findings: Iterable[Vulnerability]) -> str:
-    """Returns words like "1 critical, 2 low, 1 ignored"."""
+    """Returns the number of findings per severity, such as "1 critical, 2 low, 1 ignored"."""
     counts = Counter("ignored" if finding.ignored else finding.severity for finding in findings)
     return ", ".join(f"{count} {kind}" for kind, count in counts.items())
 

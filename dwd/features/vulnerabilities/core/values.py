@@ -54,7 +54,7 @@ class Component:
 
 @frozen
 class VersionRange:
-    """A range of affected versions. An empty bound is open.
+    """A range of affected versions. An empty bound sets no limit.
 
     `first` and `last` are inclusive bounds, and `after` and `fixed` are exclusive bounds.
     """
@@ -109,7 +109,7 @@ class AdvisorySet:
 
 @frozen
 class Vulnerability:
-    """One vulnerability of one component, under all of its names."""
+    """A finding: one vulnerability in one component. `aliases` are the vulnerability's other IDs."""
 
     id: str
     component: Component
@@ -169,7 +169,7 @@ class NodeScan:
 
 
 def merge_components(components: Iterable[Component]) -> tuple[Component, ...]:
-    """Returns each version of each component once, with all of its places."""
+    """Merges the entries for the same version of a component, and combines their `places` and `needs`."""
     by_version: dict[tuple[str, str, str], list[Component]] = defaultdict(list)
     for component in components:
         by_version[component.name, component.cpe, component.version].append(component)

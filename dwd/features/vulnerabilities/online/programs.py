@@ -38,7 +38,7 @@ class _Vulnerability(ExternalModel):
 class _Dependency(ExternalModel):
     name: str
     vulns: tuple[_Vulnerability, ...] | None = None
-    """None where pip-audit passed the package over."""
+    """The package's vulnerabilities, or None if pip-audit skipped the package."""
 
 
 class _Audit(ExternalModel):
@@ -149,7 +149,10 @@ def _build_yanked_advisory(package: Component) -> Advisory:
 
 
 async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set[int]) -> bytes:
-    """Returns what the program prints about the packages. It runs in an empty folder, and is killed on cancellation."""
+    """Runs the command `words` on a requirements file that pins `packages`, and returns its stdout.
+
+    `fine` holds the exit codes that mean success. The command runs in a new folder, and is killed on cancellation.
+    """
     try:
         with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as err:
             pins = Path(folder, "pins.txt")

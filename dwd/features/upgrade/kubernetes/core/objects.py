@@ -97,7 +97,7 @@ def parse_pod(document: Document) -> Pod:
 
 
 def get_daemon_container(pod_spec: Document) -> Document:
-    """Returns the daemon's container. Raises InvalidArgument."""
+    """Returns the daemon's container. Raises InvalidArgument if the pod spec has none."""
     if (container := find_named_entry(pod_spec["containers"], DAEMON)) is None:
         raise InvalidArgument(
             "kubernetes.foreign", f"the pods have no container named {DAEMON}", hint="install them with the Helm chart"

@@ -1,7 +1,7 @@
 """Plans the change to a StatefulSet that switches the release of exactly one pod.
 
 In a rolling update, Kubernetes replaces only the pods whose ordinal is at least the StatefulSet's `partition`. An
-upgrade lowers `partition` by one at a time. A pod below it keeps its release, even if it is evicted.
+upgrade lowers `partition` by one at a time. A pod with a lower ordinal keeps its release, even if it is evicted.
 
 A rollback must start with the broken pod, but `partition` cannot select one pod in the middle. So a rollback uses the
 OnDelete strategy and deletes the pods itself. Its last step restores the rolling strategy.
@@ -30,7 +30,8 @@ class Switch:
 def plan_switch(found: StatefulSet, pods: Mapping[int, Pod], ordinal: int, release: Release) -> Switch:
     """Plans the switch of one pod. `pods` holds the existing pods, keyed by ordinal.
 
-    Raises NotFound, and SafetyRefused if other pods would change too.
+    Raises NotFound if the StatefulSet has no replica with this ordinal. Raises SafetyRefused if other pods would change
+    too.
     """
     if ordinal >= found.replicas:
         raise NotFound(

@@ -51,7 +51,8 @@ def require_waivers(consent: Consent, waived: Sequence[str], *, asker: Region, o
 def acquire_claim(consent: Consent, warrant: Warrant, *, asker: Region, own: Region, after_upgrade: int) -> Claim:
     """Returns the claim that gives the job in `warrant` control of this region's upgrade.
 
-    A job takes over from an earlier job that ran in the same region. Raises PermissionDenied, Conflict.
+    A job takes over from an earlier job that ran in the same region. Raises PermissionDenied if this region has not
+    consented. Raises Conflict if `warrant` is stale, the job's claim has ended, or another region holds the claim.
     """
     old = consent.claim
     require_consent(consent, warrant.target, asker=asker, own=own)

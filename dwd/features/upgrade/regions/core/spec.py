@@ -1,4 +1,4 @@
-"""Parses the arguments of the job "upgrade.regions". Arguments of "upgrade.roll" are passed on to each region.
+"""Parses the arguments of the job "upgrade.regions". Any not listed below go to each region's "upgrade.roll" job.
 
 After its upgrade, a region gets its traffic back in steps. Each step is a weight, in percent of the usual traffic.
 

@@ -78,7 +78,7 @@ def record_crash(activation: ActivationRecord, how: str) -> ActivationRecord:
 
 
 def fall_back_to_previous(activation: ActivationRecord, why: str) -> ActivationRecord:
-    """Returns the record after a fallback to the previous release. A release accepted as stable never falls back.
+    """Returns the record after a fallback to the previous release. A SETTLED record is returned unchanged.
 
     `why` completes a sentence that begins with the failed release, such as "crashed 3 times".
     """
