@@ -75,11 +75,11 @@ class Files(Protocol):
     """The objects that one query reads, with its caller's rights."""
 
     async def find(self, pattern: str) -> tuple[File, ...]:
-        """Returns the objects that match the pattern. Raises NotFound if there are none, and PermissionDenied."""
+        """Returns the objects that match the pattern. Raises PermissionDenied, or NotFound if there are none."""
         ...
 
     async def read(self, path: str, offset: int, length: int) -> Buffer:
-        """Returns a range of a file that `find` has returned. Raises PermissionDenied, and Conflict if it changed."""
+        """Reads a byte range of a file from `find`. Raises PermissionDenied, or Conflict if the file has changed."""
         ...
 
 

@@ -20,7 +20,7 @@ REASON_CHARACTERS_MAX = 600
 
 
 async def load_owned_upgrade(context: UpgradeContext, job: RunningJob) -> Upgrade:
-    """Returns the job's upgrade. Raises Conflict if another job has taken it over, or if it has stopped."""
+    """Returns the job's upgrade. Raises Conflict if the upgrade has stopped or another job has taken it over."""
     upgrade = await context.store.require_newest()
     require_held_by(upgrade, job.id)
     if upgrade.phase is Phase.STOPPED:
@@ -85,7 +85,7 @@ async def stop_on_error(context: UpgradeContext, job: RunningJob) -> AsyncIterat
 
 
 async def handle_cancellation(context: UpgradeContext, job: RunningJob) -> None:
-    """Leaves each node on its current release, and returns all nodes to service."""
+    """Withdraws a canceled job's restart notices and stops its upgrade. Each node stays on its current release."""
     await node_upgrader.withdraw_restart_notices(context, job, own=True)
     await _stop_if_owned(context, job, f"job {job_name(job.id)} was cancelled")
 

@@ -28,13 +28,14 @@ _WORK = "dwd.gateway.work.duration"
 Nodes before 1.3 lack it, so it is queried separately, and _DURATION is the fallback.
 """
 _OUR_FAULT = "50[0234]"
-"""Matches the HTTP statuses that count as server errors. 501 only means that a client requested an unimplemented
-feature.
+"""Matches the HTTP statuses that count as server errors.
+
+501 is excluded, because it means only that a client requested an unimplemented feature.
 """
 
 
 class LiveCluster:
-    """Implements `dwd.features.upgrade.ports.Cluster`."""
+    """Lets an upgrade inspect the running cluster and move Raft leaderships. It implements `ports.Cluster`."""
 
     def __init__(
         self, *, assessor: Assessor, handing: LeaderHandover, channels: Channels, history: MetricHistory

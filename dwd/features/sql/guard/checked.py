@@ -39,7 +39,7 @@ class Read:
     """The name of the view that replaces this call in the checked text."""
     patterns: tuple[str, ...]
     options: Mapping[str, Value]
-    """The options by lowercase name. They are validated when the files are bound."""
+    """The options by lowercase name. They are validated later, when the view is created."""
     position: int
     """The position of the call in the caller's text, for error messages."""
 
@@ -51,7 +51,7 @@ class Checked:
     text: str
     """The SQL that DuckDB runs: the caller's text with `edits` applied. It is never shown to the caller."""
     values: Mapping[str, Value] = field(repr=False)
-    """The values that `text` needs, by name. For DESCRIBE, a value that was not given is None."""
+    """The parameter values that `text` needs, by name. In DESCRIBE mode, a value that was not given is None."""
     parameters: tuple[str, ...]
     """The caller's parameter names. Numbered parameters are sorted, and named ones are in order of first appearance."""
     explain: Mode | None
@@ -67,5 +67,5 @@ class Checked:
     """The edits that turned the caller's text into `text`. They are sorted by position, and do not overlap."""
 
     def position(self, offset: int) -> int:
-        """Turns a byte offset into `text`, as DuckDB's errors give it, into a position in the caller's text."""
+        """Converts a byte offset in `text`, from a DuckDB error, to a 1-based position in the caller's text."""
         return original_index(self.text, self.edits, offset) + 1

@@ -23,14 +23,14 @@ _LOOK_ALIKE = str.maketrans("\u02b9\u02bc\u2018\u2019\u2032\u201c\u201d", "'''''
 def iter_decodings(text: str) -> Iterator[str]:
     """Removes one layer of encoding at a time and yields each result, until the text stops changing."""
     for _ in range(LAYERS_MAX):
-        plain = _decode_whole(text) or _decode_escapes(text)
+        plain = _decode_hex_or_base64(text) or _decode_escapes(text)
         if plain == text:
             return
         yield plain
         text = plain
 
 
-def _decode_whole(text: str) -> str:
+def _decode_hex_or_base64(text: str) -> str:
     """Decodes text that is entirely hex or base64. Returns an empty string for any other text."""
     try:
         if digits := _HEX.fullmatch(text):

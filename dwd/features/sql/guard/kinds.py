@@ -57,7 +57,7 @@ class BareQuery:
     """A statement whose type is allowed, with the edits that reduce it to a plain query."""
 
     tokens: Sequence[Token]
-    """The query's remaining tokens, without comments."""
+    """The query's tokens, without comments, semicolons or the EXPLAIN prefix. Empty for SHOW and PRAGMA."""
     edits: tuple[Edit, ...]
     """The edits that reduce the text to a single SELECT."""
     explain: Mode | None = None

@@ -46,7 +46,7 @@ def parse(text: str, position: Callable[[int], int]) -> Node:
 
 
 def walk_nodes(tree: Node) -> Iterator[Node]:
-    """Yields a node and all below it, parents first."""
+    """Yields a node and all its descendants, parents first."""
     waiting = [tree]
     while waiting:
         node = waiting.pop()

@@ -56,8 +56,9 @@ class Exchange:
             raise protocol_error("invalid first SCRAM message, or channel binding mismatch") from None
 
     def signature(self, final: str, keys: Keys) -> str | None:
-        """Verifies the client's proof against `keys`. Returns the server's final message, or None if the proof is
-        wrong.
+        """Verifies the client's proof against `keys`.
+
+        Returns the server's final message, or None if the proof is wrong.
         """
         server = self._build_server(keys)
         server.get_server_first()

@@ -69,8 +69,9 @@ class PostgresServer:
             ) from error
 
     async def stop(self, drain_seconds: float = 0.0) -> None:
-        """Ends all sessions with SQLSTATE 57P01 (admin shutdown). Idle sessions end immediately, and busy sessions
-        within `drain_seconds`.
+        """Ends all sessions with SQLSTATE 57P01 (admin shutdown).
+
+        Idle sessions end immediately, and busy sessions within `drain_seconds`.
         """
         try:
             await self._listener.close()
@@ -84,7 +85,7 @@ class PostgresServer:
             await self._tasks.close()
 
     def on_accounts_changed(self) -> None:
-        """Makes every session, even an idle one, check its key or token again. A session ends if that was revoked."""
+        """Makes every session, even an idle one, check its key or token again and end if it is no longer valid."""
         for handler in self._sessions.values():
             handler.request_recheck()
 

@@ -40,7 +40,7 @@ from dwd.runtime.config.sections import Tls
 
 
 class KeysAndTokens:
-    """Implements `dwd.features.sql.postgres.ports.Accounts`."""
+    """Authenticates PostgreSQL clients against the cluster's access keys and API tokens (the `Accounts` port)."""
 
     def __init__(self, credentials: Credentials, tokens: Tokens, clock: Clock) -> None:
         self._credentials, self._tokens, self._clock = credentials, Authenticator(tokens, clock), clock

@@ -32,7 +32,7 @@ RESULT_BYTES_MAX = 16 * MIB
 KEPT_BYTES_MAX = 128 * MIB
 KEPT_MAX = 1_024
 USER_KEPT_MAX = 4
-"""The most results stored per user. A further result evicts that user's least recently used one."""
+"""The most results stored per user. One more evicts a fully fetched one, or else the least recently used."""
 KEPT_SECONDS = 300.0
 """How long a result is kept after each fetch."""
 STALLED_SECONDS = 30.0
@@ -46,7 +46,7 @@ AGE_SECONDS_MAX = 900.0
 JUDGED_SECONDS = 1.0
 """The minimum time between checks that a result's owner may still read its data.
 
-A slow check is repeated less often. If it took longer than this, the next check waits as long as it took.
+A slow check is repeated less often. The wait after a check is at least as long as the check itself took.
 """
 JUDGEMENT_BYTES = 1_024
 """The estimated memory used by each stored callback that reauthorizes an access."""

@@ -50,8 +50,9 @@ class _Report:
 
 
 class InjectionReporter:
-    """Reports one node's findings. It also runs as a background worker that sends cluster events and closes each
-    reporting period.
+    """Reports the suspected SQL injections (findings) on one node.
+
+    It also runs as a background worker that sends cluster events and closes each reporting period.
     """
 
     name = "sql.watch"
@@ -89,7 +90,7 @@ class InjectionReporter:
             self._audit_log.note(act)
             _log.warning("attack detected", detector=act.code, subject=user, seen=act.detail, answer=act.after)
             if len(self._events) < USERS_MAX:
-                self._events.setdefault(user, _build_event(act, seen))
+                self._events.setdefault(user, _build_cluster_event(act, seen))
 
     async def work(self) -> Progress:
         """Closes the reporting period if it is over, and records one pending cluster event."""
@@ -101,8 +102,9 @@ class InjectionReporter:
         return Progress.IDLE
 
     def close_period(self) -> None:
-        """Records how many findings followed each user's first finding, and starts a new period. It is also called at
-        shutdown.
+        """Records how many findings followed each user's first finding, and starts a new period.
+
+        It is also called at shutdown.
         """
         for report in self._reports.values():
             if report.more:
@@ -129,7 +131,7 @@ def _build_audit_event(request: Request, detail: str, now_ms: int, *, refused: b
     )
 
 
-def _build_event(finding: AuditEvent, seen: str) -> RecordEvent:
+def _build_cluster_event(finding: AuditEvent, seen: str) -> RecordEvent:
     return RecordEvent(
         kind="sql.suspicious",
         text=f"a query by {finding.user} looks like SQL injection: {seen}",

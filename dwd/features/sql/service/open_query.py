@@ -77,9 +77,7 @@ class OpenQuery:
 
     @asynccontextmanager
     async def cancel_on_stop(self) -> AsyncIterator[None]:
-        """Cancels the body of the `async with` block when `stop` is called, and raises the error that was passed to
-        `stop`.
-        """
+        """Cancels the body of the `async with` block when `stop(error)` is called, and raises that error."""
         try:
             if self._stopped_by is None:
                 async with asyncio.timeout(None) as self._scope:

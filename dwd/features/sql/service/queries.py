@@ -61,7 +61,7 @@ _log = structlog.get_logger("dwd.sql")
 
 
 class QueryService:
-    """Implements `dwd.features.sql.ports.Queries`.
+    """Admits, runs and records this node's queries. It implements `dwd.features.sql.ports.Queries`.
 
     `stored` returns the cluster's settings, and `tasks` owns the query tasks.
     """
@@ -118,8 +118,8 @@ class QueryService:
         """Runs a query and yields its result as the messages that `split` produces.
 
         To free the rows that a slow client has not fetched, the node cancels the task that holds them. Use this method
-        for an API handler whose task must not be canceled, because its client would not notice. A separate task then
-        holds each result part, and the handler holds only one message at a time.
+        if canceling the API handler's task would not report an error to its client. A separate task then holds
+        each result part, and the handler holds only one message at a time.
 
         Raises Busy if the unsent rows are freed in this way.
         """
@@ -150,7 +150,7 @@ class QueryService:
             await asyncio.wait({task})
 
     def list_open(self) -> list[Entry]:
-        """Returns the queries that wait or run."""
+        """Returns the queued and running queries."""
         return [replace(run.entry, seconds=self._clock.monotonic() - run.began) for run in self._open]
 
     def readings(self) -> list[tuple[float, dict[str, str]]]:
@@ -208,7 +208,9 @@ class QueryService:
         run.deadline = self._clock.monotonic() + limits.timeout_seconds_for(statement) + LOOK_SECONDS
         self.usage.charge(entry.user, queries=statement.mode is not Mode.DESCRIBE)
         sources = replace(await self._sources(run.requester), charge=partial(self._charge, run))
-        async with self._engine.run(statement, sources, limits, judge=partial(self._handle_findings, run)) as parts:
+        async with self._engine.run(
+            statement, sources, limits, judge=partial(self._handle_injection_findings, run)
+        ) as parts:
             async for part in parts:
                 if isinstance(part, Summary):
                     entry.rows = part.rows
@@ -263,7 +265,7 @@ class QueryService:
                 f"your queries have reached the daily read limit of {format_bytes(allowance)}"
             )
 
-    def _handle_findings(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
+    def _handle_injection_findings(self, run: OpenQuery, findings: tuple[InjectionFinding, ...]) -> None:
         techniques = run.entry.techniques = tuple(dict.fromkeys(item.technique for item in findings))
         if not findings or self._injections.is_exempt(run.requester.request):
             return

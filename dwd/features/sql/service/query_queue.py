@@ -47,7 +47,9 @@ class QueryQueue:
         """Waits for the query's turn. Raises Busy sql.busy if the queue is full or the wait times out."""
         own = len(self._queues.get(user, ()))
         if own >= USER_WAITING_MAX or self.waiting >= (CROWDED if own else WAITING_MAX):
-            raise Failure.BUSY.error(f"{self.waiting} queries are queued on this node, and {_format_share(own)}")
+            raise Failure.BUSY.error(
+                f"{self.waiting} queries are queued on this node, and {_format_own_query_count(own)}"
+            )
         turn = asyncio.Event()
         self._queues.setdefault(user, deque()).append(turn)
         try:
@@ -68,7 +70,7 @@ class QueryQueue:
         except TimeoutError:
             if not turn.is_set():
                 queries = counted(self.running, "query", "queries")
-                running = f"this node is running {queries}, and {_format_share(self._held[user])}"
+                running = f"this node is running {queries}, and {_format_own_query_count(self._held[user])}"
                 raise Failure.BUSY.error(f"no query slot became free within {seconds:g} s: {running}") from None
 
     def _grant_free_slots(self) -> None:
@@ -89,5 +91,5 @@ class QueryQueue:
             del self._queues[user]
 
 
-def _format_share(number: int) -> str:
+def _format_own_query_count(number: int) -> str:
     return counted(number, "of them is yours", "of them are yours")

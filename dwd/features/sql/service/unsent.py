@@ -56,7 +56,7 @@ class UnsentRows:
         """The unsent batches, oldest first."""
 
     async def track_parts(self, query: OpenQuery) -> AsyncGenerator[Part, None]:
-        """Yields the parts of a query. It stops the query with Busy where there is no room for a batch."""
+        """Yields the parts of a query. It stops the query with Busy if there is no room for a batch."""
         user = query.entry.user
         async with aclosing(query.parts()) as parts:
             async for part in parts:

@@ -62,7 +62,7 @@ class Usage:
         self._trimmed_on = ""
         self._summed: object = None
         self._elsewhere = Counter[str]()
-        """The bytes that other daemon runs have charged to each user, computed from the records in `_summed`."""
+        """The bytes that other daemon processes have charged to each user, computed from the records in `_summed`."""
 
     def charge(self, user: str, *, queries: int = 0, scanned_bytes: int = 0) -> None:
         day = self._format_day()

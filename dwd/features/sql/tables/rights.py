@@ -81,7 +81,7 @@ def visible_tables(requester: Requester, tables: Iterable[Table]) -> tuple[Table
 class ScanGuard:
     """Checks that a requester's role and token allow its table scans.
 
-    It does not evaluate bucket policies. The scans do that themselves, using `caller`.
+    It does not evaluate bucket policies. The scans do that themselves, using the `caller` property.
     """
 
     def __init__(self, view: ControlView, middleware: Middleware, requester: Requester) -> None:

@@ -34,21 +34,21 @@ _EPOCH = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
 
 def with_exact_parameters(connection: duckdb.DuckDBPyConnection, checked: Checked, dialect: Dialect) -> Checked:
     """Retypes parameters that an implicit cast would change. Raises sql.invalid_parameter if no type fits."""
-    at_risk = {name for name, value in checked.values.items() if _count_decimals(value) or _is_instant(value)}
+    at_risk = {name for name, value in checked.values.items() if _count_decimals(value) or _is_timestamp_text(value)}
     if not at_risk:
         return checked
     typed, values = TypedTree(connection, checked), dict(checked.values)
     for name, uses in _find_uses(typed, at_risk).items():
         value = values[name]
-        if _is_instant(value):
-            values[name] = _preserve_instant(connection, name, str(value), [kind for kind, _ in uses], dialect)
+        if _is_timestamp_text(value):
+            values[name] = _preserve_timestamp(connection, name, str(value), [kind for kind, _ in uses], dialect)
         else:
             values[name] = _preserve_number(name, value, uses)
     return replace(checked, values=values)
 
 
 def _find_uses(typed: TypedTree, names: set[str]) -> dict[str, list[tuple[str, Node]]]:
-    """Returns the places where each named parameter is used.
+    """Returns the places where each parameter in `names` is used.
 
     Each use is a pair: the type to which DuckDB would cast a string there, and the enclosing syntax node.
     """
@@ -75,14 +75,14 @@ def _preserve_number(name: str, value: Value, uses: list[tuple[str, Node]]) -> V
         width, scale = get_precision_and_scale(element)
         if (width or element in INTEGERS) and decimals > scale:
             is_too_wide = width - scale + decimals > DIGITS_MAX and not _is_comparison(node)
-            stays_text = isinstance(value, str) and (not NUMBER.fullmatch(value) or _is_also_text(uses))
+            stays_text = isinstance(value, str) and (not NUMBER.fullmatch(value) or _is_used_as_text(uses))
             if _is_row_limit(node) or is_too_wide or stays_text:
                 raise _lossy_cast_error(name, kind)
             exact = Decimal(value) if isinstance(value, str) else value
     return exact
 
 
-def _preserve_instant(
+def _preserve_timestamp(
     connection: duckdb.DuckDBPyConnection, name: str, text: str, kinds: list[str], dialect: Dialect
 ) -> Value:
     for kind in sorted(_RESOLUTIONS.keys() & kinds):
@@ -109,11 +109,11 @@ def _count_decimals(value: Value) -> int:
     return len(f"{Decimal(str(value)):f}".partition(".")[2].rstrip("0"))
 
 
-def _is_instant(value: Value) -> bool:
+def _is_timestamp_text(value: Value) -> bool:
     return isinstance(value, str) and bool(_INSTANT.match(value))
 
 
-def _is_also_text(uses: list[tuple[str, Node]]) -> bool:
+def _is_used_as_text(uses: list[tuple[str, Node]]) -> bool:
     return any(
         kind in _TEXT and node["type"] not in {"OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"} for kind, node in uses
     )

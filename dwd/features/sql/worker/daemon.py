@@ -94,7 +94,7 @@ class Daemon:
             return from_json(Found, _read_exactly(lane, length)).files
 
     def read(self, path: str, offset: int, length: int) -> bytes:
-        """Returns a range of a file. It is shorter only at the file's end."""
+        """Reads a byte range of a file. It returns fewer than `length` bytes only at the end of the file."""
         pieces = []
         for start in range(offset, offset + length, RANGE_BYTES_MAX):
             wanted = min(RANGE_BYTES_MAX, offset + length - start)

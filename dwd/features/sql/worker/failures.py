@@ -25,8 +25,9 @@ _INTERNALS = re.compile(
     r"\s*(\nLINE \d+:|\nStack Trace:|\nAt:\n|Possible (fixes|solutions?):|(?<=by zero) in expression ).*",
     re.DOTALL | re.IGNORECASE,
 )
-"""Matches what is removed from error messages: the rewritten query, stack traces, and advice on settings that a caller
-cannot change.
+"""Matches the parts of DuckDB's error messages that are hidden from the caller.
+
+These are the rewritten query, stack traces, and advice on settings that a caller cannot change.
 """
 _BY_KIND = {
     "parser": Failure.SYNTAX,
@@ -61,7 +62,7 @@ They must be recognized by their text, because DuckDB reports both them and func
 _LAST_NAME = re.compile(r'"(?:[^"]*\.)?([^"]+)"')
 """Matches a name in double quotes, and captures it without its table qualifier."""
 _FAILED_CHECK = re.compile(r"""Could not convert string ['"]#(range|data): ([^'"]+)""")
-"""Matches the error from a runtime check that is added to a query when it is translated from PostgreSQL's dialect.
+"""Matches the error from a runtime check that the translation from PostgreSQL's dialect adds to a query.
 
 Such a check fails by casting its message to a type that it does not fit. It avoids DuckDB's error() function, because
 DuckDB does not move calls of error() within a query, and does not let a window function use them.
@@ -74,7 +75,7 @@ _CODING_ERRORS = (ImportError, AttributeError, NameError)
 def translate_failure(error: Exception, limits: Limits) -> tuple[DwError, str]:
     """Returns the error to send to the caller, and a text for the log.
 
-    The text says where the exception was raised if it indicates a bug, and is empty otherwise.
+    If the exception indicates a bug, the text says where it was raised. Otherwise the text is empty.
     """
     if isinstance(error, DwError) and error.code in CODES:
         return error, ""

@@ -57,7 +57,10 @@ def _allow(ruleset: int, path: str, rights: int) -> None:
 
 
 def _probe_rights(field: int) -> int:
-    """Returns the bits that this kernel supports in one of the three ruleset fields, by trying each in turn."""
+    """Returns the bits that this kernel supports in one of the three ruleset fields, by trying each bit.
+
+    `field` is 0 for file access, 1 for network access, or 2 for scopes.
+    """
     known = 0
     for bit in range(64):
         try:

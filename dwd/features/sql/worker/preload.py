@@ -60,7 +60,7 @@ def _warm_up_parquet() -> None:
 
 
 def _run_warm_up_queries() -> None:
-    """Runs a query in each encoding. Its answers stay in a socket that nobody reads."""
+    """Runs one query for each result encoding. The results go to a socket that is never read."""
     line, unread = socket.socketpair()
     daemon = Daemon()
     daemon.attach(line, ())

@@ -27,7 +27,7 @@ class Query:
     _notices: set[str] = field(default_factory=set)
 
     def add_notice(self, notice: str) -> None:
-        """Adds a notice to the summary, unless it is there already. Any thread may call this."""
+        """Adds a notice for the client to the query's summary, unless it is there already. Any thread may call this."""
         if notice not in self._notices and len(self._notices) < NOTICES_MAX:
             self._notices.add(notice)
             text = notice if len(self._notices) < NOTICES_MAX else "further notices are omitted"

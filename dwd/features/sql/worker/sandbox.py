@@ -47,8 +47,9 @@ _MACHINES: dict[tuple[str, int], tuple[int, int, tuple[int, ...]]] = {
     ("x86_64", 8): (0xC000_003E, 56, (57, 58)),
     ("aarch64", 8): (0xC000_00B7, 220, ()),
 }
-"""Maps the CPU name and pointer size to the seccomp audit architecture, the syscall number of clone, and the syscall
-numbers of fork and vfork.
+"""Maps the CPU name and pointer size to the constants that the seccomp filter needs.
+
+They are the audit architecture, the syscall number of clone, and the syscall numbers of fork and vfork.
 """
 _CLONE3, _CLONE_THREAD, _X32 = 435, 0x1_0000, 0x4000_0000
 _SET_SECCOMP, _MODE_FILTER = 22, 2
@@ -58,7 +59,7 @@ _ALLOW, _FAIL = 0x7FFF_0000, 0x5_0000
 
 
 def isolate_network() -> bool:
-    """Moves this process into a network without interfaces. Returns whether the kernel allowed it."""
+    """Moves this process into a new, empty network namespace. Returns whether the kernel allowed it."""
     if _try_step(lambda: call("unshare", _NEW_NETWORK)):
         return True
     # Some kernels grant a user namespace and then refuse its map. There is no way back from that, so a child tries.
@@ -68,7 +69,10 @@ def isolate_network() -> bool:
 
 
 def confine_process(directory: Path, descriptors: Collection[int], *, low_priority: bool) -> set[Protection]:
-    """Confines this process to `directory`, which becomes its working directory, and to `descriptors`."""
+    """Sandboxes this process, and returns the protections that could be applied.
+
+    `directory` becomes the working directory. Inherited file descriptors are closed, except for `descriptors`.
+    """
     template = os.getppid()
     os.setpgid(0, 0)
     os.chdir(directory)

@@ -1,4 +1,6 @@
-"""The file system `spill://`, which encrypts what DuckDB spills. DuckDB's own encryption needs the extension httpfs.
+"""Implements the file system `spill://`, which encrypts the temporary data that DuckDB spills to disk.
+
+DuckDB's own encryption is not used, because it needs the httpfs extension. The layout is, with sizes in bytes:
 
     file  = pages, each at a multiple of STORED_BYTES
     page  = [nonce 12] [PAGE_BYTES under AES-256-GCM, bound to the file's name and the page's number] [tag 16]

@@ -3,7 +3,7 @@
 The canary fails if any of these is true:
 * One of its processes exited unexpectedly, even once.
 * Its error rate is over 1 %, and over 3 times that of its peers.
-* For some operation, its 90th percentile latency is 3 times that of its slowest peer, and also 25 ms higher.
+* For some operation, its 90th percentile latency is over 3 times that of its slowest peer, and over 25 ms higher.
 * Its memory keeps growing relative to its largest peer, and exceeds that peer's by 25 % plus 64 MiB.
 
 The canary and its peers are measured over the same period. High load, a slow disk elsewhere or faulty clients affect
@@ -28,8 +28,8 @@ ERRORS_MIN, ERROR_SHARE_MIN = 5, 0.01
 GROWTH_BYTES_MIN = 8 * MIB
 """The least memory growth that counts as a leak.
 
-The time for which the canary was observed is divided into quarters. Its memory must grow by this much in each of the
-last three. A cache that fills up and then stops growing is therefore not reported.
+The time for which the canary was observed is divided into quarters. In each of the last three, its memory must grow by
+this much relative to its largest peer. A cache that fills up and then stops growing is therefore not reported.
 """
 EXCESS_BYTES_MIN, EXCESS_SHARE_MIN = 64 * MIB, 0.25
 SAMPLES_MAX = 64

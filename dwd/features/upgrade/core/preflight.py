@@ -101,15 +101,16 @@ def build_passed_result(check: Check, text: str) -> PreflightResult:
 
 
 def build_failed_result(check: Check, faults: Sequence[str], hint: str, *, waivable: bool = True) -> PreflightResult:
-    """Builds a failed result. `waivable` applies only to the checks in WAIVABLE."""
+    """Builds a failed result. It can be waived only if `waivable` is true and the check is in WAIVABLE."""
     more = f"; and {len(faults) - NAMED_MAX} more" if len(faults) > NAMED_MAX else ""
     text = "; ".join(faults[:NAMED_MAX]) + more
     return PreflightResult(check=check, passed=False, text=text, hint=hint, waivable=waivable and check in WAIVABLE)
 
 
 def build_unknown_result(check: Check, why: str) -> PreflightResult:
-    """Builds the result of a check that could not run. An unchecked quorum cannot be waived, because its risk is
-    unknown.
+    """Builds the result of a check that could not run.
+
+    The quorum check cannot be waived in this case, because the risk is unknown.
     """
     hint = "check `dwctl cluster status`, then try again"
     return build_failed_result(check, [f"the check could not run: {why}"], hint, waivable=check is not Check.QUORUM)
@@ -128,7 +129,7 @@ def check_nodes(daemons: Sequence[Daemon]) -> PreflightResult:
 def check_quorum(picture: SurvivalSnapshot) -> PreflightResult:
     """Checks that every Raft group keeps quorum with any one node down.
 
-    A failure can be waived only if the cluster is so small that it would fail even with all voters healthy.
+    A failure can be waived only if the cluster is so small that the check would fail even with all voters healthy.
     """
     analysis = LossAnalysis(picture)
     if stopped := analysis.compute_current_margin().stopped:

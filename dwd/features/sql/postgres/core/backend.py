@@ -50,9 +50,7 @@ def encode_sasl_final(signature: str) -> bytes:
 
 
 def encode_negotiation(unknown_options: Sequence[str]) -> bytes:
-    """Encodes NegotiateProtocolVersion, which announces version 3.0 and lists the options that the server does not
-    know.
-    """
+    """Encodes NegotiateProtocolVersion, which announces version 3.0 and lists the client's unrecognized options."""
     return _encode(b"v", (3 << 16).to_bytes(4), len(unknown_options).to_bytes(4), *map(_encode_text, unknown_options))
 
 

@@ -122,7 +122,7 @@ class Inbox:
     def take_startup_message(self) -> Opening | None:
         """Consumes a startup-phase message, or returns None if it is incomplete. Raises InvalidArgument."""
         content = self._take(0, OPENING_BYTES_MAX)
-        return None if content is None else _read_opening(Cursor(content))
+        return None if content is None else _read_startup_message(Cursor(content))
 
     def take_frame(self, bytes_max: int) -> Frame | None:
         """Consumes the next message, or returns None if it is incomplete.
@@ -134,8 +134,9 @@ class Inbox:
         return None if body is None else Frame(kind=kind, body=body)
 
     def _take(self, at: int, bytes_max: int) -> bytes | None:
-        """Removes the next message and returns its body, or None if it is incomplete. `at` is the offset of its length
-        field.
+        """Removes the next message and returns its body, or None if it is incomplete.
+
+        `at` is the offset of the length field in the message.
         """
         if len(self._bytes) < at + _LENGTH.size:
             return None
@@ -150,7 +151,7 @@ class Inbox:
 
 
 class Cursor:
-    """Reads the fields of one body. Every method raises InvalidArgument."""
+    """Reads the fields of one message body. Every method raises InvalidArgument if the body is malformed."""
 
     def __init__(self, body: bytes) -> None:
         self._body, self._offset = body, 0
@@ -238,7 +239,7 @@ def protocol_error(message: str) -> DwError:
     return Failure.PROTOCOL.error(message)
 
 
-def _read_opening(cursor: Cursor) -> Opening:
+def _read_startup_message(cursor: Cursor) -> Opening:
     code = cursor.read_number(_LENGTH)
     opening: Opening
     if code in {_SSL, _GSS}:

@@ -161,7 +161,7 @@ def _decode_integer(raw: bytes) -> int:
     return int.from_bytes(raw, signed=True)
 
 
-def _decode_date(raw: bytes, unit: dt.timedelta, convert: Callable[[dt.datetime], Value]) -> Value:
+def _decode_date_or_timestamp(raw: bytes, unit: dt.timedelta, convert: Callable[[dt.datetime], Value]) -> Value:
     """Decodes a date or timestamp. The largest and smallest integers represent the infinities."""
     count, largest = _decode_integer(raw), (1 << 8 * len(raw) - 1) - 1
     if count in {largest, -largest - 1}:
@@ -194,10 +194,12 @@ _FROM_BINARY: Mapping[str, Callable[[bytes], Value]] = {
     "float4": lambda raw: struct.unpack("!f", raw)[0],
     "float8": lambda raw: struct.unpack("!d", raw)[0],
     "numeric": _decode_numeric,
-    "date": lambda raw: _decode_date(raw, dt.date.resolution, dt.datetime.date),
+    "date": lambda raw: _decode_date_or_timestamp(raw, dt.date.resolution, dt.datetime.date),
     "time": _decode_time,
-    "timestamp": lambda raw: _decode_date(raw, dt.datetime.resolution, lambda moment: moment.replace(tzinfo=None)),
-    "timestamptz": lambda raw: _decode_date(raw, dt.datetime.resolution, lambda moment: moment),
+    "timestamp": lambda raw: _decode_date_or_timestamp(
+        raw, dt.datetime.resolution, lambda moment: moment.replace(tzinfo=None)
+    ),
+    "timestamptz": lambda raw: _decode_date_or_timestamp(raw, dt.datetime.resolution, lambda moment: moment),
     "interval": _decode_interval,
     "uuid": bytes.hex,
     "jsonb": lambda raw: decode_utf8(raw[1:]),

@@ -37,8 +37,9 @@ A query with a smaller result finishes at once. Its cursor can then stay open wi
 limit on concurrent queries.
 """
 COMMITTED, INNERMOST = -1, sys.maxsize
-"""Special values of `Portal.depth`. COMMITTED marks a cursor that has outlived its transaction. INNERMOST marks a
-portal that any error closes.
+"""Special values of `Portal.depth`.
+
+COMMITTED marks a cursor that has outlived its transaction. INNERMOST marks a portal that any error closes.
 """
 
 

@@ -1,5 +1,6 @@
-"""Implements the state machine of a signed-in PostgreSQL client: simple and extended queries, pipelines and
-transactions.
+"""Implements the state machine of a signed-in PostgreSQL client.
+
+It handles simple and extended queries, pipelines and transactions.
 
 Invariants:
 * After an error in the extended protocol, all messages up to the next Sync are skipped.
@@ -64,8 +65,9 @@ class Session:
         return b"".join(updates) + backend.encode_ready_for_query(self._transaction.status.value)
 
     def receive(self, frame: Frame) -> Steps[None]:
-        """Answers one message. Ordinary errors are sent to the client. A DwError is raised only if the connection must
-        end.
+        """Answers one message.
+
+        Ordinary errors are sent to the client. A DwError is raised only if the connection must end.
         """
         if not frontend.is_known(frame):
             raise frontend.protocol_error(f"unexpected message type {frame.kind.hex()}")
@@ -123,7 +125,7 @@ class Session:
             prepared, end = yield from parse_statement(text, start)
             if start and prepared.command == Command(verb=Verb.EMPTY):
                 break
-            self._require_usable(prepared.command)
+            self._require_usable_transaction(prepared.command)
             if queries:
                 self._require_same_purpose(prepared, purpose, start + 1)
             else:
@@ -155,7 +157,7 @@ class Session:
             raise Failure.SEVERAL_STATEMENTS.error(
                 "a prepared statement cannot contain multiple statements", position=end + 1
             )
-        self._require_usable(prepared.command)
+        self._require_usable_transaction(prepared.command)
         if message.name in self._statements:
             raise Failure.DUPLICATE_STATEMENT.error(f"prepared statement {message.name[:64]!r} already exists")
         self._require_room(len(self._statements), STATEMENTS_MAX, "prepared statements", size)
@@ -296,13 +298,13 @@ class Session:
     def _get_statement(self, name: str) -> Prepared:
         if name not in self._statements:
             raise Failure.NO_SUCH_STATEMENT.error(f"prepared statement {name[:64]!r} does not exist")
-        self._require_usable(self._statements[name].command)
+        self._require_usable_transaction(self._statements[name].command)
         return self._statements[name]
 
     def _get_portal(self, name: str) -> Portal:
         if name not in self._portals:
             raise Failure.NO_SUCH_PORTAL.error(f"portal {name[:64]!r} does not exist")
-        self._require_usable(self._portals[name].prepared.command)
+        self._require_usable_transaction(self._portals[name].prepared.command)
         return self._portals[name]
 
     def _get_cursor(self, name: str) -> Portal:
@@ -320,7 +322,7 @@ class Session:
         command = prepared.command
         return self._get_cursor(command.name) if command is not None and command.verb is Verb.FETCH else None
 
-    def _require_usable(self, command: Command | None) -> None:
+    def _require_usable_transaction(self, command: Command | None) -> None:
         allowed = command is not None and command.verb in {Verb.COMMIT, Verb.ROLLBACK, Verb.EMPTY}
         if self._transaction.status is Status.FAILED and not allowed:
             raise Failure.TRANSACTION_FAILED.error("the current transaction is aborted because a statement failed")

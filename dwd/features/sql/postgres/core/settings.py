@@ -32,7 +32,7 @@ class SessionSetting:
     accepts: str = ""
     """A case-insensitive regular expression for the values that SET accepts. If empty, the setting is read-only."""
     constant: bool = False
-    """Whether all accepted values are equivalent to the default, so that the value never changes."""
+    """Whether a value that matches `accepts` is replaced with the default instead of being stored."""
     reported: bool = False
     """Whether the value is sent to the client at startup and after each change."""
 

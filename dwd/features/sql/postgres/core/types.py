@@ -30,7 +30,7 @@ class PgType:
     """The size of a binary value in bytes, or -1 if the size varies."""
     category: str
     duckdb: str
-    """The type of DuckDB that holds its values."""
+    """The DuckDB type that holds values of this type."""
     element: PgType | None = None
 
 

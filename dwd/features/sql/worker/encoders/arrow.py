@@ -25,7 +25,7 @@ _AS_DECIMAL = frozenset({"hugeint", "uhugeint"})
 
 
 class ArrowEncoder:
-    """Encodes rows as an Arrow IPC stream. Sums of integers become DECIMAL(38,0)."""
+    """Encodes rows as an Arrow IPC stream. 128-bit integers, such as integer sums, become DECIMAL(38,0)."""
 
     _selected: DuckDBPyRelation
 

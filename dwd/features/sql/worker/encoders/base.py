@@ -13,8 +13,9 @@ from duckdb.sqltypes import DuckDBPyType
 
 Encoded: TypeAlias = bytes | memoryview
 Values: TypeAlias = Any
-"""An Arrow array. It is typed as Any, because the stubs of Arrow's compute functions reject a mix of arrays and
-constants.
+"""An Arrow array.
+
+It is typed as Any, because the stubs of Arrow's compute functions reject a mix of arrays and constants.
 """
 
 

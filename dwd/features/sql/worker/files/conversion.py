@@ -118,7 +118,7 @@ class Conversion:
 def group_conversions(conversions: Iterable[Conversion]) -> list[list[Conversion]]:
     """Groups the columns that have the same conversion.
 
-    A conversion expression takes up to a MiB in each thread, so the columns of a wide table must share expressions.
+    A conversion expression uses up to 1 MiB of memory per thread, so a wide table's columns must share expressions.
     """
     alike: dict[object, list[Conversion]] = {}
     for conversion in conversions:

@@ -45,7 +45,7 @@ class Layout:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Head:
-    """The analyzed start of a file. `prefix` is the text before the first row, and `lines` is its line count."""
+    """The analyzed start of a file. `prefix` is the text before the data rows, and `lines` is its line count."""
 
     layout: Layout
     lines: int
@@ -76,9 +76,9 @@ class _Row:
 
 
 def detect_layout(data: bytes, path: str, options: Options) -> Head | None:
-    """Detects a file's layout from `data`, which is the start of its text without the lines that the `skip` option
-    drops.
+    """Detects a file's layout from the start of its text.
 
+    `data` must exclude the lines that the `skip` option drops.
     Returns None if `data` is blank. Raises sql.invalid_file or sql.invalid_read.
     """
     lines, stated = data.splitlines(keepends=True), options.get("delim", options.get("sep"))
@@ -192,7 +192,7 @@ def _count_valid_lines(text: str, dialect: Dialect) -> int:
 def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     width = _find_usual_width(rows)[0]
     if width == 1:
-        _refuse_title_of_one_column(rows, path)
+        _reject_title_in_single_column_file(rows, path)
         return 0
     index = next((index for index, row in enumerate(rows) if not _is_title(row, width)), 0)
     certain = True
@@ -222,7 +222,7 @@ def _count_title_rows(rows: Sequence[_Row], path: str, options: Options) -> int:
     raise _unclear_start_error(path, rows[index].start)
 
 
-def _refuse_title_of_one_column(rows: Sequence[_Row], path: str) -> None:
+def _reject_title_in_single_column_file(rows: Sequence[_Row], path: str) -> None:
     for index in range(1, min(len(rows), SHORT_TITLE_ROWS + 1)):
         if rows[index].start > rows[index - 1].end and _is_evident_header(rows[index:]):
             raise _unclear_start_error(path, rows[index].start)
@@ -275,7 +275,7 @@ def _has_text_above_values(rows: Sequence[_Row]) -> bool:
 
 
 def _has_word_above_values(rows: Sequence[_Row]) -> bool:
-    """Works like `_has_text_above_values`, but treats cells such as +1.5 and <5 as values."""
+    """Returns whether the first row has a word above a column of typed values. +1.5 and <5 do not count as words."""
     words = ["" if _STARTS_WITH_NUMBER.match(cell) else cell for cell in rows[0].cells]
     return _has_text_above_values([replace(rows[0], cells=words), *rows[1:]])
 

@@ -105,7 +105,7 @@ def _group_files(source: Source) -> list[_Group]:
 def _open_file(source: Source, file: File, known: Head | None = None) -> tuple[Head | None, Iterator[bytes]]:
     """Returns a file's detected `Head`, and the text below its header.
 
-    Detection is skipped if the file starts with `known.prefix`. The result is then `known`.
+    Detection is skipped if the file starts with `known.prefix`. The returned `Head` is then `known`.
     """
     chunks, data = _skip_lines(source.read_text(file), source.options.get("skip", 0)), b""
     head, bytes_max = None, max(HEAD_BYTES_MAX, source.options.get("max_line_size", 0))
@@ -138,7 +138,7 @@ def _skip_lines(chunks: Iterator[bytes], count: int) -> Iterator[bytes]:
 
 
 class _Group:
-    """The files of one layout."""
+    """The CSV files that share a dialect, column count and header (a `Layout`). One scan reads them all."""
 
     def __init__(self, source: Source, layout: Layout, newline: bytes, first: File) -> None:
         self._source, self._layout, self._newline, self.first = source, layout, newline, first
@@ -196,8 +196,9 @@ class _Group:
                 break
 
     def resolve_decimal_separators(self) -> None:
-        """Decides whether the separator in 1.234 or 1,234 marks decimals or thousands, using the other columns and the
-        delimiter.
+        """Decides whether the separator in 1.234 or 1,234 marks decimals or thousands.
+
+        The decision is based on the other columns and on the field delimiter.
         """
         if "decimal_separator" in self._options:
             return

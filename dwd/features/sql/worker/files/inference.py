@@ -46,8 +46,8 @@ class Candidates:
     def _deduplicate(self, texts: Iterable[str]) -> set[str]:
         """Returns the distinct values, so that fewer need to be matched.
 
-        Short numbers of the same shape, such as 12.5 and 34.7, count as one. No pattern distinguishes the digits 1 to
-        9.
+        Short numbers of the same shape, such as 12.5 and 34.7, count as one, because no number pattern distinguishes
+        the digits 1 to 9.
         """
         distinct = set(texts)
         joined = "|".join(distinct)

@@ -32,7 +32,9 @@ _DECODER = json.JSONDecoder(parse_int=Integer, parse_float=Fraction, parse_const
 
 def bind_json(source: Source) -> None:
     """Creates the view for a set of JSON files. Raises sql.invalid_file, sql.invalid_read or sql.too_complex."""
-    source.create_union_view([_read_declared(source) if "columns" in source.options else _read_inferred(source)])
+    source.create_union_view(
+        [_read_declared_columns(source) if "columns" in source.options else _read_inferred_columns(source)]
+    )
 
 
 def _register_files(source: Source, *, fractions: bool) -> list[str]:
@@ -53,7 +55,7 @@ def _scan(source: Source, columns: dict[str, str], *, fractions: bool) -> DuckDB
     return source.scan(0, "read_json", _register_files(source, fractions=fractions), options)
 
 
-def _read_declared(source: Source) -> DuckDBPyRelation:
+def _read_declared_columns(source: Source) -> DuckDBPyRelation:
     declared = dict(source.options["columns"])
     columns: dict[str, Expression | Conversion] = {name: col(name) for name in declared}
     for name in columns:
@@ -73,7 +75,7 @@ def _read_declared(source: Source) -> DuckDBPyRelation:
     return source.project(_scan(source, declared, fractions=as_text), columns)
 
 
-def _read_inferred(source: Source) -> DuckDBPyRelation:
+def _read_inferred_columns(source: Source) -> DuckDBPyRelation:
     shape, document = _sample_shape(source), col(_DOCUMENT)
     if not shape.is_struct:
         scan = _scan(source, {_DOCUMENT: shape.raw_type}, fractions=shape.may_have_fractions)

@@ -147,7 +147,7 @@ class Shape:
         return self.kind in {None, Fraction} or any(part.may_have_fractions for part in parts)
 
     def split_object(self, document: Expression) -> Expression:
-        """Checks the keys of an object, and splits it for `convert_fields`."""
+        """Builds an expression that checks a JSON object's keys and extracts its fields for `convert_fields`."""
         keys, known = call("json_keys", document), list(self.fields)
         unknown = call("list_filter", keys, LambdaExpression("key", ~call("list_contains", known, col("key"))))
         place = f"column {self._name!r}" if self._name else "a row"
@@ -209,7 +209,7 @@ class Shape:
         return self._source.parse_type(scalars.get(self.kind, number))
 
     def _keep_as_json(self, value: Expression) -> Expression:
-        """Leaves a value as JSON. Sorting a mix of numbers and strings fails, because JSON sorts as text."""
+        """Leaves a value as JSON. It fails a query that sorts mixed numbers and strings, because JSON sorts as text."""
         is_mixed = str in self._kinds and self._kinds & {Integer, Fraction}
         if is_mixed and self._ordered:
             hint = "use TRY_CAST to DOUBLE to turn such strings into NULL, or specify the type with the columns option"

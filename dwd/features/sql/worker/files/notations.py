@@ -115,10 +115,9 @@ class Notation:
         return case_when(self.matches(text), value)
 
     def build_fast_path_test(self, text: Expression, cast: Expression) -> Expression | None:
-        """Builds a fast test for common values that a plain cast converts exactly. It costs far less than matching
-        `pattern`.
+        """Builds a fast test for common values that a plain cast converts exactly.
 
-        Returns None if this notation has no such test.
+        The test costs far less than matching `pattern`. Returns None if this notation has no such test.
         """
         if self.formats or self.grouping or self.decimal == ",":
             return None
@@ -161,7 +160,7 @@ def fits_double(text: str) -> bool:
 
 
 def _cast_long_double(text: Expression) -> Expression:
-    """Implements `fits_double` as a DuckDB expression, which yields the value if it fits and NULL otherwise."""
+    """Builds a cast to DOUBLE that yields NULL if digits would be lost. It is the SQL counterpart of `fits_double`."""
     value = text.try_cast(DOUBLE)
     printed = (call("abs", value) < PRINTED_BELOW) & (call("strlen", call("trim", text, "-0.")) <= PRINTED_DIGITS + 1)
     same = call("printf", "%.*f", call("strlen", call("split_part", text, ".", 2)), value) == text

@@ -61,8 +61,9 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         self._tails: deque[tuple[File, bytes]] = deque(maxlen=TAILS_MAX)
 
     def add(self, file: File, content: Content) -> str:
-        """Registers a file and returns a unique URL for it. Each `read(...)` needs its own URL, because it may decode
-        the file differently.
+        """Registers a file and returns a unique URL for it.
+
+        Each `read(...)` call needs its own URL, because each may decode the file differently.
         """
         url = url_of(file)
         if url in self._files:
@@ -93,8 +94,9 @@ class FoundFiles(AbstractFileSystem):  # type: ignore[misc]
         return OpenStream(content, self._fail)
 
     def read_chunks(self, file: File) -> Iterator[bytes]:
-        """Yields the file's stored bytes. Prefetching starts only after the first part, which may be all that a sample
-        needs.
+        """Yields the file's stored bytes.
+
+        Prefetching starts only after the first RANGE_BYTES_MAX bytes, which may be all that a sample needs.
         """
         start = 0
         while start < min(file.size, RANGE_BYTES_MAX):

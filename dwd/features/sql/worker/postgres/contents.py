@@ -217,7 +217,7 @@ def _list_schemas() -> Rows:
 
 
 def _list_functions() -> Rows:
-    """Lists the functions that pg_type names. Drivers recognize types by them."""
+    """Lists the input and output functions that pg_type refers to. Drivers recognize a type by these functions."""
     results = {_function_prefix(kind): _ANYARRAY_OID if kind.element else oid for oid, kind in BY_OID.items()}
     for oid, (prefix, ending) in enumerate(product(results, TYPE_FUNCTIONS.values()), _FIRST_FUNCTION_OID):
         yield {

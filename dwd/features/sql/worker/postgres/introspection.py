@@ -75,7 +75,7 @@ class _IdiomRewriter:
                 yield Edit(token.end, token.end, " REPLACE (attrtypoids::VARCHAR[] AS attrtypoids)")
 
     def _rewrite_cast_call(self, opening: int, closing: int) -> Iterator[Edit]:
-        """Rewrites CAST(x AS regclass) to the same call as x::regclass."""
+        """Rewrites a cast such as CAST(x AS regclass) to the macro call that x::regclass becomes."""
         cast, kind, keyword = self._at(opening - 1), self._at(closing - 1), self._at(self._path_start(closing - 1) - 1)
         if cast.word == "cast" and keyword.word == "as" and kind.name in NAMES_OF_OIDS:
             is_name = self._at(opening + 1).kind in _LITERALS

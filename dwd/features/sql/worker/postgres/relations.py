@@ -1,6 +1,6 @@
 """The tables of pg_catalog and information_schema that clients read, with their columns.
 
-A column is written as NAME:TYPE. A row that omits it gets the type's default.
+A column is written as NAME:TYPE. If a row has no value for a column, the type's default is used.
 
 Source: PostgreSQL 15 manual, "System Catalogs" and "The Information Schema". Columns that no client reads are left out.
 """

@@ -96,8 +96,9 @@ class Rewriter:
                 yield Edit(token.start, following.end, f" {INFORMATION_SCHEMA}." if is_table else " ")
 
     def _rewrite_cast(self, index: int) -> Iterator[Edit]:
-        """Rewrites casts to PostgreSQL's own types. A name that is cast to regclass becomes its oid, and an oid becomes
-        its name.
+        """Rewrites casts to types that only PostgreSQL has.
+
+        A cast to regclass or a similar type converts an object's name to its oid, or its oid to its name.
         """
         cast, kind = self._at(index), self._at(self._skip_schema(index + 1))
         if kind.name == "name":

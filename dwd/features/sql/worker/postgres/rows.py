@@ -1,4 +1,8 @@
-"""Writes rows as DataRow messages: [D][4 length][2 columns], then for each column [4 length, or -1 for NULL][value].
+"""Encodes result rows as PostgreSQL DataRow messages.
+
+The layout is, with each field's size in bytes:
+
+    [1 "D"][4 length][2 column count], then for each column [4 length, or -1 for NULL][value]
 
 DuckDB formats the values and Arrow joins them, a whole batch at a time. Only arrays, nested JSON, and binary
 numerics and intervals go through Python one by one.

@@ -101,7 +101,7 @@ class TypedTree:
         return {name: str(kind) for name, kind in row.children} if row is not None and row.id == "struct" else {}
 
     def type_of(self, node: Node) -> str:
-        """Returns DuckDB's name of the type. It is empty for NULL, and for an expression that does not bind."""
+        """Returns the name of an expression's DuckDB type. It is empty for NULL, or if DuckDB cannot bind the node."""
         if "bound_type" not in node:
             node["bound_type"] = ""  # an alias may refer to itself
             literal = node.get("literal", {})
@@ -164,7 +164,7 @@ class TypedTree:
         return self._known[key] or next(aliased, "")
 
     def _bind_scope(self, node: Node, table: str) -> dict[str, str]:
-        """Binds all columns of a scope at once, so that the time for a wide query grows linearly."""
+        """Returns the column types in the node's scope. Binding them all at once keeps wide queries in linear time."""
         if (key := (node["scope"], table)) not in self._visible:
             scope = self.scopes.get_scope(node)
             types = {fold_case(name): kind for name, kind in self.columns(scope, scope.source or {}, table).items()}

@@ -83,9 +83,7 @@ class Scopes:
         return [node, *self._trace_definitions(node)][-1]
 
     def find_union_peers(self, node: Node) -> list[Node]:
-        """Returns the expressions that supply this column in the later branches of a set operation, or later VALUES
-        rows.
-        """
+        """Returns the expressions that supply this column in later branches of a set operation or rows of VALUES."""
         return [peer for origin in self._trace_definitions(node) for peer in self._united.get(id(origin), ())]
 
     def record_source_scope(self, use: Node, has_column: Callable[[Scope], object]) -> None:

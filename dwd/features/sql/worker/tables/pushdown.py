@@ -24,8 +24,9 @@ from dwd.features.sql.worker.tables.constants import Constants
 
 _SELECT = "SELECT_NODE"
 _PLAIN_JOINS = frozenset({"REGULAR", "CROSS"})
-"""The join kinds that allow filter pushdown. In others, such as ASOF and POSITIONAL, a row's match depends on the other
-rows.
+"""The join kinds that allow filter pushdown.
+
+In other kinds, such as ASOF and POSITIONAL, a row's match depends on the other rows.
 """
 _SHOWS_RIGHT = frozenset({"INNER", "LEFT", "RIGHT", "FULL", "OUTER"})
 _DROPS_RIGHT = frozenset({"INNER", "LEFT", "SEMI", "ANTI"})

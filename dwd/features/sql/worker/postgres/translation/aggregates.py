@@ -69,7 +69,7 @@ def _translate_float_sum(context: Context, _: Node) -> Node:
     return context.node | {"may_overflow": context.place.clause in {"select_list", "having", "modifiers"}}
 
 
-def _may_split(context: Context) -> bool:
+def _may_split_aggregate(context: Context) -> bool:
     """Returns whether the current aggregate call may be replaced by several aggregates. PIVOT allows only one."""
     is_free = context.place.clause in {"select_list", "having", "modifiers", "qualify"}
     return is_free and not context.node.get("distinct") and may_repeat(context.node)
@@ -78,7 +78,7 @@ def _may_split(context: Context) -> bool:
 def _translate_numeric_sum(context: Context, value: Node) -> Node:
     """Translates sum and avg to Kahan summation, whose rounding error does not grow with the number of rows."""
     name, like = f"f{context.node['function_name'].lower()}", context.node
-    if not _may_split(context):
+    if not _may_split_aggregate(context):
         return as_numeric(call(name, value, like=like))
     size = copy_tree(call(name[1:], call("abs", value), like=like))
     return call_macro(context, "#total", call(name, value, like=like), size)
@@ -87,7 +87,7 @@ def _translate_numeric_sum(context: Context, value: Node) -> Node:
 def _translate_variance(context: Context, value: Node) -> Node | None:
     """Computes a variance from exact sums. DuckDB's own loses digits if the values are large and close together."""
     name, scale = context.node["function_name"].lower(), get_precision_and_scale(context.type_of(value))[1]
-    if not _may_split(context) or scale > _SPREAD_SCALE_MAX:
+    if not _may_split_aggregate(context) or scale > _SPREAD_SCALE_MAX:
         return None
     units = fill("$1 * $2", cast(value, f"DECIMAL(38,{scale})"), constant(10**scale)) if scale else value
     units = cast(units, "HUGEINT")

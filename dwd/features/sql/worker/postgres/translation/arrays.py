@@ -33,7 +33,7 @@ def translate_any_array(context: Context, node: Node) -> None:
             else coerce_untyped(context, given, f"{element}[]")
         )
         unnest["arguments"] = [{"expression": given}]
-    elif value is None and not context.is_filter() and not _is_constructor(context, given):
+    elif value is None and not context.is_filter() and not _is_non_null_array(context, given):
         unnest["arguments"] = [{"expression": fill("coalesce($1, [NULL])", given)}]
 
 
@@ -73,9 +73,9 @@ def translate_subscript(context: Context, node: Node) -> Node | None:
     return node | {"children": [value, *clamped]}
 
 
-def _is_constructor(context: Context, node: Node) -> bool:
+def _is_non_null_array(context: Context, node: Node) -> bool:
     if node["class"] == "CAST":
-        return _is_constructor(context, node["child"])
+        return _is_non_null_array(context, node["child"])
     return node["type"] == "ARRAY_CONSTRUCTOR" or function_name(node) == "list_value" or bool(context.value(node))
 
 

@@ -63,7 +63,7 @@ def translate_cast(context: Context, node: Node) -> Node | None:
         return None
     if context.is_jsonb(node["child"]) and (scalar := _cast_jsonb(context, node)):
         return scalar
-    return _to_array(context, node) if node["type_expr"]["type_name"] == "list" else _cast_by_spelling(context, node)
+    return _to_array(context, node) if node["type_expr"]["type_name"] == "list" else _cast_by_type_name(context, node)
 
 
 def _cast_jsonb(context: Context, node: Node) -> Node | None:
@@ -73,10 +73,10 @@ def _cast_jsonb(context: Context, node: Node) -> Node | None:
         return None
     text = fill(_JSON_BOOLEAN if kind == "bool" else _JSON_NUMBER, node["child"]) | {"bound_type": "VARCHAR"}
     node = node | {"child": text}
-    return node if kind == "int" else _cast_by_spelling(context, node) or node
+    return node if kind == "int" else _cast_by_type_name(context, node) or node
 
 
-def _cast_by_spelling(context: Context, node: Node) -> Node | None:
+def _cast_by_type_name(context: Context, node: Node) -> Node | None:
     target, child = node["type_expr"], node["child"]
     word, spelling = context.first_word(target), context.source_text(target)
     modifier = int(match[1]) if (match := _MODIFIER.search(spelling)) else None

@@ -49,7 +49,7 @@ class ColumnNames:
             for field in node.keys() & {"column_name_alias", "aliases"}:
                 node[field] = list(map(self._fold_unquoted, node[field]))
             if node.get("type") == "TABLE_FUNCTION":
-                self._name_function(node)
+                self._name_table_function_columns(node)
             elif query := node.get("query_node") or node.get("subquery", {}).get("node"):
                 self._name_select_list(first_select(query), is_result=False)
         self._name_select_list(first_select(self._context.tree), is_result=True)
@@ -78,7 +78,7 @@ class ColumnNames:
             elif not keeps_name and is_free:
                 item["alias"] = name if counts[name] == 1 else f"{name}#{index}"
 
-    def _name_function(self, table: Node) -> None:
+    def _name_table_function_columns(self, table: Node) -> None:
         name = function_name(table["function"])
         if name in SET_FUNCTIONS and "column_name_alias" not in table:
             is_value = "elements" in name and ("value" in self._words or "alias" not in table)

@@ -111,8 +111,8 @@ class _GuardInserter:
 
     def _wrap_with_guards(self, query: Node, node: Node, guards: Guards) -> None:
         """Wraps the node in a new subquery, which DuckDB joins only with the rows that pass the guards."""
-        guards = tuple(takewhile(lambda part: self._may_move(query, part), guards))
-        if not guards or not self._may_move(query, node.get("child", {})):
+        guards = tuple(takewhile(lambda part: self._may_move_into_subquery(query, part), guards))
+        if not guards or not self._may_move_into_subquery(query, node.get("child", {})):
             return
         is_needed = column(f"#needed{sum('is_guarded' in part for part in walk_nodes(node))}")
         passes = self._copy_for_subquery(query, _apply_guards(guards, fill("true"))) | {"alias": name_of(is_needed)}
@@ -123,14 +123,14 @@ class _GuardInserter:
         wrapper = {"subquery": {"node": rows | {"where_clause": is_needed}}, "is_guarded": True}
         _replace(node, fill("(SELECT 1)") | wrapper)
 
-    def _may_move(self, query: Node, node: Node) -> bool:
+    def _may_move_into_subquery(self, query: Node, node: Node) -> bool:
         """Returns whether `_copy_for_subquery` can move an expression into a subquery without changing its meaning."""
         if node.get("class") == "WINDOW" or node.get("type") == "GROUPING_FUNCTION":
             return False
         if self._context.is_aggregate(node):
             return not any("subquery" in part for part in walk_nodes(node))
         is_rolled_up = query.get("group_sets", ())[1:] and "class" in node and _is_computed_key(query, node)
-        return not is_rolled_up and all(self._may_move(query, part) for part in operands(node))
+        return not is_rolled_up and all(self._may_move_into_subquery(query, part) for part in operands(node))
 
     def _copy_for_subquery(self, query: Node, expression: Node) -> Node:
         """Returns a copy of the expression that keeps its meaning when it is moved into a subquery.
@@ -242,7 +242,7 @@ def _replace(node: Node, new: Node) -> None:
 
 
 def _find_selects(node: Node) -> Iterator[Node]:
-    """Yields the SELECTs in a query that the user wrote. It skips generated SELECTs and subqueries in expressions."""
+    """Yields a query's user-written SELECTs. It skips generated SELECTs and subqueries in expressions."""
     if node.get("type") == "SELECT_NODE" and "scope" in node:
         yield node
     for _, child in children(node):

@@ -1,5 +1,6 @@
-"""Translates the functions that build JSON. The JSON is concatenated as text, so that its spacing and digits match
-PostgreSQL's.
+"""Translates the functions that build JSON.
+
+The JSON is concatenated as text, so that its spacing and digits match PostgreSQL's.
 """
 
 from __future__ import annotations

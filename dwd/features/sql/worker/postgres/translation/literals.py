@@ -1,4 +1,4 @@
-"""Reads literals, and parameters that are text, as PostgreSQL's input functions do."""
+"""Parses literals and text parameters into typed values by PostgreSQL's rules."""
 
 from __future__ import annotations
 
@@ -32,8 +32,9 @@ _BYTE_ESCAPE = re.compile(rb"\\(\\|[0-3][0-7]{2}|)")
 _STRING_ESCAPE = re.compile(r"''|\\(?:[0-7]{1,3}|x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|.)", re.DOTALL)
 _CONTROLS = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 _EXACT_WITH_EXPONENT = re.compile(r"\d{1,22}|.{1,18}")
-"""Matches numbers that are short enough to be held as DECIMALs. Longer numbers become DOUBLEs, because their products
-would overflow a DECIMAL.
+"""Matches numbers that are short enough to be held as DECIMALs.
+
+Longer numbers become DOUBLEs, because their products would overflow a DECIMAL.
 """
 
 

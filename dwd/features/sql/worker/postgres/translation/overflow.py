@@ -59,8 +59,9 @@ def add_overflow_checks(query: Node) -> Node:
 
 
 def _build_underflow_tests(node: Node, terms: list[Node]) -> Iterator[Node]:
-    """Yields an underflow test for each product in a chain. The test is true if the product is zero although no factor
-    is zero.
+    """Yields an underflow test for each product in a chain.
+
+    The test is true if the product is zero although no factor is zero.
     """
     if any(node is part for part in terms):
         return
@@ -80,5 +81,5 @@ def _find_factors(node: Node, terms: list[Node]) -> list[Node]:
 
 
 def _fingerprint(node: Node) -> tuple[str, ...]:
-    """Returns the names of the operations in an expression that may overflow. Equal expressions give equal results."""
+    """Returns the names of an expression's operations that may overflow, for comparison with GROUP BY keys."""
     return tuple(function_name(part) for part in walk_nodes(node) if part.get("may_overflow"))

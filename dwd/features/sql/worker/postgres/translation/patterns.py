@@ -49,7 +49,7 @@ def _translate_like(context: Context, subject: Node, pattern: Node) -> Node | No
     If the pattern cannot contain a backslash, it returns None, which keeps DuckDB's faster operator.
     """
     name, text = function_name(context.node), context.constant_text(pattern)
-    if not any(_may_give_backslash(context, part) for part in walk_nodes(pattern)):
+    if not any(_may_produce_backslash(context, part) for part in walk_nodes(pattern)):
         return None
     test = call("ilike_escape" if "*" in name else "like_escape", subject, pattern, constant("\\"))
     if name == "~~" and (start := re.match(r"(?s)(?>\\.|[^\\%_])++", text or "")):
@@ -58,7 +58,7 @@ def _translate_like(context: Context, subject: Node, pattern: Node) -> Node | No
     return fill("NOT $1", test) if "!" in name else test
 
 
-def _may_give_backslash(context: Context, node: Node) -> bool:
+def _may_produce_backslash(context: Context, node: Node) -> bool:
     if node.get("class") == "COLUMN_REF":
         return node["column_names"][0].lower() not in {"current_date", "current_timestamp"}
     return node.get("class") == "SUBQUERY" or function_name(node) == "chr" or "\\" in str(context.value(node))
@@ -75,7 +75,7 @@ def _translate_similar(context: Context, subject: Node, pattern: Node) -> Node |
 def _convert_operands(
     context: Context, subject: Node, pattern: Node, flags: Node | None = None
 ) -> tuple[Node, Node, Node]:
-    """Returns the subject, the pattern and the options for DuckDB's functions."""
+    """Converts a PostgreSQL regex call's subject, pattern and flags to arguments for DuckDB's regex functions."""
     letters = (context.required_text(flags, "string of flags") or "") if flags else ""
     options = context.make_string(re.sub("[nmpw]", "", letters).replace("q", "l"), flags or {})
     if re.search("[ql]", letters) or context.is_null(pattern):
@@ -137,9 +137,9 @@ def _prepare_extract(
 
 
 def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
-    """Works like `_prepare_extract`, for a function that uses capture groups.
+    """Returns the subject, pattern and options for a function that uses capture groups.
 
-    It also adds a check that each group matches the same text as in PostgreSQL.
+    In addition to the checks of `_prepare_extract`, it checks that each group matches the same text as in PostgreSQL.
     """
     subject, pattern, flags = _prepare_extract(context, *given)
     text, letters = context.constant_text(pattern) or "", (context.constant_text(flags) or "").replace("g", "")
@@ -167,7 +167,7 @@ def _prepare_capture(context: Context, *given: Node) -> tuple[Node, Node, Node]:
 def _refuse_skipped_groups(pattern: str) -> None:
     """Rejects an optional group inside a repeated one.
 
-    If the last repetition skips it, PostgreSQL returns NULL but RE2 returns an earlier match.
+    If the last repetition skips the optional group, PostgreSQL returns NULL but RE2 returns an earlier match.
     """
     groups: list[set[str]] = [set()]
     closed = set[str]()
@@ -243,7 +243,7 @@ def _expand_pattern_variants(pattern: str, mark: str) -> tuple[list[str], list[s
             groups[-1].append([])
         elif piece == ")" and groups[1:]:
             alternatives = groups.pop()
-            expansions = _take_bounded(
+            expansions = _collect_variants_or_reject(
                 f"(?:{''.join(choice)})" for branch in alternatives for choice in product(*branch)
             )
             widths = set(map(len, alternatives))
@@ -270,13 +270,13 @@ def _expand_quantifier(group: list[str], quantifier: str, too_long: list[str]) -
     if not bounds[-1]:
         too_long.append(f"(?:{'|'.join(group)}){{{counts.stop}}}")
     if not group[1:]:
-        return _take_bounded(f"(?:{group[0]}{{{count}}})" for count in counts)
-    return _take_bounded(
+        return _collect_variants_or_reject(f"(?:{group[0]}{{{count}}})" for count in counts)
+    return _collect_variants_or_reject(
         "".join(item) for count in counts for item in product(group, repeat=min(count, REPETITIONS_MAX))
     )
 
 
-def _take_bounded(sequences: Iterable[str]) -> list[str]:
+def _collect_variants_or_reject(sequences: Iterable[str]) -> list[str]:
     if len(taken := list(islice(sequences, SEQUENCES_MAX + 1))) > SEQUENCES_MAX:
         what = f"extracting by more than {SEQUENCES_MAX} combinations of alternatives and repeated groups"
         raise unsupported_error(what, "repeat a class such as [a-z.], end the pattern with $, or use several patterns")

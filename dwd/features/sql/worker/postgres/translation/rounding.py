@@ -70,12 +70,12 @@ def round_digits(context: Context, value: Node) -> Node:
 
 
 def as_float(context: Context, value: Node) -> Node:
-    """Prepares a `numeric` for use as a float, and returns any other value as it is."""
+    """Removes rounding error from a `numeric` that is about to be used as a float. Other values are unchanged."""
     return call_macro(context, "#float", value) if is_numeric(context, value) else value
 
 
 def round_operands(context: Context, node: Node) -> None:
-    """Rounds an expression's operands and keys in place, except the arithmetic terms that `_find_terms` returns."""
+    """Rounds an expression's operands and its sort and partition keys in place, except those from `_find_terms`."""
     if node["class"] == "CAST" or node["type"] in {"OPERATOR_IS_NULL", "OPERATOR_IS_NOT_NULL"}:
         return
     terms = set() if node.get("distinct") else set(map(id, _find_terms(node)))
@@ -97,7 +97,7 @@ def round_operands(context: Context, node: Node) -> None:
 
 
 def round_columns(context: Context, query: Node) -> None:
-    """Rounds all columns of a query in place."""
+    """Rounds, in place, each column of a query that is a `numeric` held as a DOUBLE."""
     if query["type"] == "SELECT_NODE":
         for row in query["from_table"].get("values", ()):
             _round_each(context, row)
@@ -122,7 +122,7 @@ def round_keys(context: Context, query: Node) -> None:
         keys += modifier.get("distinct_on_targets", ())
         is_distinct |= modifier["type"] == "DISTINCT_MODIFIER" and not modifier.get("distinct_on_targets")
     own_keys = [key for key in keys if not with_referenced_items(query, [key])[1:]]
-    _round_groups(context, query, own_keys)
+    _round_group_keys(context, query, own_keys)
     is_grouped_by_all = query.get("aggregate_handling") == "FORCE_AGGREGATES"
     if is_distinct or is_grouped_by_all or any(map(has_star, keys)) or query is first_select(context.tree):
         round_columns(context, query)
@@ -142,7 +142,7 @@ def may_repeat(node: Node) -> bool:
     return not any("subquery" in part or is_volatile(part) for part in walk_nodes(node))
 
 
-def _round_groups(context: Context, query: Node, sorted_by: list[Node]) -> None:
+def _round_group_keys(context: Context, query: Node, sorted_by: list[Node]) -> None:
     """Rounds each GROUP BY key wherever it occurs in the query, so that DuckDB still recognizes the occurrences."""
     keys = group_keys(query)
     if not any(is_numeric(context, key) for key in keys):

@@ -33,7 +33,7 @@ def expand_stars(context: Context, query: Node) -> None:
     if not any(map(is_plain_star, items)):
         return
     renames = query["scope"] == first_select(context.tree)["scope"] and _may_repeat_names(context, query)
-    merges = _merges_keys(query["from_table"])
+    merges = _has_using_or_natural_join(query["from_table"])
     has_numerics = context.may_have_numerics and any(
         "subquery" in table or scope.find_with_query(table) for table in tables_of(scope.source)
     )
@@ -50,11 +50,11 @@ def expand_stars(context: Context, query: Node) -> None:
             query.get("postgres_names", [])[index : index + 1] = [entry.name for entry in columns]
 
 
-def _merges_keys(source: Node) -> bool:
+def _has_using_or_natural_join(source: Node) -> bool:
     if source["type"] != "JOIN":
         return False
     has_keys = "using_columns" in source or source.get("ref_type") == "NATURAL"
-    return has_keys or _merges_keys(source["left"]) or _merges_keys(source["right"])
+    return has_keys or _has_using_or_natural_join(source["left"]) or _has_using_or_natural_join(source["right"])
 
 
 def _may_repeat_names(context: Context, result: Node) -> bool:

@@ -117,7 +117,7 @@ def _translate_typeof(context: Context, value: Node) -> Node:
     return fill("if($1 IS NULL, $2, $2)", value, constant(name))  # the operand may be the query's only aggregate
 
 
-def _make_join_rule(pieces: LiteralString) -> Callable[[Context, Node], Node]:
+def _make_text_join_rule(pieces: LiteralString) -> Callable[[Context, Node], Node]:
     return lambda _, text: join_texts(fill(pieces, text), constant(""))
 
 
@@ -135,9 +135,9 @@ RULES: Rules = {
     "rtrim(_)": template_rule("rtrim($1, ' ')"),
     "lpad(_, _)": template_rule("lpad($1, $2, ' ')"),
     "rpad(_, _)": template_rule("rpad($1, $2, ' ')"),
-    "reverse(text)": _make_join_rule("list_reverse(regexp_extract_all($1, '(?s).'))"),
+    "reverse(text)": _make_text_join_rule("list_reverse(regexp_extract_all($1, '(?s).'))"),
     "upper(_)": template_rule("replace(upper($1), 'ẞ', 'ß')"),
-    "initcap(_)": _make_join_rule(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
+    "initcap(_)": _make_text_join_rule(r"""list_transform(regexp_extract_all($1, '[\pL\pN]+|[^\pL\pN]+'),
         lambda "#word": upper("#word"[1]) || lower("#word"[2:]))"""),
     "chr(_)": template_rule("CASE WHEN $1 = 0 THEN error('text cannot hold the character zero') ELSE chr($1) END"),
     "to_hex(int)": _to_hex,
