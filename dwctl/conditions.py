@@ -135,7 +135,7 @@ def _check_region(client: Client, name: str, wanted: str) -> Seen:
     return Seen(holds=wanted in {region.health, region.state}, found=f"{region.health}, {region.state}")
 
 
-def _check_lag(client: Client, limit: str) -> Seen:
+def _check_replication_lag(client: Client, limit: str) -> Seen:
     links = client.ask(client.geo.GeoStatus, client.geo_pb.GeoStatusRequest()).links
     if not links:
         return Seen(holds=False, found="this region does not replicate to any other region")
@@ -144,7 +144,7 @@ def _check_lag(client: Client, limit: str) -> Seen:
     return Seen(holds=holds, found=f"{worst.region} is {format_duration(worst.lag.seconds)} behind")
 
 
-def _check_rpo(client: Client, name: str, limit: str) -> Seen:
+def _check_backup_rpo(client: Client, name: str, limit: str) -> Seen:
     request = client.backups_pb.ListBackupPoliciesRequest(name=name)
     (policy,) = client.ask(client.backups.ListBackupPolicies, request).policies
     if not policy.HasField("rpo_seconds"):
@@ -170,7 +170,7 @@ _FORMS: dict[str, Callable[..., Seen]] = {
     "job/NAME=done|ended": _check_job,
     "region/NAME=healthy|unhealthy|active|fenced": _check_region,
     "upgrade=canary|rolling|stopped|upgraded|finalized|rolled-back": _check_upgrade,
-    "lag<TIME": _check_lag,
-    "rpo/NAME<TIME": _check_rpo,
+    "lag<TIME": _check_replication_lag,
+    "rpo/NAME<TIME": _check_backup_rpo,
 }
 FORMS = tuple(_FORMS)

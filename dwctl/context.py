@@ -89,7 +89,7 @@ def find_cluster(chosen: str | None) -> ClusterContext:
 
 
 def describe_context_override() -> str:
-    """Returns a warning if the environment selects something other than the current context, else an empty text."""
+    """Returns a warning if the environment selects something other than the current context, or else ""."""
     wanted, current = os.environ.get(CONTEXT_VARIABLE), _read_current_name()
     if not wanted or not current:
         return ""
@@ -111,7 +111,7 @@ def resolve_cluster_file(wanted: str) -> Path:
         return path
     named = config_home() / "contexts" / f"{wanted}.json"
     if "/" not in wanted and named.is_file():
-        return _read_target(named)
+        return _read_cluster_path(named)
     raise NotFound(
         "context.not_found",
         f"no context or cluster.json found at {wanted!r}",
@@ -164,10 +164,11 @@ def read_cluster(path: Path) -> ClusterContext:
 
 
 def save_discovered_nodes(context: ClusterContext, found: Iterable[NodeEntry], *, recovery_epoch: int = 0) -> bool:
-    """Saves new nodes, changed addresses and a newer `ClusterContext.recovery_epoch` to cluster.json. Nothing is
-    removed.
+    """Saves new nodes, changed addresses and a newer `ClusterContext.recovery_epoch` to cluster.json.
 
-    The addresses let dwctl reach the cluster when the original nodes are down. The epoch lets it skip nodes that a
+    Nothing is removed from the file.
+
+    The addresses let dwctl reach the cluster when the original nodes are down. The epoch lets dwctl skip nodes that a
     recovery from quorum loss has excluded. Returns False if nothing changed or the file cannot be updated now.
     """
     if context.token is not None:
@@ -222,7 +223,7 @@ def _choose_free_name(name: str, cluster: Path) -> str:
 
 def _is_name_available(name: str, cluster: Path) -> bool:
     try:
-        target = _read_target(config_home() / "contexts" / f"{name}.json")
+        target = _read_cluster_path(config_home() / "contexts" / f"{name}.json")
     except InvalidArgument:
         return True
     return target == cluster.resolve() or not target.exists()
@@ -232,7 +233,7 @@ def remove_contexts_of(cluster: Path) -> None:
     """Removes the contexts that point at `cluster`."""
     for file in _list_context_files():
         try:
-            matches = _read_target(file) == cluster.resolve()
+            matches = _read_cluster_path(file) == cluster.resolve()
         except InvalidArgument:
             continue  # damaged, but it may belong to another cluster
         if matches:
@@ -250,7 +251,7 @@ def remove_context(name: str) -> None:
 def list_contexts() -> dict[str, tuple[str, bool]]:
     """Maps each context name to its cluster.json path and whether it is current."""
     current = _read_current_name()
-    return {file.stem: (str(_read_target(file)), file.stem == current) for file in _list_context_files()}
+    return {file.stem: (str(_read_cluster_path(file)), file.stem == current) for file in _list_context_files()}
 
 
 def _list_context_files() -> list[Path]:
@@ -264,7 +265,7 @@ def _read_current_name() -> str:
         return ""
 
 
-def _read_target(file: Path) -> Path:
+def _read_cluster_path(file: Path) -> Path:
     """Returns the cluster.json path stored in a context file. Raises InvalidArgument if the file is damaged."""
     try:
         return Path(json.loads(read_text(file))["cluster"])

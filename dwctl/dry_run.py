@@ -43,8 +43,8 @@ def stop_if_dry_run(request: Message | Iterator[Message]) -> None:
 
     A streamed request is described by its first message, which names the upload.
 
-    Also raises InvalidArgument if --plan was given and the command has not checked a job's plan against it. That option
-    approves one plan of a job, so it permits no other change.
+    Also raises InvalidArgument if --plan was given and the command has not checked a job's plan against it. --plan
+    approves only the job with that plan, so it permits no other change.
     """
     if current_invocation().plan and not current_invocation().plan_matched:
         raise InvalidArgument("dwctl.no_plan", "this command starts no job, so it has no plan", hint="omit --plan")
@@ -54,7 +54,7 @@ def stop_if_dry_run(request: Message | Iterator[Message]) -> None:
 
 
 def _redact_fields(message: Message) -> dict[str, Any]:
-    """Returns the fields that are set, without secrets and without bytes."""
+    """Returns the fields that are set, with secrets replaced by a placeholder and binary values by their length."""
     fields: dict[str, Any] = {}
     for field, value in message.ListFields():
         if _SECRET.search(field.name):

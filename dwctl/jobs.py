@@ -124,7 +124,8 @@ def start_job(
     """Starts a job without prompting and returns its ID.
 
     `agreed` is the hash of a plan that the caller has shown to the operator. If it is given, the job starts only if its
-    plan still has that hash.
+    plan still has that hash. If `wait` is false, prints the ID and raises typer.Exit. A dry run prints the plan instead
+    of starting the job, and raises typer.Exit too.
     """
     request = client.jobs_pb.StartJobRequest(
         kind=kind, arguments=prepare_job_arguments(kind, arguments, sink), force=force
@@ -298,7 +299,10 @@ def watch_job_states(
 
 
 def _describe_watch_error(error: DwError, *, answered: bool) -> str:
-    """Returns why a watch failed, or an empty string if it simply expired. Re-raises permanent errors."""
+    """Returns why a WatchJob stream failed, or an empty string if it only reached its deadline after a reply.
+
+    Re-raises errors that a retry cannot fix.
+    """
     if not error.retryable and error.code != "dwctl.rpc_failed":
         raise error
     return "" if answered and isinstance(error, DeadlineExceeded) else error.message

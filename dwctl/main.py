@@ -25,7 +25,7 @@ from dwd.base.version import VERSION
 
 INTERRUPTED = 130
 PIPE_CLOSED = 141
-"""The exit code after a closed pipe. As in shells, it is 128 plus the signal's number, like INTERRUPTED for Ctrl-C."""
+"""The exit code after a closed pipe. As in shells, it is 128 plus the number of the signal, SIGPIPE."""
 COLLECT_AFTER_OBJECTS = 100_000
 """The garbage collector's threshold. Startup allocates fewer objects than this, so it triggers no collection."""
 GROUPS = {

@@ -68,7 +68,10 @@ def read_sections(page: str) -> dict[str, str]:
 
 
 def list_manual_contents() -> Iterator[tuple[str, str, list[str]]]:
-    """Yields each page's topic, title and how-to tasks. Architecture decision records are skipped."""
+    """Yields each page's help topic, its title and, for a how-to page, the anchors of its sections.
+
+    Architecture decision records are skipped.
+    """
     for page in _list_pages():
         if not page.startswith("adr/"):
             topic = help_command(f"docs/{page}").split()[-1]
@@ -82,7 +85,7 @@ def _list_how_to_tasks(page: str) -> list[str]:
 
 @cache
 def _index_topics() -> dict[str, str]:
-    """Maps topic names to links. If a name is ambiguous, a how-to task is preferred, and then the first page listed."""
+    """Maps topic names to links. An ambiguous name resolves to a how-to section, or else to the first page listed."""
     former = dict(line.split() for line in _read_page("redirects.txt").splitlines() if not line.startswith("#"))
     paths = {page: page for page in _list_pages()}
     topics: dict[str, str] = {}

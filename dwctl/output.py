@@ -3,7 +3,7 @@
 Results go to stdout. Progress and errors go to stderr.
 
 Invariant: control characters are escaped here before any text reaches a terminal. Piped data is unchanged, except for
-CSV cells that a spreadsheet would run as formulas.
+CSV cells that a spreadsheet would run as formulas, and human-readable text that contains control characters.
 """
 
 from __future__ import annotations
@@ -241,7 +241,7 @@ def _wrap_line(line: str, width: int) -> str:
 
 
 def print_line(text: str) -> None:
-    """Prints text for people."""
+    """Prints human-readable text to stdout. On a terminal, the text is escaped and wrapped."""
     print_exact(fitted(text, sys.stdout))
 
 

@@ -40,7 +40,7 @@ class Agreed:
 
 
 def planning_timeout(kind: str) -> float:
-    """Returns how long a node may take to plan a job of this kind."""
+    """Returns how many seconds a node may take to plan a job of this kind."""
     return _SLOW_PLANS.get(kind, PLAN_SECONDS)
 
 

@@ -39,7 +39,7 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
         none: NoneFlag = False,
         all_regions: AllRegionsFlag = False,
     ) -> None:
-        """Show the quota, or set it where anything is said. What is not said has no limit."""
+        """Shows the quota, or replaces it if a limit or --none is given. A limit that is omitted is then removed."""
         if none and (size or objects):
             raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
         if none or size or objects:

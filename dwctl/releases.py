@@ -13,7 +13,10 @@ from dwd.base.version import VERSION
 
 
 def describe_release_mismatch(theirs: str) -> str:
-    """Returns a warning if the node's release differs by more than a patch, else nothing."""
+    """Returns a warning if the node's release, `theirs`, has a different major or minor version than dwctl.
+
+    Otherwise returns an empty string. `dwctl upgrade` commands expect older nodes, so they get no warning about those.
+    """
     if not _parse_release(theirs) or _parse_release(theirs)[:2] == _parse_release(VERSION)[:2]:
         return ""
     if _parse_release(theirs) > _parse_release(VERSION):
@@ -27,7 +30,7 @@ def describe_release_mismatch(theirs: str) -> str:
 
 
 def unsupported_method_error(theirs: str, details: str) -> VersionRefused:
-    """Returns the error for a method that the node does not have."""
+    """Returns the error for an RPC method that the node does not have. `theirs` is the node's release."""
     if _parse_release(theirs) > _parse_release(VERSION):
         return VersionRefused(
             "dwctl.later_daemon",

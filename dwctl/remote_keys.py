@@ -50,7 +50,10 @@ def find_keys(*, access_key: str, secret_file: str | None, profile: str) -> AwsK
 
 
 def _read_aws_file(place: tuple[str, str], environment: Mapping[str, str]) -> str:
-    """Reads an AWS configuration file, or returns an empty string if it is missing."""
+    """Reads an AWS configuration file, or returns an empty string if it is missing.
+
+    `place` holds the environment variable that can name the file, and the default path under the home directory.
+    """
     variable, below_home = place
     path = Path(environment.get(variable) or Path.home() / below_home).expanduser()
     try:

@@ -81,7 +81,7 @@ def _make_stub_property(file: str, name: str) -> cached_property[Any]:
 
 
 class Services:
-    """Holds the messages and the stub of each service, by the name of its .proto file."""
+    """Provides each admin service's gRPC stub and message module as attributes, such as `jobs` and `jobs_pb`."""
 
     def __init__(self, channel: grpc.Channel) -> None:
         self.channel = channel

@@ -170,7 +170,7 @@ def lay_out_table(found: Table, width: int) -> list[Line]:
     chosen = _select_columns(found.columns, widths, width)
     columns, sizes = [found.columns[i] for i in chosen], _shrink_columns([widths[i] for i in chosen], width)
     if _compute_total_width(sizes) > width:
-        return list(_render_blocks(found.columns, cells, width))
+        return list(_render_rows_vertically(found.columns, cells, width))
     lines = list(_render_row(columns, sizes, [(column.name, "bold") for column in columns]))
     lines.append([("─" * _compute_total_width(sizes), "")])
     for row in cells:
@@ -256,7 +256,7 @@ def _render_row(columns: Sequence[Column], sizes: Sequence[int], cells: Line) ->
         yield line
 
 
-def _render_blocks(columns: Sequence[Column], cells: Sequence[Sequence[str]], width: int) -> Iterator[Line]:
+def _render_rows_vertically(columns: Sequence[Column], cells: Sequence[Sequence[str]], width: int) -> Iterator[Line]:
     labels = min(max(len(column.name) for column in columns), width // 2)
     pair, sizes = (Column(name="fact"), Column(name="value")), (labels, width - labels - PADDING)
     for number, row in enumerate(cells):

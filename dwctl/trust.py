@@ -72,8 +72,9 @@ def is_certificate_issued_by(context: ClusterContext, authority: str) -> bool:
 
 
 def merge(present: bytes, received: bytes) -> bytes:
-    """Merges two PEM bundles of CAs. Keeps all received CAs, then any present CA newer than every received CA.
+    """Merges two PEM bundles of CAs: `present`, which dwctl trusts now, and `received`.
 
+    The result has all CAs of `received`, followed by the CAs of `present` that are newer than all of those.
     Raises ValueError for invalid PEM.
     """
     from cryptography import x509

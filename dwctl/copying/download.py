@@ -49,7 +49,7 @@ class Download:
         return (item.size for item in self.items())
 
     def items(self) -> Iterator[Item]:
-        """Yields the selected object, or all objects under the prefix except the prefix's own directory marker."""
+        """Yields `only` if set, or else all objects under the prefix except an empty one whose key is the prefix."""
         if self.only is not None:
             yield self.only
             return
@@ -60,7 +60,10 @@ class Download:
                 )
 
     def copy_small(self, items: Sequence[Item]) -> None:
-        """Downloads new and changed objects in one batch, and creates a directory for each directory marker."""
+        """Downloads new and changed objects in one batch, and creates a directory for each directory marker.
+
+        A directory marker is an empty object whose key ends in a slash.
+        """
         due: list[Item] = []
         for item in items:
             with self.tally.catch_file_errors(item.path):

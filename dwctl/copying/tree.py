@@ -43,7 +43,7 @@ class Tree:
         self._path_by_device: dict[int, str] = {}
 
     def walk(self, below: str = "") -> Iterator[Entry]:
-        """Yields every entry except directories and partial files, in S3 key order."""
+        """Yields every entry except directories and the temporary files of incomplete downloads, in S3 key order."""
         try:
             with self.open_directory(below.removesuffix("/")) as parent, os.scandir(parent) as entries:
                 children = [_stat_entry(below, entry) for entry in entries if not _PARTIAL.fullmatch(entry.name)]
@@ -74,7 +74,7 @@ class Tree:
             os.close(current)
 
     def sync(self) -> None:
-        """Makes files and their names durable, with one call for each file system that was visited."""
+        """Makes files and their names durable, by syncing each file system on which a directory was opened."""
         for path in list(self._path_by_device.values()):
             with self.open_directory(path) as descriptor:
                 portable.sync_file_system(descriptor)
@@ -125,7 +125,10 @@ def partial_name(name: str) -> str:
 
 
 def open_regular(parent: int, name: str, flags: int) -> BinaryIO:
-    """Opens a regular file in `parent`, without following symbolic links or blocking on a FIFO."""
+    """Opens a regular file without following symbolic links or blocking on a FIFO.
+
+    `parent` is the descriptor of the file's directory.
+    """
     descriptor = os.open(name, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o666, dir_fd=parent)
     if not stat.S_ISREG(os.fstat(descriptor).st_mode):
         os.close(descriptor)

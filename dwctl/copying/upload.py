@@ -1,7 +1,7 @@
 """Copies files into a bucket.
 
-Invariants: an object appears whole or not at all, and its etag must match the bytes read here. A file that changes
-while it is read is not stored.
+Invariants: an object appears whole or not at all, and its ETag must match the bytes read from the file. A file that
+changes while it is read is not stored.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 M = TypeVar("M")
 
 PART_BYTES = 64 * MIB
-"""The part size of multipart uploads. A larger file is uploaded in parts.
+"""The part size of multipart uploads. A file larger than this is uploaded in parts.
 
 After an interruption, only the unfinished part is sent again. The part size is increased for a file that would
 otherwise need more than PARTS_MAX parts.

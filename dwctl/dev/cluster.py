@@ -193,7 +193,7 @@ def wait_ready(folder: DevFolder, nodes: list[DevNode], report: Report, *, shard
 
 
 def _check_running(folder: DevFolder, nodes: list[DevNode]) -> None:
-    """Raises Unavailable when one of the daemons has ended."""
+    """Raises Unavailable if the daemon of any of these nodes has exited."""
     for node in nodes:
         if processes.live_pid(folder, node.name) is None:
             text = processes.log_tail(folder, node.name)
@@ -267,7 +267,8 @@ def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
 def describe_instability(found: admin_pb2.ClusterStatusReply, nodes: int, *, groups: int = 2, devices: int = 1) -> str:
     """Describes what the cluster still lacks, or returns an empty string if it is stable.
 
-    `devices` is expected per node. `groups` counts the Raft groups: one per shard, and one for cluster-wide state.
+    `nodes`, `devices` (per node) and `groups` are the expected counts. There is one Raft group per shard, and one for
+    cluster-wide state.
     """
     voters = min(VOTERS_MAX, nodes - (nodes + 1) % 2)
     active = sum(d.state == "active" for d in found.devices)
@@ -377,7 +378,7 @@ def read_recovery_epoch(folder: DevFolder) -> int:
 
 
 def read_key(folder: DevFolder) -> dict[str, str]:
-    """Returns the first access key. Raises NotFound before `dwd init`, or InvalidArgument if the file is damaged."""
+    """Reads the S3 access key that `dwd init` saved. Raises NotFound if missing, or InvalidArgument if damaged."""
     path = folder.operator / "s3.json"
     try:
         document = json.loads(path.read_text())

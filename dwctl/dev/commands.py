@@ -267,7 +267,7 @@ def kill(sink: Output, node: NodeArgument, directory: DirOption = None, context:
     chosen = select_daemons(find_dev_folder(directory, context), node)
     _signal_daemons(chosen, signal.SIGKILL)
     processes.wait_for_exit(chosen.folder, chosen.names, processes.STOP_SECONDS)
-    _save_state_and_report(sink, chosen, "killed")
+    _update_cluster_file_and_report(sink, chosen, "killed")
 
 
 @app.command(epilog="Example: dwctl dev stop n2")
@@ -275,7 +275,7 @@ def stop(sink: Output, node: NodeArgument, directory: DirOption = None, context:
     """Stop a daemon gracefully."""
     chosen = select_daemons(find_dev_folder(directory, context), node)
     processes.stop(chosen.folder, chosen.names)
-    _save_state_and_report(sink, chosen, "stopped")
+    _update_cluster_file_and_report(sink, chosen, "stopped")
 
 
 @app.command(epilog="Example: dwctl dev start n2")
@@ -286,7 +286,7 @@ def start(sink: Output, node: NodeArgument, directory: DirOption = None, context
         processes.start(chosen.folder, name)
     cluster.write_cluster_file(chosen.folder, chosen.plan)
     cluster.wait_ready(chosen.folder, [n for n in chosen.plan.nodes if n.name in chosen.names], sink.note)
-    _save_state_and_report(sink, chosen, "started")
+    _update_cluster_file_and_report(sink, chosen, "started")
 
 
 @app.command(epilog="Example: dwctl dev pause n2")
@@ -294,7 +294,7 @@ def pause(sink: Output, node: NodeArgument, directory: DirOption = None, context
     """Pause a daemon with SIGSTOP. Its connections stay open, but it does not respond."""
     chosen = select_daemons(find_dev_folder(directory, context), node)
     _signal_daemons(chosen, signal.SIGSTOP)
-    _save_state_and_report(sink, chosen, "paused")
+    _update_cluster_file_and_report(sink, chosen, "paused")
 
 
 @app.command(epilog="Example: dwctl dev resume n2")
@@ -302,7 +302,7 @@ def resume(sink: Output, node: NodeArgument, directory: DirOption = None, contex
     """Resume a paused daemon."""
     chosen = select_daemons(find_dev_folder(directory, context), node)
     _signal_daemons(chosen, signal.SIGCONT)
-    _save_state_and_report(sink, chosen, "resumed")
+    _update_cluster_file_and_report(sink, chosen, "resumed")
 
 
 def parse_supervision(folder: DevFolder, slots: Path | None, release: str) -> Supervision | None:
@@ -373,7 +373,7 @@ def _signal_daemons(chosen: Chosen, number: signal.Signals) -> None:
         processes.signal_node(chosen.folder, name, number)
 
 
-def _save_state_and_report(sink: Output, chosen: Chosen, action: str) -> None:
+def _update_cluster_file_and_report(sink: Output, chosen: Chosen, action: str) -> None:
     cluster.write_cluster_file(chosen.folder, chosen.plan)
     if chosen.plan.region:
         federation.refresh_federation_file(DevFolder(root=chosen.folder.root.resolve().parent))

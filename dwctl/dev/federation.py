@@ -126,7 +126,7 @@ def _join_regions(folder: DevFolder, plan: FederationPlan, report: cluster.Repor
     key = cluster.read_key(founder)["access_key"]
     for name in plan.regions:
         region = folder.region(name)
-        _retry_step(region, "waiting until all regions are ready", partial(_are_all_ready, plan), report)
+        _retry_step(region, "waiting until all regions are ready", partial(_are_all_regions_ready, plan), report)
         if name != plan.witness:
             _retry_step(region, "waiting for the access key", partial(_has_access_key, key), report)
 
@@ -153,12 +153,12 @@ def _retry_step(region: DevFolder, activity: str, attempt: Callable[[Client], bo
     )
 
 
-def _list_members(client: Client) -> set[str]:
+def _list_region_names(client: Client) -> set[str]:
     reply = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     return {region.name for region in reply.regions}
 
 
-def _are_all_ready(plan: FederationPlan, client: Client) -> bool:
+def _are_all_regions_ready(plan: FederationPlan, client: Client) -> bool:
     reply = client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest())
     return {region.name for region in reply.regions if not region.seeding} >= set(plan.regions)
 
@@ -169,7 +169,7 @@ def _list_endpoints(region: DevFolder) -> list[str]:
 
 def _create_federation(region: DevFolder, client: Client) -> bool:
     name = region.root.name
-    if name not in _list_members(client):
+    if name not in _list_region_names(client):
         client.change(
             client.regions.InitRegion, client.regions_pb.InitRegionRequest(name=name, endpoints=_list_endpoints(region))
         )
@@ -178,7 +178,7 @@ def _create_federation(region: DevFolder, client: Client) -> bool:
 
 def _join(founder: DevFolder, region: DevFolder, client: Client, *, witness: bool) -> bool:
     name = region.root.name
-    if name not in _list_members(client):
+    if name not in _list_region_names(client):
         with connected(read_cluster(founder.cluster)) as inviter:
             request = inviter.regions_pb.InviteRegionRequest(name=name, witness=witness)
             token = inviter.change(inviter.regions.InviteRegion, request).token

@@ -58,7 +58,7 @@ class FederationPlan:
     relay_port: int
 
     def require_region(self, wanted: str) -> str:
-        """Looks up a region name, ignoring case. Raises NotFound."""
+        """Returns the region name in lowercase. Raises NotFound if the federation has no such region."""
         if wanted.lower() not in self.regions:
             raise NotFound(
                 "dev.no_such_region", f"region {wanted!r} not found", hint=f"use one of {', '.join(self.regions)}"
@@ -67,7 +67,7 @@ class FederationPlan:
 
 
 def parse_region_names(text: str, witness: str) -> tuple[str, ...]:
-    """Parses --regions into region names, with the witness last.
+    """Parses --regions into region names, with the witness (the region that votes but stores no data) last.
 
     Returns an empty tuple for a single cluster. Raises InvalidArgument.
     """
@@ -119,7 +119,10 @@ def find_cluster_folders(folder: DevFolder) -> dict[str, DevFolder]:
 
 
 def plan_federation(folder: DevFolder, spec: FederationSpec) -> FederationPlan:
-    """Chooses all ports at once and writes the plans. Raises InvalidArgument if a cluster already exists."""
+    """Chooses all ports at once, and writes the regions' plans, the relay's routes and the federation's plan.
+
+    Raises InvalidArgument if the folder already contains a cluster.
+    """
     taken = [folder.plan, *(folder.region(name).operator for name in spec.regions)]
     if existing := next((path for path in taken if path.exists()), None):
         raise InvalidArgument(

@@ -42,7 +42,7 @@ ports.
 
 @frozen
 class DevNode:
-    """One planned daemon."""
+    """The name, zone and addresses of one node in the plan."""
 
     name: str
     zone: str

@@ -48,7 +48,7 @@ class Rule:
 
 
 def read_rules(folder: DevFolder) -> dict[Pair, Rule]:
-    """Returns the rules that were set. Raises InvalidArgument when their file is damaged."""
+    """Returns the saved fault rules by link direction. Raises InvalidArgument if the rules file is damaged."""
     path = folder.node(RELAY) / RULES
     try:
         return {

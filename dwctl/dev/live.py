@@ -43,7 +43,7 @@ def watch(folder: DevFolder, document: dict[str, Any]) -> None:
     with Live(console=console, auto_refresh=False, vertical_overflow="crop") as live:
         while is_any_running(folder, names):
             try:
-                _refresh_view(folder, names, live, console, lines)
+                _keep_refreshing_view(folder, names, live, console, lines)
             except DwError as error:
                 live.update("\n".join([*lines, "", f"status unavailable: {error.message}"]), refresh=True)
                 time.sleep(REFRESH_SECONDS)
@@ -64,7 +64,7 @@ def is_any_running(folder: DevFolder, names: list[str]) -> bool:
     return any(processes.live_pid(folder, name) is not None for name in names)
 
 
-def _refresh_view(folder: DevFolder, names: list[str], live: Live, console: Console, lines: list[str]) -> None:
+def _keep_refreshing_view(folder: DevFolder, names: list[str], live: Live, console: Console, lines: list[str]) -> None:
     """Keeps refreshing the view from one node. Raises DwError when that node stops responding."""
     from rich.console import Group
 

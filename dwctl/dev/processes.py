@@ -140,7 +140,10 @@ def start(folder: DevFolder, name: str, command: Sequence[str] = ()) -> int:
 
 
 def signal_node(folder: DevFolder, name: str, number: signal.Signals) -> None:
-    """Signals the daemon, or a supervisor's whole process group. Raises Unavailable if the node is not running."""
+    """Signals the node's daemon, or the whole process group if the node runs under a supervisor.
+
+    Raises Unavailable if the node is not running.
+    """
     pid = live_pid(folder, name)
     if pid is None:
         raise Unavailable(

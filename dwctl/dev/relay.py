@@ -77,7 +77,7 @@ async def proxy_connection(
 
 
 async def serve(config: Path) -> None:
-    """Serves the routes of `config` until the process is ended."""
+    """Relays connections on the routes in the TOML file `config`, and serves the control port, until stopped."""
     settings = tomllib.loads(await asyncio.to_thread(config.read_text))
     ways: dict[Pair, Way] = {(route["source"], route["target"]): Way() for route in settings["route"]}
 

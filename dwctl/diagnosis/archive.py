@@ -53,7 +53,10 @@ class Archive:
         self.missing: dict[str, str] = {}
 
     def add(self, name: str, text: str, *, cut_bytes: int = 0) -> None:
-        """Adds a file, or records it as missing if it would exceed the size limit."""
+        """Adds a file, or records it as missing if it would exceed the size limit.
+
+        `cut_bytes` is the number of bytes already cut from `text`. It is recorded in the manifest.
+        """
         text, secrets = redact_text(text) if self._redacting else (text, 0)
         content = text.encode()
         with self._lock:

@@ -49,14 +49,15 @@ class Collector:
 
         After each file, even a failed one, calls `advance` with the finished and total counts.
         """
-        work = [partial(self._collect_cluster_piece, *arguments) for arguments in _list_cluster_requests(self._client)]
-        work += [partial(self._collect_node_piece, self._client, node, name) for name in NODE_PIECES for node in nodes]
+        work = [partial(self._collect_cluster_file, *arguments) for arguments in _list_cluster_requests(self._client)]
+        work += [partial(self._collect_node_file, self._client, node, name) for name in NODE_PIECES for node in nodes]
         _run_concurrently(work, advance)
         _run_concurrently(
-            [partial(self._collect_directly, *arguments) for arguments in self._unreached.items()], lambda *_: None
+            [partial(self._collect_over_direct_connection, *arguments) for arguments in self._unreached.items()],
+            lambda *_: None,
         )
 
-    def _collect_cluster_piece(self, name: str, method: Callable[..., Message], request: Message) -> None:
+    def _collect_cluster_file(self, name: str, method: Callable[..., Message], request: Message) -> None:
         try:
             reply: Any = self._client.ask(method, request, seconds=PIECE_SECONDS)
         except DwError as error:
@@ -68,7 +69,7 @@ class Collector:
         elif name == "doctor":
             self._archive.add("doctor.txt", _to_text(doctor_page.render_report(reply, TEXT_COLUMNS, everything=True)))
 
-    def _collect_node_piece(self, client: Client, node: NodeEntry, name: str) -> None:
+    def _collect_node_file(self, client: Client, node: NodeEntry, name: str) -> None:
         path = f"nodes/{node.name or node.id}/{name}"
         try:
             if name == SETTINGS:
@@ -83,16 +84,14 @@ class Collector:
             if client is self._client and isinstance(error, Unavailable | DeadlineExceeded):
                 self._unreached.setdefault(node, []).append(name)
 
-    def _collect_directly(self, node: NodeEntry, names: Iterable[str]) -> None:
+    def _collect_over_direct_connection(self, node: NodeEntry, names: Iterable[str]) -> None:
         from dwctl.client import connect
 
         cluster = self._client.cluster
         if cluster is None or cluster.token is not None:  # nodes do not report their addresses for token access
             return
         with suppress(DwError), connect(replace(cluster, nodes=(node,))) as client:
-            _run_concurrently(
-                [partial(self._collect_node_piece, client, node, name) for name in names], lambda *_: None
-            )
+            _run_concurrently([partial(self._collect_node_file, client, node, name) for name in names], lambda *_: None)
 
 
 def _list_cluster_requests(client: Client) -> Iterator[tuple[str, Callable[..., Any], Message]]:

@@ -68,7 +68,7 @@ class BucketPlanner:
         if existing is None:
             request = client.pb.CreateBucketRequest(name=name, encryption=encryption, named_key=named_key)
             plan.add("bucket", client.stub.CreateBucket, request)
-        elif name not in self._being_copied and (obstacle := self._find_obstacle(existing, config)):
+        elif name not in self._being_copied and (obstacle := self._find_bucket_conflict(existing, config)):
             plan.conflicts.append(f"bucket {name} {obstacle}, or leave it out with --bucket")
             return
         elif encryption and (existing.encryption != "on" or (named_key and not existing.named_key)):
@@ -101,7 +101,7 @@ class BucketPlanner:
             plan.add("bucket setting", client.settings.ChangeSettings, request)
             plan.add_note_once(f"buckets get {_COMPATIBLE}, so they allow every CORS origin, as MinIO does by default")
 
-    def _find_obstacle(self, bucket: Bucket, config: BucketConfigurationInfo) -> str:
+    def _find_bucket_conflict(self, bucket: Bucket, config: BucketConfigurationInfo) -> str:
         """Returns why an existing bucket cannot receive the objects, or an empty string."""
         client = self._client
         if config.migration:

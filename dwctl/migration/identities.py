@@ -107,7 +107,7 @@ class IdentityPlanner:
             has_own_key = name in key_names and user.no_new_buckets
             is_moved = has_own_key or (ROOT_POLICY in user.policies and any(key.enabled for key in user.keys))
             if is_moved and user.enabled and ("user", name) not in self._claimed and name not in self._kept:
-                self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_suggest_keep(name)}")
+                self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_keep_user_hint(name)}")
 
     def _plan_policy(self, name: str, policy: object, *, is_used: bool) -> None:
         plan, client, translated = self._plan, self._client, translate_minio_policy(policy)
@@ -174,7 +174,7 @@ class IdentityPlanner:
             existing = client.pb.User(enabled=True, no_new_buckets=True)
         elif more := list(_list_extra_rights(existing, keys, attached, groups.values())):
             plan.conflicts.append(
-                f"user {target} has {join_first_few(more)}, unlike the export; remove that, {_suggest_keep(target)}"
+                f"user {target} has {join_first_few(more)}, unlike the export; remove that, {_keep_user_hint(target)}"
             )
             return
         held = {*policies, *(policy_name for group in groups for policy_name in self._get_group_policies(group))}
@@ -264,7 +264,7 @@ class IdentityPlanner:
             plan.notes += [] if is_off else [f"key {key.id} is disabled here, and stays so"]
         elif is_off:
             plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
-        elif differing := self._find_difference(key, stored):
+        elif differing := self._find_key_difference(key, stored):
             advice = (
                 f"regions cannot use an ID twice, so replace it with a new key, and pass --keep-user {stored.user}"
                 if self._has_regions
@@ -277,7 +277,7 @@ class IdentityPlanner:
         client = self._client
         return bool(client.ask(client.regions.ListRegions, client.regions_pb.ListRegionsRequest()).regions)
 
-    def _find_difference(self, key: Key, stored: admin_pb2.AccessKey) -> str:
+    def _find_key_difference(self, key: Key, stored: admin_pb2.AccessKey) -> str:
         has_other_expiry = key.is_expiry_known and stored.expires_unix_ms != key.expires_unix_ms
         if has_other_expiry or not self._has_same_key_policy(stored, key.policy):
             return "policy or expiry"
@@ -350,5 +350,5 @@ def _list_extra_rights(
     yield from (f"role {name}" for name in user.roles)
 
 
-def _suggest_keep(user: str) -> str:
+def _keep_user_hint(user: str) -> str:
     return f"or pass --keep-user {user}"

@@ -1,7 +1,7 @@
 """Maps the actions in a MinIO policy statement to dwd's actions.
 
 MinIO distinguishes fewer actions than AWS. In MinIO, an action on an object also covers the object's versions. The
-right to read or write a bucket's policy also covers ACLs, and the bucket settings that MinIO does not implement.
+right to read or write a bucket's policy also covers ACLs and those bucket settings that MinIO does not implement.
 
 Source: authorizeRequest and the S3 handlers in minio/minio, and ActionSet.Match in minio/pkg.
 """

@@ -19,7 +19,7 @@ _ALL, _ANY = "ForAllValues", "ForAnyValue"
 
 
 def translate_conditions(given: Mapping[str, Mapping[str, Any]], *, is_anonymous: bool) -> Conditions | None:
-    """Returns equivalent dwd conditions, or None if they never hold in MinIO.
+    """Returns equivalent dwd conditions, or None if the given conditions can never be true in MinIO.
 
     Raises InvalidArgument if dwd cannot express them.
     """

@@ -167,11 +167,11 @@ def _read_files(path: Path) -> dict[PurePosixPath, str]:
     """Reads an export's JSON and XML files from a ZIP archive or an unpacked directory, at any depth."""
     if path.is_dir():
         paths = {PurePosixPath(file): file for file in path.resolve().rglob("*") if file.is_file()}
-        _require_small(sum(file.stat().st_size for file in paths.values()))
+        _require_within_size_limit(sum(file.stat().st_size for file in paths.values()))
         return {name: read_text(file, bytes_max=BYTES_MAX) for name, file in paths.items() if _is_export_file(name)}
     with zipfile.ZipFile(path) as archive:
         members = {PurePosixPath(file.filename.replace("\\", "/")): file for file in archive.infolist()}
-        _require_small(sum(file.file_size for file in members.values()))
+        _require_within_size_limit(sum(file.file_size for file in members.values()))
         return {name: decode(archive.read(file)) for name, file in members.items() if _is_export_file(name)}
 
 
@@ -179,7 +179,7 @@ def _is_export_file(name: PurePosixPath) -> bool:
     return name.suffix in {".json", ".xml"} and not name.name.startswith(".")
 
 
-def _require_small(size: int) -> None:
+def _require_within_size_limit(size: int) -> None:
     if size > BYTES_MAX:
         raise InvalidArgument("migrate.export", f"an export can hold at most {format_bytes(BYTES_MAX)}")
 

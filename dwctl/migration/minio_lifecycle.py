@@ -40,7 +40,7 @@ def translate_lifecycle(
     if document.strip() and not document.rstrip().endswith("</LifecycleConfiguration>"):
         return LifecycleTranslation(omissions=["its lifecycle rules, which cannot be read"])
     for number, given in enumerate(re.findall(r"<Rule>(.*?)</Rule>", document, re.DOTALL), start=1):
-        label = f"lifecycle rule {_find_content(given, 'ID') or number}"
+        label = f"lifecycle rule {_find_element_content(given, 'ID') or number}"
         if _ACTION.search(rule := _rewrite_rule(given, label, classes, result)):
             rules.append((label, rule))
     accepted = [rule for _, rule in rules]
@@ -58,7 +58,7 @@ def translate_lifecycle(
 def _rewrite_rule(rule: str, label: str, classes: Collection[str], result: LifecycleTranslation) -> str:
     rule = rule.replace("MaxNoncurrentVersions>", "NewerNoncurrentVersions>")
     for name in ("Expiration", "NoncurrentVersionExpiration"):
-        content = _find_content(rule, name)
+        content = _find_element_content(rule, name)
         wanted = _IDLE.sub("", content)
         if "<Days>" in wanted or "<Date>" in wanted:
             wanted = wanted.replace("<ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker>", "")
@@ -74,11 +74,11 @@ def _rewrite_rule(rule: str, label: str, classes: Collection[str], result: Lifec
     rule = _EMPTY.sub("", _EXTENSION.sub("", rule))
     if "<Filter>" in rule:
         return rule
-    prefix = f"<Prefix>{_find_content(rule, 'Prefix')}</Prefix>"
+    prefix = f"<Prefix>{_find_element_content(rule, 'Prefix')}</Prefix>"
     return f"{rule.replace(prefix, '')}<Filter>{prefix}</Filter>"
 
 
-def _find_content(text: str, name: str) -> str:
+def _find_element_content(text: str, name: str) -> str:
     element = re.search(rf"<{name}>(.*?)</{name}>", text, re.DOTALL)
     return element[1] if element else ""
 

@@ -115,7 +115,7 @@ def limit_key_policy(policy: Any, of_user: Iterable[Any]) -> Any:
 
 
 def is_same_policy(one: str, other: str) -> bool:
-    """Compares two documents without regard to the order of their lists."""
+    """Returns whether two JSON policies are equal, ignoring the order of list items."""
     return bool(_sort_deeply(json.loads(one)) == _sort_deeply(json.loads(other)))
 
 
@@ -125,7 +125,7 @@ def _describe_wider_denial(statement: Statement) -> Iterator[str]:
         yield "a Deny on objects also covers their ACLs"
     if len(named & _LISTINGS) == 1:
         yield "a Deny on either kind of listing refuses listing versions"
-    if "s3:ListAllMyBuckets" in named and "*" in _to_bucket_patterns(_get_patterns(statement)):
+    if "s3:ListAllMyBuckets" in named and "*" in _to_bucket_patterns(_get_resource_patterns(statement)):
         yield "the list of buckets is refused, where MinIO shortens it"
     if any(action.endswith("VersionTagging") and action.replace("Version", "") not in named for action in named):
         yield "a Deny on the tags of versions takes effect, which MinIO ignores"
@@ -169,26 +169,26 @@ def _is_well_formed(statement: Any) -> bool:
 def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[Statement]:
     if not (actions := translate_actions(statement)):
         return
-    if not _get_patterns(statement):
+    if not _get_resource_patterns(statement):
         raise InvalidArgument("migrate.export", "a statement has no resource")
     if (conditions := translate_conditions(statement.get("Condition", {}), is_anonymous=of_bucket)) is None:
         return
     rest = {name: value for name, value in statement.items() if name not in {*_LISTS, "Condition"}}
     rest |= {"Condition": conditions} if conditions else {}
     element = "NotResource" if "NotResource" in statement else "Resource"
-    for chosen, patterns in (_split_for_bucket if of_bucket else _split_for_user)(statement, actions):
+    for chosen, patterns in (_split_bucket_statement if of_bucket else _split_user_statement)(statement, actions):
         if chosen and (patterns or element == "NotResource"):
             resources = {element: sorted(_ARN + name for name in patterns)} if patterns else {"Resource": [f"{_ARN}*"]}
             yield rest | build_action_element(chosen, statement) | resources
 
 
-def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
+def _split_bucket_statement(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
     """Splits a statement of a bucket policy into pairs of actions and resource patterns.
 
     No action or resource is added to an Allow statement. The reason is MinIO's client command `mc anonymous set none`,
     which makes a bucket private. It removes only the entries that it knows, so added entries would stay public.
     """
-    patterns = _get_patterns(statement)
+    patterns = _get_resource_patterns(statement)
     buckets = {pattern for pattern in patterns if "/" not in pattern}
     if statement["Effect"] == "Allow":
         actions &= match_actions(statement)
@@ -196,17 +196,19 @@ def _split_for_bucket(statement: Statement, actions: frozenset[str]) -> Iterator
         yield actions & ON_OBJECT_ACLS, {f"{bucket}/*" for bucket in buckets}
         patterns = _add_trailing_slash_forms(patterns)
     yield (
-        _drop_inapplicable(statement, actions - ON_OBJECT_ACLS - {"s3:CreateBucket", "s3:ListAllMyBuckets"}, patterns),
+        _drop_inapplicable_actions(
+            statement, actions - ON_OBJECT_ACLS - {"s3:CreateBucket", "s3:ListAllMyBuckets"}, patterns
+        ),
         patterns,
     )
 
 
-def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
+def _split_user_statement(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
     """Splits a statement of a user policy into pairs of actions and resource patterns.
 
     Bucket actions and object actions share one pair, unless that would change what the statement matches.
     """
-    objects = _add_trailing_slash_forms(_get_patterns(statement))
+    objects = _add_trailing_slash_forms(_get_resource_patterns(statement))
     buckets = _to_bucket_patterns(objects)
     whole = {bucket if bucket in objects and bucket.endswith("*") else f"{bucket}/*" for bucket in buckets}
     adds_objects = any(
@@ -226,22 +228,25 @@ def _split_for_user(statement: Statement, actions: frozenset[str]) -> Iterator[t
     elif statement["Effect"] == "Allow":
         yield actions, objects | buckets
     else:
-        yield _drop_inapplicable(statement, actions, objects | buckets), objects | buckets
+        yield _drop_inapplicable_actions(statement, actions, objects | buckets), objects | buckets
 
 
 def _loses_object_acls(statement: Statement) -> bool:
     kept = {
-        name for actions, names in _split_for_user(statement, ACTIONS) if actions & ON_OBJECT_ACLS for name in names
+        name
+        for actions, names in _split_user_statement(statement, ACTIONS)
+        if actions & ON_OBJECT_ACLS
+        for name in names
     }
-    buckets = _to_bucket_patterns(_get_patterns(statement))
+    buckets = _to_bucket_patterns(_get_resource_patterns(statement))
     return "NotResource" in statement or any(kept.isdisjoint({bucket, f"{bucket}/*"}) for bucket in buckets)
 
 
-def _drop_inapplicable(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
+def _drop_inapplicable_actions(statement: Statement, actions: frozenset[str], patterns: set[str]) -> frozenset[str]:
     """Removes the actions that apply to none of the resource patterns, because dwd would reject such a statement.
 
-    A Deny statement may list a wildcard such as `s3:Get*`. If any action that matches it remains, all its actions are
-    kept.
+    A Deny statement may list a wildcard such as `s3:Get*`. If one action that matches the wildcard remains, every
+    action that matches the wildcard is kept.
     """
     if "Resource" in statement and all("/" in pattern for pattern in patterns):
         actions -= ON_BUCKETS
@@ -269,7 +274,7 @@ def _add_trailing_slash_forms(patterns: set[str]) -> set[str]:
     return patterns | {f"{name}/" for name in patterns if "/" in name and name[-1] != "/" and not _has_wildcard(name)}
 
 
-def _get_patterns(statement: Statement) -> set[str]:
+def _get_resource_patterns(statement: Statement) -> set[str]:
     return {name.removeprefix(_ARN) for name in statement.get("Resource") or statement.get("NotResource", ())}
 
 

@@ -45,7 +45,11 @@ class Plan:
     _active_version: int | None = field(default=None, init=False)
 
     def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
-        """Adds a step. If `after` names a bucket, the step runs once that bucket is finished."""
+        """Adds a step that calls the RPC `method` with `request`.
+
+        `noun` is the kind of resource, such as "user", for the plan's summary. If `after` names a bucket, the step runs
+        only after that bucket's final import.
+        """
         (self.final_steps if after else self.steps).append(
             (after or noun, partial(self.client.change, method, request))
         )

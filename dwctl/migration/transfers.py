@@ -56,7 +56,7 @@ class Transfers:
         """
         self._cancel((job for job in self._list_jobs(MIRROR) if job.arguments["remote"] != self._remote), buckets)
         mirrored, unmirrored = self.list_mirrored_buckets(), []
-        for bucket in self._import({name: {} for name in buckets if name not in mirrored}):
+        for bucket in self._import_buckets({name: {} for name in buckets if name not in mirrored}):
             if len(mirrored) < MIRRORS_MAX:
                 _ = self._start(MIRROR, bucket, every=str(every_seconds), delete="yes")
                 mirrored.add(bucket)
@@ -69,10 +69,10 @@ class Transfers:
 
         The running mirror and import jobs of `buckets` and `gone` are canceled first. `gone` names buckets that the
         source no longer has. `in_use` names buckets whose migration finished earlier, so clients may already write to
-        them. These buckets only receive missing data.
+        them. The buckets in `in_use` only receive missing data.
         """
         self._cancel((job for kind in (MIRROR, IMPORT) for job in self._list_jobs(kind)), {*buckets, *gone})
-        yield from self._import({name: {"in_use" if name in in_use else "delete": "yes"} for name in buckets})
+        yield from self._import_buckets({name: {"in_use" if name in in_use else "delete": "yes"} for name in buckets})
 
     def _cancel(self, jobs: Iterable[jobs_pb2.JobInfo], buckets: Collection[str]) -> None:
         client, running = self._client, [job.job for job in jobs if job.arguments["here"] in buckets]
@@ -81,8 +81,11 @@ class Transfers:
         for job in running:
             _ = follow_job(client, Output(as_json=True), job)
 
-    def _import(self, flags: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
-        """Imports each bucket with its flags, and yields those that succeed. A failure does not stop the rest."""
+    def _import_buckets(self, flags: Mapping[str, Mapping[str, str]]) -> Iterator[str]:
+        """Imports buckets, and yields the name of each that succeeds. A failure does not stop the rest.
+
+        `flags` maps each bucket's name to extra arguments for its import job.
+        """
         buckets, best_effort = list(flags), "yes" if self._force else ""
         for first in range(0, len(buckets), IMPORTS_AT_ONCE):
             started = {}

@@ -118,7 +118,7 @@ class Follower:
         chosen = {CONTEXT_VARIABLE: self._context} if self._context else {}
         try:
             with interrupt_on_termination():
-                cancelled = partial(self._is_cancelled, client, step.step)
+                cancelled = partial(self._should_kill_script, client, step.step)
                 result = run_script(claim.script, {**chosen, **claim.environment}, claim.seconds, cancelled)
         except KeyboardInterrupt:
             with suppress(DwError):  # the step can be answered all the same
@@ -129,7 +129,7 @@ class Follower:
             report.negative, report.text = bool(code), f"{output}\nexit code {code}" if code else output
             self._unreported = report
 
-    def _is_cancelled(self, client: Client, path: str) -> bool:
+    def _should_kill_script(self, client: Client, path: str) -> bool:
         """Returns whether a running script must be killed, because its step was abandoned or the run has ended.
 
         Canceling the run does not by itself count, because a canceled run still executes undo scripts. Returns False if
@@ -193,7 +193,7 @@ def run_script(
 
 
 def print_run_result(run: pb.RunbookRun, sink: Output) -> None:
-    """Prints the end of a run. Raises DwError when it failed, Conflict when it was cancelled."""
+    """Prints a finished run's outcome. Raises DwError if the run failed, and Conflict if it was canceled."""
     see = f"see `dwctl runbook status {run.job}`"
     sink.print_result(page.run_document(run), f"\n{run.job} done; {run.outcome}" if run.state == "done" else "")
     if run.state == "failed":

@@ -29,7 +29,10 @@ class Method:
         self._changing = changing
 
     def call(self, connections: Connections, fields: Mapping[str, Any], seconds: float) -> Any:
-        """Returns the reply, or an iterator over a stream's replies. Streams have no time limit. Raises DwError."""
+        """Sends the RPC, and returns its reply or an iterator over a stream's replies. Raises DwError.
+
+        `seconds` is the timeout of a unary call. Streams have no time limit.
+        """
         if self._descriptor.client_streaming:
             return self._send(connections, iter(fields["requests"]), None)
         request = self._build_request(fields)

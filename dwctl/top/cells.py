@@ -33,7 +33,7 @@ def state(text: str) -> Cell:
 
 
 def count(value: float | None, *, alarming: bool = False) -> Cell:
-    """Renders "7", "0.5", "1234" or "12.3k". With `alarming` anything but zero is red."""
+    """Renders a count or rate, such as "7", "0.5", "1234" or "12.3k". If `alarming` is set, nonzero values are red."""
     if value is None:
         return UNKNOWN
     text = f"{value:.1f}".removesuffix(".0") if value < 10 else _format_scaled(value, 1000, " kMGT", plain_below=10_000)

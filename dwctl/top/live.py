@@ -55,7 +55,7 @@ class Poller:
 
 
 def update_rates_and_panels(found: diagnosis_pb2.Overview, rates: Rates) -> Picture:
-    """Updates `rates` with the overview and builds the panels."""
+    """Updates `rates` from the cluster overview `found`, and returns the data to display with new panels."""
     rates.update(found)
     return Picture(found=found, rates=rates, panels=build_panels(found, rates))
 

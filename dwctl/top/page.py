@@ -173,7 +173,7 @@ def _render_row_details(panel: Panel, view: View, width: int, room: int) -> list
 
 
 def _render_fields(title: str, facts: Sequence[tuple[str, str]], view: View, width: int, room: int) -> list[Line]:
-    """Renders a list of labeled values, and clamps the view's scroll position to its length."""
+    """Renders a list of labeled values, and keeps the view from scrolling past the end of the list."""
     labels = min(max(len(name) for name, _ in facts), width // 3)
     lines: list[Line] = []
     for name, text in facts:

@@ -141,7 +141,7 @@ def _build_node_rows(status: admin_pb2.ClusterStatusReply, rates: Rates) -> Iter
     leads = Counter(group.leader for group in status.groups)
     behind: dict[str, int] = {}
     for group in status.groups:
-        for node_id, entries in _compute_lag(group).items():
+        for node_id, entries in _compute_member_lag(group).items():
             behind[node_id] = max(behind.get(node_id, 0), entries)
     devices: dict[str, list[admin_pb2.DeviceInfo]] = {}
     for device in status.devices:
@@ -202,7 +202,7 @@ def _describe_node(node: admin_pb2.NodeInfo, devices: Iterable[admin_pb2.DeviceI
     yield "see", f"dwctl why {node.name or node.id}"
 
 
-def _compute_lag(group: admin_pb2.GroupInfo) -> dict[str, int]:
+def _compute_member_lag(group: admin_pb2.GroupInfo) -> dict[str, int]:
     """Counts the committed log entries that each member lacks. Returns an empty dict if no leader has reported."""
     if not any(member.state == "leader" for member in group.members):
         return {}
@@ -228,7 +228,7 @@ def _build_shard_row(group: admin_pb2.GroupInfo, shard: shards_pb2.ShardInfo | N
             Cell(names.get(group.leader, "-")),
         ),
         *_render_load(shard),
-        cells.count(max(_compute_lag(group).values(), default=None)),
+        cells.count(max(_compute_member_lag(group).values(), default=None)),
         *(cells.count(group.term), cells.size(group.log_bytes), Cell(" ".join(voters), "dim")),
         Cell("-" if shard is None else f"{shard.start or 'first'} → {shard.end or 'last'}", "dim"),
     )
@@ -256,7 +256,7 @@ def _render_load(shard: shards_pb2.ShardInfo | None) -> tuple[Cell, ...]:
 
 
 def _describe_shard(group: admin_pb2.GroupInfo, names: Mapping[str, str]) -> Facts:
-    behind = _compute_lag(group)
+    behind = _compute_member_lag(group)
     if group.alarm or group.quarantined:
         yield "trouble", group.alarm or group.quarantined
     for member in group.members:

@@ -75,7 +75,10 @@ class Past:
         return by_label
 
     def timeline(self, name: str, node: str = "") -> list[float | None]:
-        """Returns a time series, with 0 where a node was idle and None where it was not running."""
+        """Returns the time series of the measure `name` for one node, or for the cluster if `node` is empty.
+
+        A value is 0 where the node was idle, and None where it was not running.
+        """
         ran, values = self._get_series("cores", node), self._get_series(name, node)
         return [None if up is None else (values[n] if values else None) or 0.0 for n, up in enumerate(ran)]
 

@@ -78,7 +78,7 @@ class Rates:
         self.operations: dict[str, Flow] = {}
         """The rates of each S3 operation. Operations that are now idle are kept, so that rows do not come and go."""
         self.cores: dict[str, float] = {}
-        """The CPU cores that each daemon uses."""
+        """Maps each node's ID to its CPU usage, where 1.0 is one fully used core."""
         self.history: deque[tuple[float, float]] = deque(maxlen=HISTORY_MAX)
         """Samples of requests per second and 99th percentile latency in seconds, newest last."""
         self.node_history: dict[str, deque[float]] = {}

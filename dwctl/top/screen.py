@@ -124,7 +124,7 @@ class Screen:
 
 
 def _write(text: str) -> None:
-    """Writes directly to the descriptor, because a signal handler must not reenter the buffer of sys.stdout."""
+    """Writes to stdout's file descriptor, because a signal handler must not reenter the buffer of sys.stdout."""
     left = text.encode(sys.stdout.encoding, errors="replace")
     while left:
         left = left[os.write(sys.stdout.fileno(), left) :]

@@ -26,7 +26,7 @@ KEYS = (
 
 @dataclass(slots=True, kw_only=True)
 class View:
-    """The selection, sort order and filter. The cursor stores a row's key, so it follows the row when rows move."""
+    """The selection, sort order and filter. The cursor stores `Row.key`, so it follows the row when rows move."""
 
     focus: int = 0
     cursor: dict[str, str] = field(default_factory=dict)

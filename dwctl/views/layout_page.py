@@ -19,7 +19,7 @@ _STEP = "· "
 def summary_lines(view: layout_pb2.LayoutView) -> Iterator[str]:
     """Yields summary lines for the current layout, for older ones that are not retired, and for a staged one.
 
-    A staged layout has been planned, but not applied yet.
+    An older layout is retired once no block uses it. A staged layout has been planned, but not applied yet.
     """
     if not view.epoch:
         yield "no layout yet: no device has been added"
@@ -142,7 +142,7 @@ def loss_tolerance_table(plan: layout_pb2.LayoutPlan) -> Table:
     rows = []
     for survival in plan.survivals:
         for level in LEVELS:
-            if level == "racks" and _racks_match_zones(survival):
+            if level == "racks" and _has_same_rack_and_zone_tolerance(survival):
                 continue
             first = not survival.HasField("before")
             times = (
@@ -207,6 +207,6 @@ def _format_change(before: int, after: int) -> str:
     return str(after) if before == after else f"{before} -> {after}"
 
 
-def _racks_match_zones(survival: layout_pb2.LayoutSurvival) -> bool:
+def _has_same_rack_and_zone_tolerance(survival: layout_pb2.LayoutSurvival) -> bool:
     """Returns whether the same number of racks and of zones may fail, which makes a row for racks redundant."""
     return all(losses.racks == losses.zones for losses in (survival.before, survival.during, survival.after))

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import consensus_pb2
 
 WHOLE_GROUPS_MAX = 6
-"""The maximum number of groups that are all shown in detail. With more groups, each gets one row in a table."""
+"""Up to this many groups, every group is shown in detail. With more groups, each gets one row in a table."""
 TROUBLED_MAX = 8
 """The maximum number of problems listed, and of groups shown in detail below the summary table."""
 HASH_CHARS = 10
@@ -144,7 +144,7 @@ def render_raft_page(
     blocks: Sequence[consensus_pb2.RaftGroup] = found.groups
     used = len(parts)
     if len(found.groups) > WHOLE_GROUPS_MAX and not whole:
-        blocks = [g for g in found.groups if _is_noteworthy(g)][:TROUBLED_MAX]
+        blocks = [g for g in found.groups if _needs_detailed_section(g)][:TROUBLED_MAX]
         listed = _build_group_table(found.groups, names)
         room = len(listed.rows) if height is None else max(3, height - used - 4 - 6 * len(blocks))
         parts.append(to_rich_text(_truncate(listed, room), width))
@@ -174,7 +174,7 @@ def _has_leaderless_group(status: consensus_pb2.RaftStatusReply) -> bool:
     return any(not g.leader for g in status.groups)
 
 
-def _is_noteworthy(group: consensus_pb2.RaftGroup) -> bool:
+def _needs_detailed_section(group: consensus_pb2.RaftGroup) -> bool:
     return (
         not group.leader
         or group.joint

@@ -23,7 +23,7 @@ def fetch_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHolding
 
 def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
     """Renders a bucket's redundancy as text, one fact on each line."""
-    promise = f"tolerates the loss of {_format_devices(found.promised)}"
+    promise = f"tolerates the loss of {_format_device_count(found.promised)}"
     if not found.known:
         yield f"{promise}; the number of blocks that meet this is unknown: {found.unknown}"
     elif not found.blocks:
@@ -54,7 +54,7 @@ def redundancy_document(found: heal_pb2.BucketHoldingReply) -> dict[str, Any]:
     }
 
 
-def _format_devices(number: int) -> str:
+def _format_device_count(number: int) -> str:
     return "1 device" if number == 1 else f"{number} devices"
 
 
@@ -64,7 +64,7 @@ def _describe_tolerance(less: heal_pb2.Surviving) -> str:
         return "cannot be read now"
     if not less.survives:
         return f"{'survives' if singular else 'survive'} no further loss"
-    return f"{'survives' if singular else 'survive'} the loss of {_format_devices(less.survives)}"
+    return f"{'survives' if singular else 'survive'} the loss of {_format_device_count(less.survives)}"
 
 
 def _describe_storage(group: heal_pb2.StoredUnder) -> str:

@@ -218,7 +218,7 @@ def _summarize_groups(status: admin_pb2.ClusterStatusReply, width: int) -> tuple
 
 
 def group_state(group: admin_pb2.GroupInfo) -> str:
-    """Returns the group's worst condition in a word or two."""
+    """Returns a short phrase for the Raft group's worst condition, such as "without a leader" or "working"."""
     states = {member.state for member in group.members}
     if not group.leader:
         return "without a leader"

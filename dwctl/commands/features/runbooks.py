@@ -85,7 +85,7 @@ def lint(
     A file needs no cluster. Prints each problem with its line number, and exits 2 if there are any.
     """
     sink.print_result(
-        as_document(_lint_or_raise(runbook, context, sink, here=not (context or _is_stored(runbook)))),
+        as_document(_lint_or_raise(runbook, context, sink, here=not (context or _is_stored_on_cluster(runbook)))),
         f"{runbook}: no problems",
     )
 
@@ -142,7 +142,7 @@ def try_out(
 
     Steps are approved automatically, and the cluster is removed afterwards.
     """
-    source = _lint_or_raise(runbook, None, sink, here=not _is_stored(runbook)).source
+    source = _lint_or_raise(runbook, None, sink, here=not _is_stored_on_cluster(runbook)).source
     sink.note("starting a scratch cluster")
     with start_trial_cluster(nodes=nodes, regions=regions, answers=_parse_pairs(answer)) as scratch:
         with admin(scratch.context) as client:
@@ -259,7 +259,7 @@ def _summarize_dry_run(rehearsal: pb.RunbookRun) -> str:
 
 
 def _lint_or_raise(runbook: str, context: str | None, sink: Output, *, here: bool = False) -> pb.RunbookInfo:
-    """Validates a runbook and returns its description.
+    """Validates a runbook and returns its details, such as its source and parameters.
 
     Validation runs on the cluster, or in this process if `here` is set. If the runbook has problems, prints them and
     raises InvalidArgument.
@@ -296,7 +296,7 @@ def _is_file(runbook: str) -> bool:
     return "/" in runbook or "." in runbook
 
 
-def _is_stored(runbook: str) -> bool:
+def _is_stored_on_cluster(runbook: str) -> bool:
     from dwd.features.runbooks.api.lint import is_built_in
 
     return not (_is_file(runbook) or is_built_in(runbook))

@@ -113,7 +113,7 @@ def format_job_details(job: jobs_pb2.JobInfo) -> list[str]:
 
 
 def format_step_title(job: jobs_pb2.JobInfo, at: int) -> str:
-    """Returns a step's title, marked as done or current where that applies."""
+    """Returns the title of the job's step at index `at`, marked as done or current where that applies."""
     if job.state == "done" or at < job.step:
         return f"{step_title(job.steps[at])} (done)"
     return step_title(job.steps[at]) + (" (current)" if at == job.step and not job.over else "")
@@ -131,22 +131,22 @@ def watch(sink: Output, job: JobArgument, context: ContextOption = None) -> None
 def cancel(client: Client, sink: Output, job: JobArgument, yes: YesFlag = False) -> None:
     """Cancel a job. Completed work is kept, except for changes that cannot be left half done."""
     confirm(f"Cancel job {job}?", yes=yes)
-    _apply_action(client, sink, job, "CANCEL", "is being cancelled")
+    _send_job_action(client, sink, job, "CANCEL", "is being cancelled")
 
 
 @app.command(epilog="Example: dwctl job pause j142")
 def pause(client: Client, sink: Output, job: JobArgument) -> None:
     """Pause a job."""
-    _apply_action(client, sink, job, "PAUSE", "is paused")
+    _send_job_action(client, sink, job, "PAUSE", "is paused")
 
 
 @app.command(epilog="Example: dwctl job resume j142")
 def resume(client: Client, sink: Output, job: JobArgument) -> None:
     """Resume a paused job."""
-    _apply_action(client, sink, job, "RESUME", "is resumed")
+    _send_job_action(client, sink, job, "RESUME", "is resumed")
 
 
-def _apply_action(client: Client, sink: Output, job: str, action: str, outcome: str) -> None:
+def _send_job_action(client: Client, sink: Output, job: str, action: str, outcome: str) -> None:
     pb = client.jobs_pb
     request = pb.SetJobRequest(job=job, action=pb.JobAction.Value(f"JOB_ACTION_{action}"))
     info = client.change(client.jobs.SetJob, request)

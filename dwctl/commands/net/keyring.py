@@ -108,14 +108,14 @@ def vault(
 @app.command(epilog="Example: dwctl keyring enable payroll")
 def enable(client: Client, sink: Output, name: NameArgument) -> None:
     """Enable a disabled named key."""
-    _set_enabled(client, sink, name, enabled=True)
+    _set_named_key_enabled(client, sink, name, enabled=True)
 
 
 @app.command(epilog="Example: dwctl keyring disable payroll --yes")
 def disable(client: Client, sink: Output, name: NameArgument, yes: YesFlag = False) -> None:
     """Disable a named key in every region. Its objects cannot be read until it is enabled again."""
     confirm(f"Disable key {name}? Objects encrypted with it cannot be read until it is enabled again.", yes=yes)
-    _set_enabled(client, sink, name, enabled=False)
+    _set_named_key_enabled(client, sink, name, enabled=False)
 
 
 @app.command(epilog="Example: dwctl keyring defaults --encryption on")
@@ -138,7 +138,7 @@ def defaults(
     )
 
 
-def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
+def _set_named_key_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:
     key = client.change(client.keys.SetNamedKey, client.keys_pb.SetNamedKeyRequest(name=name, enabled=enabled))
     sink.print_result(as_document(key), f"key {name} is {'enabled' if enabled else 'disabled'}")
     if key.warning:

@@ -46,7 +46,7 @@ def list_(client: Client, sink: Output) -> None:
             n.name,
             n.id,
             f"{n.state}, full" if n.full else n.state,
-            _describe_membership(n) or "-",
+            _describe_administrative_state(n) or "-",
             n.zone or "-",
             n.grpc,
             n.s3,
@@ -94,7 +94,7 @@ def links(client: Client, sink: Output) -> None:
     sink.table(table("nodes", ("from", *states, "error"), rows), as_document(reply))
 
 
-def _describe_membership(node: admin_pb2.NodeInfo) -> str:
+def _describe_administrative_state(node: admin_pb2.NodeInfo) -> str:
     """Describes the node's administrative state. "active" appears only if nothing else applies."""
     lines = [node.standing] if node.standing != "active" else []
     lines += ["failed over"] if node.failed_over else []
@@ -112,7 +112,7 @@ def _describe_maintenance(node: admin_pb2.NodeInfo) -> str:
 def _describe_node(
     node: admin_pb2.NodeInfo, devices: list[admin_pb2.DeviceInfo], groups: list[admin_pb2.GroupInfo]
 ) -> Iterator[str]:
-    yield f"{node.name}  {node.id}  {node.state}{', ' + _describe_membership(node) if node.standing else ''}"
+    yield f"{node.name}  {node.id}  {node.state}{', ' + _describe_administrative_state(node) if node.standing else ''}"
     place = [f"{what} {value}" for what, value in (("zone", node.zone), ("rack", node.rack)) if value]
     led = [str(group.group) for group in groups if group.leader == node.id]
     facts = (

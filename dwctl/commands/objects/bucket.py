@@ -304,7 +304,7 @@ def _describe_storage(bucket: admin_pb2.Bucket) -> list[str]:
 def _format_profile(bucket: admin_pb2.Bucket) -> str:
     """Returns the name of the bucket's redundancy profile (its replication or erasure-coding setting).
 
-    If the data is stored with a scheme of another name, that scheme follows in parentheses, as in "auto (rs-4-2)".
+    If the profile in effect differs from the configured one, it follows in parentheses, as in "auto (rs-4-2)".
     """
     resolved = f" ({bucket.stored_as})" if bucket.stored_as not in {"", bucket.profile} else ""
     return f"{bucket.profile}{resolved}"

@@ -23,7 +23,10 @@ _STATES = ("enabled", "suspended")
 
 
 def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dict[str, str]:
-    """Converts the options to S3 configuration documents. Returns them by kind, in the order in which they are set.
+    """Converts the options to S3 configuration documents, and returns the documents by kind.
+
+    `files` maps a kind, such as "cors", to a file name or "none". "none" gives an empty document, which removes that
+    configuration. `set_documents` stores the policy first, and the other documents in the order returned.
 
     Raises InvalidArgument.
     """
@@ -35,7 +38,7 @@ def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dic
     if versioning or lock:
         documents["versioning"] = format_versioning(versioning or "enabled")
     if lock:
-        documents["object-lock"] = _parse_lock(lock)
+        documents["object-lock"] = _build_object_lock_document(lock)
     return documents | {kind: _read_document(kind, source) for kind, source in files.items() if source}
 
 
@@ -72,7 +75,7 @@ def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, 
             client.change(service.SetBucketConfiguration, request)
 
 
-def _parse_lock(text: str) -> str:
+def _build_object_lock_document(text: str) -> str:
     if text == "on":
         return format_object_lock(None)
     if not (retention := _RETENTION.fullmatch(text)):

@@ -152,7 +152,7 @@ def _require_acceptable_plan(plan: Plan, *, accepts_omissions: bool) -> None:
 
 def _copy_and_mirror(transfers: Transfers, buckets: list[str]) -> str:
     unmirrored = transfers.copy(buckets, MIRROR_SECONDS)
-    _require_complete(transfers)
+    _require_no_failed_transfers(transfers)
     limit_note = f"only {MIRRORS_MAX} buckets are mirrored; repeat the command to update {join_first_few(unmirrored)}\n"
     return f"{limit_note if unmirrored else ''}next: stop writing to MinIO, and repeat the command with --finish"
 
@@ -163,14 +163,14 @@ def _finish_migration(
     for bucket in transfers.finish(buckets, transfers.list_mirrored_buckets() - at_source, finished):
         for step in (step for name, step in plan.final_steps if name == bucket):
             step()
-    _require_complete(transfers)
+    _require_no_failed_transfers(transfers)
     left = sorted(at_source - finished - transfers.results.keys())
     done = f"{len(at_source) - len(left)} of {counted(len(at_source), 'bucket')} finished"
     rest = f"; not yet: {join_first_few(left)}" if left else ""
     return f"{done}{rest}\nwarning: {UNLISTED}\nnext: give their applications the address of this cluster"
 
 
-def _require_complete(transfers: Transfers) -> None:
+def _require_no_failed_transfers(transfers: Transfers) -> None:
     if failures := [f"{bucket}: {why}" for bucket, why in transfers.failures.items()]:
         message = f"{counted(len(failures), 'bucket is', 'buckets are')} incomplete: {join_first_few(failures)}"
         raise DwError(

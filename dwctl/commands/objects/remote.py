@@ -137,7 +137,7 @@ def describe_remote_features(remote: remotes_pb2.RemoteInfo) -> str:
 
 
 def describe_remote_keys(remote: remotes_pb2.RemoteInfo) -> str:
-    """Describes where the remote's credentials come from."""
+    """Returns the remote's access key ID if the cluster stores its credentials, or else where the nodes read them."""
     if remote.source == "profile":
         return f"from each node's profile {remote.profile}"
     return remote.access_key if remote.source == "stored" else "from each node's environment"

@@ -134,7 +134,7 @@ def format_mirror_lag(mirror: remotes_pb2.MirrorInfo) -> str:
 
 
 def register_commands(app: typer.Typer) -> None:
-    """Registers these commands under `dwctl bucket`."""
+    """Registers `import`, `mirror` and `mirrors` under `dwctl bucket`."""
     app.command("import", epilog="Example: dwctl bucket import s3://photos photos --remote minio --dry-run")(import_)
     app.command(epilog="Example: dwctl bucket mirror s3://photos photos --remote minio --every 10m")(mirror)
     app.command(epilog="Example: dwctl bucket mirrors --json")(mirrors)

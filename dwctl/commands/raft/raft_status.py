@@ -16,7 +16,10 @@ if TYPE_CHECKING:
 
 
 def show_status(sink: Output, context: str | None, wanted: list[int], *, watch: bool) -> None:
-    """Prints the status of the Raft groups, and keeps refreshing it if `watch` is set. Raises DwError."""
+    """Prints the status of the Raft groups in `wanted`, or of all groups if the list is empty.
+
+    With `watch`, keeps refreshing the status. Raises DwError.
+    """
 
     def render_page(status: consensus_pb2.RaftStatusReply, height: int | None) -> RenderableType:
         return raft_page.render_raft_page(status, width=sink.console().width, height=height, whole=bool(wanted))

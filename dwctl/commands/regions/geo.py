@@ -34,7 +34,7 @@ app.command(epilog="Example: dwctl geo consistency photos quorum")(geo_bucket.co
 COMPARE_SECONDS = 300.0
 """The timeout for one request that compares buckets between regions.
 
-The request returns one page of results, which may take many round trips over a slow link between the regions.
+Computing one page of results may take many round trips over a slow link between the regions.
 """
 WAIT_SECONDS_MIN = 0.5
 DIFFERENCES_MAX = 100

@@ -179,7 +179,7 @@ def resolve(
         )
         for info in conflicts
     ]
-    _resolve_all(client, sink, requests, bulk=all_, more=more, dry_run=dry_run)
+    _resolve_conflicts(client, sink, requests, bulk=all_, more=more, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict replay photos 2026/index.json --prefix 2026/ --dry-run")
@@ -223,7 +223,7 @@ def replay(
     if requests and not dry_run:
         action = f"Keep only the version from region {favoured}" if favoured else _QUESTIONS[Choice(decision.kept)]
         confirm(f"{action} in all regions, for {len(requests)} of the conflicts in {bucket}?", yes=yes)
-    _resolve_all(client, sink, requests, bulk=True, more=len(conflicts) > limit, dry_run=dry_run)
+    _resolve_conflicts(client, sink, requests, bulk=True, more=len(conflicts) > limit, dry_run=dry_run)
 
 
 @app.command(epilog="Example: dwctl geo conflict log photos")
@@ -269,7 +269,7 @@ def strategy(
         sink.note("conflicting versions use space and count toward quotas until they are resolved")
 
 
-def _resolve_all(
+def _resolve_conflicts(
     client: Client, sink: Output, requests: list[pb.ResolveConflictRequest], *, bulk: bool, more: bool, dry_run: bool
 ) -> None:
     """Resolves the conflicts in order and prints each result.

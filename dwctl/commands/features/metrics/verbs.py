@@ -134,7 +134,7 @@ def parse_history_duration(text: str) -> int:
 
 
 def seconds_since(text: str) -> int:
-    """Returns the seconds since the given time, or 0 for empty text. Raises InvalidArgument."""
+    """Returns the seconds since a time such as "3h" or "2026-03-01", or 0 for empty text. Raises InvalidArgument."""
     now = now_unix_ms()
     return _check_within_history(text, (now - parse_since(text, now, code="units.duration")) // 1000) if text else 0
 

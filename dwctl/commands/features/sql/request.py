@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_pb2
 
 CALL_SECONDS = 2 * 3_600.0
-"""The client's timeout for a query. The node's own timeout ends a query long before this timeout expires."""
+"""The client's timeout for a query. It is much longer than the node's timeout, which expires first."""
 
 
 @frozen

@@ -82,7 +82,7 @@ class _Arrow(Printer):
 
 class _Plan(Printer):
     def end(self, summary: sql_pb2.QuerySummary) -> None:
-        """Prints the query plan, or the whole summary in a machine-readable format."""
+        """Prints the query plan. If the output format is machine-readable, prints the whole summary instead."""
         if self._sink.as_json:
             self._sink.print_result({"summary": as_document(summary)}, "")
         else:

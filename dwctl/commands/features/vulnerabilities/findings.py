@@ -51,7 +51,7 @@ def findings_table(rows: Iterable[Row]) -> Table:
 
 
 def exit_on_bad_verdict(verdicts: Collection[str]) -> None:
-    """Ends the command with an error code unless every scan verdict is "clean" or "tolerated".
+    """Ends the command with a nonzero exit code unless every scan verdict is "clean" or "tolerated".
 
     The code is `Exit.FAILED` if any verdict is "vulnerable", and `Exit.UNAVAILABLE` otherwise.
     """
