@@ -1,4 +1,4 @@
-"""Defines the compliance settings, and the validation rules for the names of people who get keys and grants.
+"""Defines the compliance settings, and the validation rules for the names of people who get access keys and grants.
 
 The settings that enable frameworks are in `dwd.base.settings.frameworks`.
 """

@@ -94,7 +94,7 @@ class Archive:
         return reports[-1]
 
     async def public_key(self) -> str:
-        """Returns the signer's key in hex. It is empty before the first report."""
+        """Returns the public key that verifies report signatures, in hex, or "" before the first report."""
         record = await self._signers.find(_RECORD_NAME)
         return record.value.public if record else ""
 

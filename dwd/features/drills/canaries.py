@@ -62,7 +62,7 @@ class Notes:
 
 
 class Canaries:
-    """The worker that writes canaries. Keys start with the cluster ID, because regions share the bucket."""
+    """The worker that writes canaries. Object keys start with the cluster ID, because regions share the bucket."""
 
     name = "dr.canary"
     idle_seconds = 1.0
@@ -113,7 +113,7 @@ class Canaries:
         return Progress.IDLE
 
     async def write(self, notes: Notes) -> None:
-        """Writes the next canary and records its time. A write with an unknown outcome is repeated later."""
+        """Writes the next canary and records its ack time. A write with an unknown outcome is repeated later."""
         dr, number = self._dr, notes.count
         if len(notes.acknowledged) == PAGE:
             await self._pages.put(zero_padded_name(notes.first // PAGE % PAGES_KEPT), notes)

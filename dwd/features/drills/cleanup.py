@@ -26,9 +26,10 @@ async def list_unfinished_drills(dr: DrContext) -> tuple[JobRow, ...]:
 
 
 async def stop(dr: DrContext, job: JobId | None) -> tuple[list[JobId], list[str]]:
-    """Cancels one drill or all, and undoes their injected faults from this node. Raises NotFound.
+    """Cancels the drill `job`, or all drills if it is None, and reverts their injected faults. Raises NotFound.
 
-    Returns the drills, and the faults that remain after STOP_SECONDS. `Janitor` keeps trying to undo those.
+    This node reverts the faults itself, whichever node runs the drill. Returns the canceled drills, and the faults
+    that remain after STOP_SECONDS. `Janitor` keeps trying to revert those faults.
     """
     deadline = dr.deadline(STOP_SECONDS)
     chosen = [row.job for row in await list_unfinished_drills(dr) if job in {None, row.job}]

@@ -85,7 +85,7 @@ class DrillRun:
         self.report = replace(self.report, client_rto=replace(self.report.rto, seconds=seconds, basis=basis))
 
     def record_rpo(self, span_ms: int, basis: str) -> None:
-        """Records the RPO."""
+        """Records `span_ms`, the time span of lost writes, as the RPO. `basis` says how it was measured."""
         self.report = replace(self.report, rpo=replace(self.report.rpo, seconds=max(0, span_ms) / 1000, basis=basis))
 
     async def poll_until(self, what: str, look: Callable[[], Awaitable[A]], good: Callable[[A], object] = bool) -> A:

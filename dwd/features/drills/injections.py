@@ -100,7 +100,7 @@ async def revert_abandoned_faults(dr: DrContext) -> None:
 
 
 async def _ensure_failback(dr: DrContext, injection: Injection) -> bool:
-    """Returns True if no failback is needed, and otherwise starts one.
+    """Returns True if no failback is needed. Otherwise, starts a failback and returns False.
 
     Only the drill's own failover is reverted. A later, real failover must stay in effect.
     """

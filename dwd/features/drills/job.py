@@ -143,7 +143,7 @@ class DrillKind:
         await self._revert_and_save_report(job, "the drill was paused, or the node that ran it was lost")
 
     async def verify(self, job: RunningJob) -> None:
-        """Concludes the job with the measured RTO and RPO. Raises DwError unless the drill passed."""
+        """Sets the job's result to the measured RTO and RPO. Raises DwError unless the drill passed."""
         report = await self._archive.get_report(job_name(job.id))
         if report.result is not Result.PASSED:
             message = f"{report.scenario} {report.result}: {report.failures[0]}"

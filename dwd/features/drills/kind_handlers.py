@@ -55,7 +55,7 @@ class DrillHandler(Handler[DrillEntry]):
                 schedule=record.value.timetable.cron,
                 zone=record.value.timetable.zone,
                 window_seconds=record.value.timetable.window_seconds,
-                arguments=_drop_implied(record.value.arguments),
+                arguments=_drop_implied_arguments(record.value.arguments),
             )
             async for record in schedules(dr_context(cast("FeatureContext", self.context))).each(SCHEDULES)
         }
@@ -68,7 +68,7 @@ class DrillHandler(Handler[DrillEntry]):
             arguments = normalize_values(KIND, wanted.arguments, now)
         if arguments != normalize_values(KIND, wanted.arguments, now + DAY_SECONDS * 1_000):
             raise InvalidField("arguments", "a relative time would differ on each apply", hint="use a date, or omit it")
-        return wanted.model_copy(update={"arguments": _drop_implied(arguments)})
+        return wanted.model_copy(update={"arguments": _drop_implied_arguments(arguments)})
 
     def list_references(self, _name: str, entry: DrillEntry) -> Iterable[Reference]:
         if repository := entry.arguments.get("repo"):
@@ -111,5 +111,5 @@ class CanaryHandler(Handler[CanaryEntry]):
         return [Call("Drills/SetCanaries", {"every_seconds": 0})]
 
 
-def _drop_implied(arguments: Mapping[str, str]) -> dict[str, str]:
+def _drop_implied_arguments(arguments: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in sorted(arguments.items()) if value and name != "scenario"}

@@ -107,7 +107,7 @@ class MonitorServicer(monitor_pb2_grpc.MonitorServicer):
         return pb.ReportRequestsReply()
 
     async def TellFailing(self, request: pb.TellFailingRequest, context: Context) -> pb.TellFailingReply:
-        """Returns the addresses with the most failed sign-ins from this node's counts, without asking the leader."""
+        """Returns the addresses with the most failed sign-ins, as counted on this node. It does not ask the leader."""
         return pb.TellFailingReply(failing=_encode_failures(await self._worker.list_failing_addresses(ask=False)))
 
     def _list_active_lockouts(self) -> list[Lockout]:

@@ -28,7 +28,7 @@ _log = structlog.get_logger("dwd.monitor")
 
 
 class DetectionLog:
-    """Records and queries detections. Only the control Raft group's leader runs detectors, so only it records."""
+    """Records and queries detections. They are recorded on the control Raft group's leader, where the detectors run."""
 
     def __init__(self, audit: AuditLog, reader: AuditReader) -> None:
         self._audit, self._reader = audit, reader

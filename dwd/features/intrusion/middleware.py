@@ -40,7 +40,7 @@ _READ, _WRITE, _DELETE, _LIST = Effect.READ, Effect.WRITE, Effect.DELETE, Effect
 class IntrusionMiddleware:
     """Counts requests while `watching` is set. The cluster's self-test requests are passed to `on_canary` instead.
 
-    `secret` keys the hash that selects which objects are tracked for signs of ransomware.
+    `secret` is the key of the hash that selects which objects are tracked for signs of ransomware.
     """
 
     def __init__(self, lockouts: LockoutFilter, directory: Directory, secret: bytes) -> None:

@@ -45,9 +45,10 @@ SWEPT_AT_ONCE = 8
 
 
 class IntrusionStore:
-    """Implements `Directory`. Reads use this node's replica of the control group.
+    """Stores lockouts, allow-list entries and known networks, and looks up accounts as a `Directory`.
 
-    Every method raises Unavailable while there is no such replica. Writes also raise the errors of a Raft proposal.
+    Synchronous reads use this node's replica of the control group, and raise Unavailable while there is no such
+    replica. Writes raise the errors of a Raft proposal.
     """
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
@@ -100,15 +101,18 @@ class IntrusionStore:
 
     async def write(self, lockouts: Mapping[str, Lockout | None], learnt: Mapping[str, KnownNetworks]) -> None:
         """Stores the lockouts and known networks atomically. A lockout of None is removed."""
-        bodies = await self._sweep_idle_accounts() if learnt else {}
+        bodies = await self._plan_idle_account_cleanup() if learnt else {}
         bodies |= {f"{FAMILIAR}{who}/": to_json(familiar) for who, familiar in learnt.items()}
         bodies |= {LOCKOUTS + name: to_json(lockout) if lockout else b"" for name, lockout in lockouts.items()}
         if bodies:
             records = tuple(SetRecord(path=path, body=body) for path, body in bodies.items())
             _ = await self._meta.control(SetRecords(records=records), deadline=self._deadline())
 
-    async def _sweep_idle_accounts(self) -> dict[str, bytes]:
-        """Checks the next few accounts, and returns deletions for those without a recently used network."""
+    async def _plan_idle_account_cleanup(self) -> dict[str, bytes]:
+        """Checks the next few accounts, and finds those without a recently used network.
+
+        Returns the paths of their `KnownNetworks` records, each with an empty body. Writing that deletes the record.
+        """
         query = ListRecords(prefix=FAMILIAR, after=self._swept, limit=SWEPT_AT_ONCE)
         page = await self._meta.read(query, deadline=self._deadline())
         self._swept = page.records[-1].path if page.more else ""

@@ -6,8 +6,8 @@ deleted. Samples that an earlier process left in the journal become chunks at th
 
 Invariants:
 * the file and its write-ahead log together stay below `bytes_max`;
-* a chunk is marked as `folded` once it is downsampled into a coarser chunk. Until it expires, each counter increase is
-  in exactly one chunk without that mark, so summing those chunks counts it once;
+* a chunk is marked as `folded` once it is downsampled into a coarser chunk. Each unexpired counter increase is in
+  exactly one unmarked chunk, so summing the unmarked chunks counts the increase once;
 * chunks expire by the number of stretches recorded after them, not by clock time, so a clock jump deletes nothing.
 
 Hazard: the history may lose data. A damaged chunk is read as a gap, and a damaged file is replaced by an empty one.
@@ -126,7 +126,10 @@ class Archive:
                     self.saved_until = stretch.end
 
     def append(self, at: int, samples: Mapping[str, Sample], ahead: float) -> None:
-        """Stores a sample, then does a bounded amount of downsampling and expiry."""
+        """Stores a sample, then does a bounded amount of downsampling and expiry.
+
+        `at` is the sample's time in Unix seconds. `ahead` is how many seconds that time is ahead of the wall clock.
+        """
         self.extend([(at, samples)], at, ahead)
 
     def extend(self, slots: Iterable[tuple[int, Mapping[str, Sample]]], at: int, ahead: float) -> None:
@@ -252,7 +255,7 @@ class Archive:
                     raise
             yield self._connection
         except (apsw.CorruptError, apsw.NotADBError, UnicodeError) as error:
-            self._recreate(error)
+            self._delete_corrupt_file(error)
             raise _build_storage_error(self._path, error) from error
         except apsw.Error as error:
             if isinstance(error, apsw.IOError):
@@ -281,7 +284,7 @@ class Archive:
                 self._path, f"it has format {version}, but this release supports formats up to {FORMATS[-1]}"
             )
 
-    def _recreate(self, error: Exception) -> None:
+    def _delete_corrupt_file(self, error: Exception) -> None:
         _log.warning("the metrics history is corrupt; starting a new one", path=str(self._path), error=str(error))
         self.close()
         self.saved_until = self.used_bytes = 0

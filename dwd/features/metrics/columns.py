@@ -74,7 +74,7 @@ class Chunk:
                     column[slot] += value
 
     def repeat(self, sample: Sample, times: int) -> None:
-        """Fills `times` more slots with the last sample."""
+        """Fills `times` more slots with `sample`, which must be the sample in the last slot."""
         self.slots += times
         for labels, values in sample.items():
             for part, value in values.items():

@@ -46,7 +46,7 @@ It maps the labels of each group of series to columns, which hold one number for
 """
 Fold = Callable[[float, float], float]
 _Range = tuple[int, int, int, float, float]
-"""Describes which slots of a chunk overlap the window of one result point.
+"""Describes which time slots of a chunk overlap the window of one result point.
 
 The fields are the point's index, the first slot, the slot after the last, and the fractions of the first and last slots
 that lie outside the window.
@@ -65,7 +65,7 @@ class Evaluation:
     """Reduces one node's chunks (a metric's values over a time range) to a partial answer.
 
     Pass the chunks in order, oldest first. `windows` has the start and end, in Unix seconds, of each point of the
-    result. If a time slot lies partly inside a window, it contributes the same fraction of its counter increase.
+    result. If a time slot lies partly inside a window, its counter increase is counted in proportion to the overlap.
     """
 
     query: Query
@@ -85,14 +85,18 @@ class Evaluation:
         ranges = list(self._find_slot_ranges(chunk, min(until, chunk.end)))
         if not ranges:
             return
-        ends = list(self._find_ends(chunk, min(until, chunk.end), ranges)) if self._is_sum_across_nodes() else None
+        ends = (
+            list(self._find_window_end_slots(chunk, min(until, chunk.end), ranges))
+            if self._is_sum_across_nodes()
+            else None
+        )
         for labels, parts in list(chunk.series.items()):
             if labels in self._read or self._matches(labels):
                 if ends is None:
                     self._accumulate_series(labels, parts, ranges, chunk.step)
                 elif MEAN in parts:
                     self._read_window_ends(labels, parts, ends)
-            if self._charge_and_check_yield(len(ranges) * len(parts)):
+            if self._count_work_and_check_yield(len(ranges) * len(parts)):
                 yield
 
     def build_partial(self) -> Work[Partial]:
@@ -102,11 +106,11 @@ class Evaluation:
             named = {**dict(labels), NODE: self.node}
             group = tuple((name, named[name]) for name in names if named.get(name))
             _merge_parts(groups.setdefault(group, {}), self._compute_contribution(parts), self.query)
-            if self._charge_and_check_yield(len(self.windows) * len(parts)):
+            if self._count_work_and_check_yield(len(self.windows) * len(parts)):
                 yield
         return groups
 
-    def _charge_and_check_yield(self, values: int) -> bool:
+    def _count_work_and_check_yield(self, values: int) -> bool:
         self._effort += values + 4
         if self._effort < VALUES_A_PIECE:
             return False
@@ -132,7 +136,7 @@ class Evaluation:
         """
         return self.query.read is Read.VALUE and self.query.combine is Combine.SUM and NODE not in self.query.by
 
-    def _find_ends(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
+    def _find_window_end_slots(self, chunk: Chunk, until: float, ranges: list[_Range]) -> Iterator[tuple[int, int]]:
         """Yields the index of each result point whose window ends in this chunk, with the slot in which it ends."""
         for point, *_ in ranges:
             begin, end = self.windows[point]
@@ -195,7 +199,7 @@ class Evaluation:
 
 
 def merge(query: Query, partials: Iterable[Partial]) -> Work[tuple[Series, ...]]:
-    """Makes the answer from the partial answers of the nodes."""
+    """Merges the nodes' partial answers into the query's result series."""
     groups, merged, effort = Partial(), [], 0
     for partial in partials:
         for group, parts in partial.items():
@@ -227,7 +231,7 @@ def result_too_large_error(query: Query) -> InvalidArgument:
 
 
 def _is_wanted(read: Read, part: str, parts: Parts) -> bool:
-    """Whether a part of a counter or a histogram is needed."""
+    """Returns whether the read function needs the column named `part` of a counter or histogram."""
     if read is Read.QUANTILE:
         return is_bucket(part)
     if read is Read.MEAN:

@@ -31,7 +31,7 @@ from dwd.runtime.observability import metrics
 from dwd.runtime.observability.query import Query, Read, Span
 
 STEP_SECONDS_MIN = 2.0
-"""The smallest change of the wall clock against the monotonic clock that counts as a clock step."""
+"""The smallest change of the wall clock against the monotonic clock that counts as a clock jump."""
 UNDONE_SECONDS_MAX = 5.0
 """The tolerance for treating a backward clock jump as the correction of an earlier forward jump.
 
@@ -47,7 +47,7 @@ HUNG_SECONDS = 25.0
 READS_MAX = 32
 SERIES_A_TURN = 64
 WINDOWS_MAX = 50_000
-"""The limit on the number of queries times the number of points in one call."""
+"""The most result points in one call, summed over all of its queries."""
 RANGES_AT_ONCE = 4
 """The most range queries evaluated at once, which bounds their memory. Alerts query only a single point."""
 SKEW_SECONDS_MIN = 5.0
@@ -124,7 +124,7 @@ class LocalHistory:
         self._ranges = asyncio.Semaphore(RANGES_AT_ONCE)
         self._drop_after: int | None = None
         self._unwritten: list[tuple[int, dict[str, Sample]]] = []
-        """The samples of the current ten-minute range that have not been written to the journal yet."""
+        """The samples of the current ten-minute range that have not been written to disk yet."""
 
     @property
     def disk_error(self) -> str:
@@ -241,7 +241,7 @@ class LocalHistory:
         self._failure, self._writing_since = "" if error is None else str(error), None
 
     def _compute_window_ends(self, span: Span, caller_unix_ms: int) -> list[int]:
-        """Returns when the window of each result point ends, in the time of this node's `Timeline`."""
+        """Returns the end time of each result point's window, in seconds on this node's `Timeline`."""
         now = self._timeline.now()
         skew = now - caller_unix_ms / 1000
         last = span.end_unix_ms / 1000 + (skew if abs(skew) >= SKEW_SECONDS_MIN else 0) if span.end_unix_ms else now
@@ -251,7 +251,7 @@ class LocalHistory:
         return [end - back * span.step for back in reversed(range(span.point_count))]
 
     async def _read(self, evaluations: list[Evaluation], span: Span, deadline: float) -> int | None:
-        """Feeds chunks from disk to the evaluations. Returns when the saved data ends, or None if the disk failed."""
+        """Feeds chunks from disk to the evaluations. Returns the saved data's end time, or None if the disk failed."""
         if self._is_hung():
             return None
         if self._reads >= READS_MAX:
@@ -353,6 +353,6 @@ class Timeline:
         return self._now
 
     def take_jump_undone(self) -> bool:
-        """Returns whether a forward clock step has been undone since the last call."""
+        """Returns whether a forward clock jump has been undone since the last call."""
         returned, self._returned = self._returned, False
         return returned

@@ -104,7 +104,7 @@ def _as_labels(key: metrics.Key) -> Labels:
 
 @frozen
 class Stretch:
-    """The chunks of all metrics in one time range. It starts at its first sample and ends at an aligned boundary."""
+    """The chunks of all metrics in one time range. It runs from its first sample to a ten-minute boundary."""
 
     start: int
     chunks: dict[str, Chunk] = field(default_factory=dict)

@@ -8,7 +8,7 @@ from dwd.features.context import FeatureContext
 
 
 async def list_automatic_scopes(context: FeatureContext) -> list[str]:
-    """Returns BUCKET/PREFIX for each scheduled or continuous policy, or an empty text for the whole cluster."""
+    """Returns the scope of each scheduled or continuous backup policy: BUCKET/PREFIX, or "" for the whole cluster."""
     policies = [info.settings for info in await describe_policies(dr_context(context))]
     return [
         policy.bucket and f"{policy.bucket}/{policy.prefix}"

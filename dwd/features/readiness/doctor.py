@@ -1,4 +1,4 @@
-"""Checks for `dwctl doctor` that each region that stores data could take over from the others after a failover."""
+"""Adds a check to `dwctl doctor`: whether each region that stores data could take over from the others."""
 
 from __future__ import annotations
 

@@ -95,7 +95,7 @@ class StepExecutor:
         self._shards_fenced = False
         self.entries: dict[str, Entry] = {}
         self.failure = ""
-        """The error of a call to the control group that is being retried."""
+        """The last error message of a control group call that is being retried, or "" if there is none."""
 
     async def resume(self) -> None:
         """Reads what earlier runners recorded, and fences any calls that they may still make."""

@@ -42,6 +42,7 @@ def require_compatible_syntax(context: RunbookContext, runbook: Runbook, kept_te
     """Raises Conflict if the runbook or its parameters use syntax that dwd 1.1 cannot parse.
 
     The check applies only while the cluster may still contain a dwd 1.1 node, which could take over the run.
+    `kept_texts` holds the parameters that are stored as text, which that node would have to parse.
     """
     places = [f"the value on line {line}" for line in runbook.new_spellings]
     booleans = (

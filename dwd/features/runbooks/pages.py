@@ -65,7 +65,7 @@ async def _load_run(view: View) -> Values:
     return {"run": run, "shown": [*[step for step in earlier if step.wants][:ROWS], *latest]}
 
 
-async def _approve(view: View, form: Arguments) -> Done:
+async def _approve_or_reject_step(view: View, form: Arguments) -> Done:
     word = {"step": form["step"], "text": form["text"], "negative": form["action"] == "refuse"}
     step = await view.call("Runbooks/ApproveRunbookStep", job=view.arguments["job"], **word)
     return Done(message=f"You {'rejected' if word['negative'] else 'approved'} step {step.step}.")
@@ -93,7 +93,7 @@ PAGES = (
         title="Run {job}",
         template="run.html",
         parts=(Part(name="steps", load=_load_run, seconds=3),),
-        actions={"approve": _approve, "refuse": _approve, "answer": _answer, **STEERING},
+        actions={"approve": _approve_or_reject_step, "refuse": _approve_or_reject_step, "answer": _answer, **STEERING},
         files=("pages.css",),
     ),
     Page(

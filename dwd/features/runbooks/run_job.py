@@ -32,7 +32,11 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.records import Kept
 
 LIVE_MAX = 16
-"""The most concurrent runs. It leaves most job slots for other jobs, including those that runs start."""
+"""The most concurrent runs.
+
+This is well below the cluster's limit on unfinished jobs. It leaves room for other jobs, including those started by
+runbook steps.
+"""
 AT_ONCE = 8
 REPORT_SECONDS = 1.0
 OUTCOME_BYTES_MAX = 2_000
@@ -80,7 +84,7 @@ class RunbookKind:
         job.conclude(run.outcome)
 
     async def cancelled(self, job: RunningJob) -> None:
-        """Undoes the completed steps after the job was canceled. Raises DwError if the run finished or failed."""
+        """Undoes the completed steps after the job was canceled. Raises DwError if the run succeeded or failed."""
         run = await self._execute(job, Mode.CANCEL)
         if run.state == "done":
             raise Conflict(
@@ -145,7 +149,7 @@ class RunbookKind:
 
 
 async def _execute_steps(job: RunningJob, interpreter: Interpreter, executor: StepExecutor, mode: Mode) -> Turn:
-    """Executes the steps that the interpreter selects until none is left, and returns its final result."""
+    """Executes the steps that the interpreter selects until none is left, and returns the interpreter's last `Turn`."""
     working: dict[str, asyncio.Task[None]] = {}
     try:
         async with asyncio.TaskGroup() as group:

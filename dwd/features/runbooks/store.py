@@ -1,4 +1,4 @@
-"""Stores the operators' own runbooks by name. A run copies its source, so a later change does not affect it."""
+"""Stores the operators' own runbooks by name. A run copies the runbook, so later edits do not affect that run."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ Shard splits and moves are not included, because they relieve overload and are n
 
 
 class Admission:
-    """Holds back risky work while an error budget is low. It is stateless, and reads through `SloReader`."""
+    """Holds back risky work while an error budget is low. It is stateless, and gets budgets from `SloReader`."""
 
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._view, self._reader = meta.view, SloReader(meta, clock)

@@ -90,7 +90,7 @@ class Collector:
     def quiet_seconds(self) -> float:
         """How long the worker may sleep while the node is idle.
 
-        It is 0 while constant polling is needed, for example to sample replication lag or to follow maintenance
+        The value is 0 while constant polling is needed, for example to sample replication lag or to follow maintenance
         windows.
         """
         must_poll = self._batch.telling or self._view.federation() is not None or any(self._maintenance())

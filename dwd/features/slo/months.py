@@ -53,7 +53,7 @@ class MonthlyReports:
         return [row.path.removeprefix(f"{_KIND}/") async for row in rows]
 
     async def stored(self, month: str) -> tuple[Report | None, int]:
-        """Returns a stored report with its revision."""
+        """Returns the month's stored report and its record's revision, or (None, ABSENT)."""
         page = await self._reader.read(ListRecords(prefix=f"{_KIND}/{month}", limit=1))
         if not page.records:
             return None, ABSENT

@@ -87,7 +87,7 @@ class SloReader:
         return tuple(Burn(objective=slo, before=series.sums[0], since=series.sums[1]) for slo, series in pairs)
 
     async def read_statuses(self, objectives: Sequence[Objective], period: Period) -> tuple[BudgetStatus, ...]:
-        now = self._now_in(period)
+        now = self._now_capped_for_period(period)
         answer = await self.read(
             SumTallies(series=tuple(slo.series for slo in objectives), spans=budget_query_spans(period, now))
         )
@@ -116,12 +116,17 @@ class SloReader:
 
     def list_maintenance_windows(self, period: Period) -> tuple[Exclusion, ...]:
         return tuple(
-            span for span in self._read_windows().values() if span.start < period.end and period.start < span.end
+            span
+            for span in self._read_maintenance_windows().values()
+            if span.start < period.end and period.start < span.end
         )
 
     async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
         """Records the maintenance windows that have begun, and writes only after a change. Raises proposal errors."""
-        known, begun = self._read_windows(), {name: span for name, span in windows.items() if span.start <= self.now}
+        known, begun = (
+            self._read_maintenance_windows(),
+            {name: span for name, span in windows.items() if span.start <= self.now},
+        )
         if any(known.get(name) != span for name, span in begun.items()):
             latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]
             if dict(latest) != known:
@@ -130,7 +135,7 @@ class SloReader:
     async def read(self, query: Query[A]) -> A:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
 
-    def _now_in(self, period: Period) -> int:
+    def _now_capped_for_period(self, period: Period) -> int:
         """Returns the current time. For the rolling 30-day period, the result is capped at the period's last second.
 
         That period ends at the next quarter hour, which may pass while the period is in use. The cap keeps it from
@@ -138,7 +143,7 @@ class SloReader:
         """
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 
-    def _read_windows(self) -> dict[str, Exclusion]:
+    def _read_maintenance_windows(self) -> dict[str, Exclusion]:
         return next((record.value.windows for record in self._log.read_local(self._meta.view)), {})
 
     async def _attach_event(self, episode: Episode) -> Episode:

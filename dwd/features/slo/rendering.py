@@ -181,7 +181,7 @@ def _format_episodes(report: Report) -> Iterator[tuple[str, ...]]:
 
 
 def _render_days(report: Report) -> Section:
-    """Shows the days of the objective that has the least budget left."""
+    """Returns the daily breakdown of the objective that has the least budget left."""
     timed = [entry for entry in report.explanations if entry.standing.seconds_left is not None]
     if not timed:
         return Section("", (), (), [])

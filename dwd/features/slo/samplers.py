@@ -29,7 +29,9 @@ _TICK_SECONDS = 1.0
 
 
 class Samplers:
-    """Implements `Sampler`. `blocks` returns the block counts of the shards that this node leads.
+    """The `Sampler` for reduced redundancy and replication lag.
+
+    `blocks` returns the block counts of the shards that this node leads.
 
     `uncounted` returns the shards whose blocks have not been counted since this node became their leader. Degraded
     blocks found by such a first count are backdated to the election.

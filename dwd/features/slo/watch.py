@@ -81,7 +81,7 @@ class BudgetWatch:
         return 0.0 if self._maintenance() else 60 - self._reader.now % 60
 
     async def work(self) -> Progress:
-        """Recomputes the budgets, and holds or releases risky work. The leader also records maintenance windows."""
+        """Recomputes the budgets, and pauses or resumes rebalancing. The leader also records maintenance windows."""
         if self._meta.view.topology_or_none() is None:
             return Progress.IDLE
         leads = self._meta.leads(CONTROL_GROUP)

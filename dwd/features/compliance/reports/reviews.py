@@ -2,7 +2,7 @@
 
 It also provides the compliance check access.review. It uses these records, where N is the review's number:
 
-    review.head/N              the review; one page of a record listing holds all reviews
+    review.head/N              the review without its entries; a single list call returns all reviews
     review.page/N/DRAFT/K      a page of the review's entries
 
 DRAFT is a random ID of one attempt to open the review. The pages are written first, and then the head record, which
@@ -96,7 +96,7 @@ class Reviews:
 
     async def get_with_entries(self, name: str) -> tuple[Review, list[Entry]]:
         """Returns a review and its entries. Raises NotFound."""
-        head = await self._heads.find(_to_key(name))
+        head = await self._heads.find(_to_record_name(name))
         if head is None:
             hint = "see `dwctl compliance review history`"
             raise NotFound("review.not_found", f"access review {name[:32]!r} not found", hint=hint)
@@ -119,9 +119,9 @@ class Reviews:
         review = Review(id=name, by=by, opened_unix_ms=now_ms, due_unix_ms=due_ms, holders=len(entries))
         for start in range(0, len(entries), PAGE_ENTRIES):
             page = _Page(tuple(entries[start : start + PAGE_ENTRIES]))
-            await self._pages.put(f"{_to_key(name)}/{draft}/{zero_padded_name(start)}", page)
+            await self._pages.put(f"{_to_record_name(name)}/{draft}/{zero_padded_name(start)}", page)
         await self._heads.trim(REVIEWS_KEPT - 1, details=self._pages)
-        await self._heads.put(_to_key(name), _Head(review=review, draft=draft), expected=ABSENT)
+        await self._heads.put(_to_record_name(name), _Head(review=review, draft=draft), expected=ABSENT)
         await self._record_event(review, "opened", f"was opened, and is due at {format_time(due_ms)}", by=by)
         return review
 
@@ -188,7 +188,10 @@ class Reviews:
     async def _revoke_expiring(
         self, head: Kept[_Head], pages: _Pages, shown: Collection[str]
     ) -> tuple[Review, list[Entry]]:
-        """Revokes the expiring access, and finishes the review if nothing is left to decide."""
+        """Revokes the expiring access, and finishes the review if nothing is left to decide.
+
+        Returns the review and the entries of the accounts in `shown`.
+        """
         in_force = {(entry.holder, entry.created) for entry in await self.holders.list_accounts()}
         for name, page in pages.items():
             expiring = (entry for entry in page.entries if entry.decision is Decision.EXPIRING)
@@ -290,7 +293,7 @@ def _select_undecided(entries: Sequence[Entry], holders: Collection[str], *repea
     return [entry for entry in entries if entry.decision in UNDECIDED and (not holders or entry.holder in holders)]
 
 
-def _to_key(name: str) -> str:
+def _to_record_name(name: str) -> str:
     return zero_padded_name(parse_number(name.removeprefix("r")) or 0)
 
 

@@ -54,7 +54,7 @@ async def fetch_bundle_file(context: FeatureContext, node: NodeId, name: str) ->
 async def _dump_machine(context: FeatureContext) -> bytes:
     peers = choose_peers_to_probe(context, CALLED_MAX)
     machine, errors = await asyncio.gather(
-        examiner(context).examine(context.clock), asyncio.gather(*(_probe_peer(context, row) for row in peers))
+        examiner(context).examine(context.clock), asyncio.gather(*(_ping_and_get_error(context, row) for row in peers))
     )
     settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
@@ -67,7 +67,7 @@ async def _dump_machine(context: FeatureContext) -> bytes:
     return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
 
 
-async def _probe_peer(context: FeatureContext, row: NodeRow) -> str:
+async def _ping_and_get_error(context: FeatureContext, row: NodeRow) -> str:
     try:
         await ping(context, row.node)
     except VersionRefused:  # an earlier daemon, which did answer
@@ -104,7 +104,7 @@ _MAKERS: Mapping[str, Callable[[FeatureContext], Awaitable[bytes]]] = {
 
 
 def format_stacks() -> str:
-    """Returns the stacks of this process's threads and tasks. It shows no value of any variable.
+    """Returns the stacks of this process's threads and tasks. They include no variable values.
 
     Lists each distinct stack once, innermost frame last, with its count. Call it on the event loop.
     """

@@ -83,7 +83,7 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
         return await links.collect_links(self._context)
 
     async def GetLinks(self, request: pb.GetLinksRequest, context: Context) -> pb.NodeLinks:
-        """Tests the connections from this node alone to its peers."""
+        """Tests only this node's connections to its peers."""
         return await links.probe_local_links(self._context)
 
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:

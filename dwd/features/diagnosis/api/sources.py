@@ -121,7 +121,7 @@ async def read_machine_facts(context: FeatureContext) -> Addition:
     reports = tuple((await fan_out(rows, fetch)).values())
     responded = {report.node for report in reports}
     return lambda facts: replace(
-        facts, machines=reports, missing=_add_unresponsive(context, facts, Source.MACHINES, responded)
+        facts, machines=reports, missing=_add_unresponsive_nodes(context, facts, Source.MACHINES, responded)
     )
 
 
@@ -195,7 +195,7 @@ async def read_device_facts(context: FeatureContext) -> Addition:
         facts,
         devices=device_facts,
         scrub_period_days=reply.scrub_period_days,
-        missing=_add_unresponsive(context, facts, Source.DEVICES, responded),
+        missing=_add_unresponsive_nodes(context, facts, Source.DEVICES, responded),
     )
 
 
@@ -213,7 +213,7 @@ async def read_worker_facts(context: FeatureContext) -> Addition:
     )
     responded = {worker.node for worker in reports}
     return lambda facts: replace(
-        facts, workers=reports, missing=_add_unresponsive(context, facts, Source.WORKERS, responded)
+        facts, workers=reports, missing=_add_unresponsive_nodes(context, facts, Source.WORKERS, responded)
     )
 
 
@@ -272,6 +272,8 @@ async def read_policy_facts(context: FeatureContext) -> Addition:
     return lambda facts: replace(facts, absent_keys=absent)
 
 
-def _add_unresponsive(context: FeatureContext, facts: Facts, source: Source, responded: set[str]) -> Mapping[str, str]:
+def _add_unresponsive_nodes(
+    context: FeatureContext, facts: Facts, source: Source, responded: set[str]
+) -> Mapping[str, str]:
     silent = sorted(row.name for row in context.meta.view.topology().nodes if row.name not in responded)
     return {**facts.missing, source: f"no response from {join_first_few(silent)}"} if silent else facts.missing

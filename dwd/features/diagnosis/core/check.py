@@ -15,7 +15,7 @@ class Severity(IntEnum):
     ADVICE = 1
     """The condition may be intentional."""
     WARNING = 2
-    """The condition reduces performance now, or safety at the next failure."""
+    """The condition reduces performance now, or makes the next failure more dangerous."""
     CRITICAL = 3
     """Data or service is at stake now."""
 

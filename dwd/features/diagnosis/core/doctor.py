@@ -39,7 +39,7 @@ class Result:
 
 
 def all_checks(added: Iterable[FeatureChecks]) -> list[Check]:
-    """Returns the built-in checks and those of the features, in the order in which they are listed."""
+    """Returns the built-in checks, with each feature's checks inserted at the position given by its `after` field."""
     checks = list(_BUILT_IN)
     for feature in added:
         position = next((index for index, check in enumerate(checks, 1) if check.name == feature.after), len(checks))

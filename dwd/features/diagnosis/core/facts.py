@@ -104,7 +104,7 @@ class Job:
 
 @frozen
 class Certificate:
-    """A certificate's validity period. `kind` is "node", "authority" or "operator"."""
+    """A certificate's validity period. `kind` is "node", "authority", "operator" or "NAME listener of"."""
 
     kind: str
     name: str
@@ -147,11 +147,11 @@ class Facts:
     absent_keys: Mapping[tuple[str, str], list[str]] = field(default_factory=dict)
     """The policy condition keys that no request ever carries.
 
-    The mapping's key is the kind and name of the entity whose policy uses them.
+    They are grouped by the kind and name of the entity whose policy uses them, such as ("bucket", "logs").
     """
     jobs: tuple[Job, ...] = ()
     staged_layout_ms: int = 0
-    """When a new data placement layout was prepared that an operator has yet to apply, or 0 if there is none."""
+    """When the pending data placement layout was staged, or 0 if no layout is waiting for an operator to apply it."""
     of_features: Mapping[str, Any] = field(default_factory=dict)
     """The facts that other features gathered, by source name. A source that failed has no entry."""
     regions: tuple[str, ...] = ()

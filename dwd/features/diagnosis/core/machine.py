@@ -20,7 +20,7 @@ class Disk:
 
     path: str
     holds_log: bool = False
-    """Whether this is the node's data directory, which holds the Raft log, and not a device for object data."""
+    """True for the node's data directory, which holds the Raft log. False for a device that stores object data."""
     name: str = ""
     """The name of the whole disk, such as "sda", or else the file system's device number."""
     file_system: str = ""

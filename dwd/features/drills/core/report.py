@@ -18,7 +18,7 @@ class Result(StrEnum):
     FAILED = "failed"
     TIMED_OUT = "timed out"
     STOPPED = "stopped"
-    """An operator, a safety check or the loss of its node ended the drill early, so it proves nothing."""
+    """The drill proves nothing, because an operator, a safety check or the loss of the drill's node ended it early."""
 
 
 @frozen

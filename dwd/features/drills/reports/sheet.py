@@ -73,7 +73,7 @@ def _format_summary(report: Report) -> str:
 
 
 def _build_bars(report: Report) -> list[Bar]:
-    """Returns a chart bar for each drill in the report's trend. Its length is the RTO relative to the longest."""
+    """Returns a chart bar for each drill in the report's trend, showing its RTO as a fraction of the longest RTO."""
     longest = max((point.rto_seconds or 0.0 for point in report.trend), default=0.0) or 1
     return [Bar((point.rto_seconds or 0.0) / longest, point.result) for point in report.trend]
 

@@ -57,7 +57,7 @@ class QuorumLoss:
         await drill.note("n2 and n3 were killed permanently")
         async with asyncio.TaskGroup() as tasks:
             starting = tasks.create_task(scratch.run_dev_command("start", "n1"))  # it may wait for a quorum
-            plan = await drill.poll_until("the recovery", partial(_recover, scratch))
+            plan = await drill.poll_until("the recovery", partial(_recover_quorum, scratch))
             starting.cancel()
         await drill.note(f"n1 was started, and recovery plan {plan['hash']} was applied")
         await probes.write(bucket)
@@ -81,7 +81,7 @@ class QuorumLoss:
         await drill.note("the surviving node accepted a write, and the test objects were read")
 
 
-async def _recover(scratch: ScratchCluster) -> Any:
+async def _recover_quorum(scratch: ScratchCluster) -> Any:
     plan = await scratch.dwctl("cluster", "recover", "plan")
     await scratch.dwctl("cluster", "recover", "apply", "--hash", plan["hash"], "--yes")
     return plan

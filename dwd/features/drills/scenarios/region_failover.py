@@ -243,7 +243,10 @@ class Client:
 
 
 class Balancer:
-    """Simulates a load balancer that prefers the client's own region. `passes(region, probe)` may raise DwError."""
+    """Simulates a load balancer that routes to the first healthy region in `regions`.
+
+    `passes(region, probe)` returns whether the health check at the path `probe` succeeds. It may raise DwError.
+    """
 
     def __init__(self, regions: Sequence[str], passes: Callable[[str, str], Awaitable[bool]]) -> None:
         self._passes = passes

@@ -49,7 +49,7 @@ class Restore:
         return DrillPlan(scope=scope, scratch_bytes=DAEMON_BYTES + size, repo=repo)
 
     async def play(self, drill: DrillRun, scratch: ScratchCluster) -> None:
-        """Restores a backup into a scratch cluster, and checks its canaries and that it accepts writes."""
+        """Restores a backup into a scratch cluster, verifies the restored canaries, and tests a write."""
         drill.start_rto_clock()
         target = parse_at(drill.spec.at)
         disaster_ms = stamp_ms(target) if target else self._dr.clock.unix_ms()

@@ -25,7 +25,7 @@ from dwd.runtime.private_files import write_private
 
 POINT_IN_TIME = "point-in-time"
 VERSION_BYTES = 4 * KIB
-"""The disk space allowed for the metadata of one object version."""
+"""The estimated disk space for the metadata of one object version."""
 _BAD_REQUEST_CODES = frozenset({"repository.no_such_backup", "repository.not_covered", "restore.arguments"})
 
 

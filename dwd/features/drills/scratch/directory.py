@@ -115,7 +115,7 @@ def find_abandoned_directories(scratch: Path) -> list[Path]:
 
 
 def require_space(scratch: Path, needed_bytes: int) -> None:
-    """Raises SafetyRefused if this many bytes would fill the node's disk."""
+    """Raises SafetyRefused if writing `needed_bytes` would leave less than KEPT_FREE_SHARE of the disk free."""
     usage = shutil.disk_usage(scratch if portable.exists(scratch) else scratch.parent)
     spare = usage.free - int(usage.total * KEPT_FREE_SHARE)
     if spare < needed_bytes:

@@ -4,7 +4,8 @@ It kills the directory's processes and removes its files once the owner, the pro
 died or frozen. The owner writes heartbeats to the reaper's standard input. The kernel closes that pipe no matter how
 the owner exits.
 
-A process belongs to the directory if its working directory is inside it, and the environment variable MARK names it.
+A process belongs to the drill's directory if it has its working directory there, and has the directory's path in the
+environment variable DRILL_SCRATCH.
 """
 
 from __future__ import annotations

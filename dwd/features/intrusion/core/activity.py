@@ -22,7 +22,8 @@ from dwd.base.frozen import frozen
 USES_MAX = 1_000
 """A soft limit on the number of `Use` rows in one report.
 
-Above half the limit, unsigned requests get no new rows. Above the limit, signed requests are counted without a bucket.
+Above half the limit, unsigned requests get no new rows. Above the limit, signed requests are counted in less detail:
+see _ROW_LIMITS.
 """
 _ROW_LIMITS = {False: (USES_MAX, USES_MAX * 5 // 4), True: (USES_MAX * 3 // 2, USES_MAX * 7 // 4)}
 """Two limits on the number of rows, keyed by whether the request is harmful.
@@ -32,7 +33,7 @@ its address. Harmful requests, such as deletes, have higher limits.
 """
 ADDRESSES_MAX = 250
 KEYS_MAX = 64
-"""The most keys tracked per address and report. Existing and unknown keys each have this limit."""
+"""The most access keys tracked per address and report. Existing and unknown keys each have this limit."""
 ONE_IN = 5
 SECRET_BYTES = 16
 FOLLOWED_MAX = 4_096
@@ -40,8 +41,8 @@ SAMPLE_BYTES_MIN = 128
 RANDOM_SHARE = 0.85
 """The threshold above which a sample of bytes counts as random.
 
-It is the sample's number of distinct byte values, divided by the number expected of random data. Text stays below two
-thirds.
+The threshold applies to the sample's number of distinct byte values, divided by the number expected of random data.
+For text, this ratio stays below two thirds.
 """
 _COMPRESSED_MAGIC = (
     *(b"\x1f\x8b", b"\x28\xb5\x2f\xfd", b"BZh", b"\xfd7zXZ", b"\x04\x22\x4d\x18", b"\xff\x06\x00\x00sNaPpY"),
@@ -181,7 +182,7 @@ class Overwrites:
 
 
 def looks_encrypted(sample: bytes) -> bool:
-    """Guesses from the number of distinct values in an object's first bytes whether it is encrypted.
+    """Guesses whether an object is encrypted, from the number of distinct values in its first bytes.
 
     This approximates entropy at a tenth of the cost. On average, n random bytes have 256 (1 - (255/256)^n) values.
     """

@@ -50,7 +50,7 @@ class Analyzer:
                 yield
 
     def should_record(self, finding: Detection, now_seconds: float) -> bool:
-        """Returns whether to record the detection. The time is monotonic."""
+        """Returns whether the rate limits allow recording the detection. `now_seconds` is a monotonic time."""
         if finding.lockout is not None:
             return True
         repeated = self._of_subjects.take(f"{finding.detector} {finding.subject}", now_seconds)
@@ -129,7 +129,7 @@ class Misuse:
 
 
 def _learn_network(round_: Round, caller: Subject, network: str) -> bool:
-    """Adds the network to the account's known networks, and returns whether it is new."""
+    """Adds the network to the account's known networks, and returns `KnownNetworks.is_new` for it."""
     before = round_.known_networks(caller.who)
     after = before.with_use(network, round_.now_ms)
     new = after.is_new(network, round_.now_ms, learning_seconds=round_.policy.learning_seconds)
@@ -143,7 +143,7 @@ def _learn_network(round_: Round, caller: Subject, network: str) -> bool:
 
 
 def _report_if_at_limit(round_: Round, detector: Detector, use: Use, total: int, *, new: bool, cause: str = "") -> bool:
-    """Reports a total that has reached its limit, and returns whether it has."""
+    """Reports a detection if `total` has reached the detector's limit. Returns whether the limit was reached."""
     if total < round_.policy.limits[detector]:
         return False
     address = host_and_network_of(use.address)[0]

@@ -85,18 +85,18 @@ class SignInDetectors:
         """
         address, network = host_and_network_of(caller.place)
         if round_.is_watched(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
-            self._count_distinct(round_, detector, Subject(place=address), key, caller.place)
-            self._count_distinct(round_, detector, Subject(place=network), key, caller.place, WIDER)
+            self._count_distinct_and_report(round_, detector, Subject(place=address), key, caller.place)
+            self._count_distinct_and_report(round_, detector, Subject(place=network), key, caller.place, WIDER)
 
     def _count_failing_address(self, round_: Round, caller: Subject) -> None:
         """Counts one more failing address, both for this key and overall."""
         if round_.is_watched(Detector.DISTRIBUTED, caller):
             if caller.credential:
                 key = Subject(who=caller.who, credential=caller.credential, place=UNFAMILIAR)
-                self._count_distinct(round_, Detector.DISTRIBUTED, key, caller.place, caller.place)
-            self._count_distinct(round_, Detector.DISTRIBUTED, Subject(), caller.place, caller.place, WIDER)
+                self._count_distinct_and_report(round_, Detector.DISTRIBUTED, key, caller.place, caller.place)
+            self._count_distinct_and_report(round_, Detector.DISTRIBUTED, Subject(), caller.place, caller.place, WIDER)
 
-    def _count_distinct(
+    def _count_distinct_and_report(
         self, round_: Round, detector: Detector, subject: Subject, member: Hashable, address: str, times: int = 1
     ) -> None:
         window = self._different[detector]

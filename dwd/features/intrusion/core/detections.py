@@ -108,11 +108,11 @@ class Round:
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:
-        """Returns whether locking out the subject would leave no administrator of its kind with an unlocked credential.
+        """Returns whether the subject is an administrator, and no other administrator has an unlocked credential.
 
-        The kinds are users and tokens, which cannot replace each other. If the subject is to be locked out everywhere,
-        another administrator counts as locked only if that lockout also applies everywhere. Lockouts at specific
-        addresses are ignored then, because anyone can cause them by failing to sign in.
+        Users and tokens are counted separately, because they cannot replace each other. If the subject is to be locked
+        out everywhere, another credential counts as locked only if it is also locked out everywhere. Lockouts at
+        specific addresses are ignored then, because anyone can cause them by failing to sign in.
         """
         own = self.directory.credential(subject.credential) if subject.credential else None
         if own is None or not own.admin_since_ms:

@@ -10,7 +10,7 @@ from dwd.base.units import HOUR_SECONDS, MINUTE_SECONDS
 WIDER = 3
 """The factor by which a detector's limit grows for a wider scope.
 
-It applies to a network compared with one address, and to the whole cluster compared with one key.
+A network gets WIDER times the limit of one address. The whole cluster gets WIDER times the limit of one access key.
 """
 FAMILIAR_TIMES = 10
 """The factor by which the limit on failed sign-ins grows in a network that the account has used before.

@@ -74,7 +74,7 @@ class Credential:
     who: str
     created_ms: int
     admin_since_ms: int = 0
-    """When the credential's account was created if it is an administrator, and otherwise 0."""
+    """The creation time of the credential's account, or 0 if the account is not an administrator."""
 
 
 class Directory(Protocol):

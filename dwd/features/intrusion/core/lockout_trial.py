@@ -36,7 +36,7 @@ class LockoutTrial:
         return Credential(who=f"canary/{claimed}", created_ms=0)
 
     def admins(self) -> Sequence[Credential]:
-        """Returns no administrators, so that the self-test's key never counts as the last one."""
+        """Returns no administrators, because the self-test's key is the only credential and is an ordinary one."""
         return ()
 
     def owner(self, bucket: str) -> str:  # noqa: ARG002 - the port names it

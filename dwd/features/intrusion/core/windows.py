@@ -69,7 +69,7 @@ class Counts(_Window[int]):
 
 
 class Members(_Window[Hashable]):
-    """Counts distinct values per subject in a sliding window. Each cell is a value with when it was last seen."""
+    """Counts distinct values per subject in a sliding window. Each cell holds a value's last-seen time."""
 
     def add(self, subject: str, member: Hashable, now_ms: int) -> int:
         """Adds a member and returns the number of distinct members in the current window."""

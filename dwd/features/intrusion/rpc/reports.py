@@ -16,7 +16,7 @@ _USE_FIELDS = tuple(field.name for field in fields(Use))
 
 
 class GrpcLeaders:
-    """Implements `dwd.features.intrusion.worker.Leaders`."""
+    """Calls the control group leader over gRPC. It implements `dwd.features.intrusion.worker.Leaders`."""
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels

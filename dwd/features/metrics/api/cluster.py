@@ -37,7 +37,7 @@ from dwd.runtime.turns import run_in_steps
 
 SPAN_SECONDS = 8.0
 PROBE_SECONDS = 0.5
-"""The timeout of an empty request that tests a node which failed last time, before it gets the real query."""
+"""The timeout of an empty probe request. A node that failed the last query must answer a probe before the next one."""
 QUERIES_CACHED = 256
 """The size of the query caches. Alert rules repeat the same queries every few seconds."""
 REQUESTS_CACHED, REQUEST_BYTES_MAX = 16, 32 * KIB
@@ -53,7 +53,7 @@ Word = TypeVar("Word", bound=StrEnum)
 
 
 class ClusterHistory:
-    """Implements `MetricHistory` across the cluster. `names` returns all nodes, including this one."""
+    """A `MetricHistory` that queries all nodes. `names` returns every node's name by ID, including this node's."""
 
     def __init__(
         self,
@@ -102,7 +102,7 @@ class ClusterHistory:
         )
 
     async def answer_peer(self, request: pb.TellMetricsRequest, deadline: float) -> pb.TellMetricsReply:
-        """Answers another node. Raises DwError."""
+        """Evaluates another node's queries on this node's history. Raises DwError."""
         encoded = request.asked.SerializeToString()
         queries, span = _decode_request(encoded) if len(encoded) <= REQUEST_BYTES_MAX else _parse_request(request.asked)
         name = self._names()[self._node]

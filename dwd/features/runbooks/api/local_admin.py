@@ -45,7 +45,7 @@ def find_token_creator(view: ControlView, name: str) -> str:
 
 
 class LocalAdmin:
-    """Implements `dwd.features.runbooks.core.admin_port.AdminPort`."""
+    """An `AdminPort` that calls this node's admin API in process, with the permissions of the given actor."""
 
     def __init__(self, context: FeatureContext, servicers: Servicers, middleware: Middleware | None = None) -> None:
         self._context = context
@@ -57,7 +57,7 @@ class LocalAdmin:
         return list_jobs_and_methods()
 
     async def identify(self, name: str, *, since: int | None = None) -> Actor:
-        """Looks up an operator or token. Raises PermissionDenied unless it is active and no newer than `since`."""
+        """Looks up an operator or token. Raises PermissionDenied if it is inactive or was created after `since`."""
         context, (kind, _, bare) = self._context, name.partition("/")
         now, hint = context.clock.unix_ms(), "start the runbook again as an active operator or token"
         try:

@@ -47,7 +47,10 @@ FUNCTIONS = frozenset(
 
 @lru_cache(maxsize=256)
 def references(text: str) -> frozenset[tuple[str, str]]:
-    """Returns a (variable, field) pair for each free variable. The field may be "". Raises InvalidArgument."""
+    """Returns a (variable, field) pair for each use of a free variable. Raises InvalidArgument.
+
+    For example, `params.node` gives ("params", "node"), and `item` gives ("item", "").
+    """
     return frozenset(_find_references(_parse(text), frozenset(), 0))
 
 
@@ -85,7 +88,7 @@ class _Metered(Evaluator):
         self._tank = tank
 
     def sub_evaluator(self, ast: Any) -> Evaluator:
-        """Returns an evaluator for a subexpression that shares this one's cost budget."""
+        """Returns an evaluator for a subexpression. Both evaluators share one cost budget."""
         return _Metered(ast, self.activation, self._tank)
 
     def build_ss_macro_eval(self, child: Any) -> Callable[[Any], Any]:

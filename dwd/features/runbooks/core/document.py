@@ -72,7 +72,7 @@ def read_document(source: str) -> Node:
 
 
 def _parse_nodes(events: Iterator[Any], anchors: dict[str, Node | None], depth: int) -> Iterator[Node]:
-    """Yields the nodes up to the end of the present collection."""
+    """Yields the nodes up to the end of the enclosing YAML list or mapping, or of the input."""
     for event in events:
         kind, line = type(event).__name__, event.start_mark.line + 1
         if kind.endswith("EndEvent"):

@@ -61,10 +61,10 @@ class Task:
     verdict: State | None = None
     error: str = ""
     stop: bool = False
-    """True if the step has started and the run was then cancelled."""
+    """True if the run was cancelled while this step was in progress."""
 
     def create_entry(self, number: int, now_ms: int) -> Entry:
-        """Returns the first record of the step."""
+        """Returns the step's initial record."""
         return Entry(
             path=self.path,
             number=number,
@@ -221,7 +221,7 @@ class _Walk:
             elif step.undo:
                 self.undoable.append((step, indices, _copy_variables(variables), room))
         elif self._mode is Mode.REHEARSE and entry.state is not State.SKIPPED:
-            variables["steps"].update(dict.fromkeys(_list_ids(step), UNKNOWN))
+            variables["steps"].update(dict.fromkeys(_list_step_ids(step), UNKNOWN))
         return f"{task.path}: {entry.error}" if entry.state is State.FAILED else ""
 
     def _prepare_task(self, step: Step, indices: str, variables: Variables, room: int) -> Task:
@@ -272,13 +272,16 @@ def _copy_variables(variables: Variables) -> dict[str, Any]:
     return {**variables, "steps": dict(variables["steps"])}
 
 
-def _list_ids(step: Step) -> list[str]:
-    return [step.id, *(name for child in (*step.children, *step.on_failure, *step.undo) for name in _list_ids(child))]
+def _list_step_ids(step: Step) -> list[str]:
+    return [
+        step.id,
+        *(name for child in (*step.children, *step.on_failure, *step.undo) for name in _list_step_ids(child)),
+    ]
 
 
 def _count_looped_steps(steps: tuple[Step, ...]) -> int:
     """Counts the steps that are inside a loop."""
     return sum(
-        len(_list_ids(step)) if step.for_each else _count_looped_steps(step.children + step.on_failure + step.undo)
+        len(_list_step_ids(step)) if step.for_each else _count_looped_steps(step.children + step.on_failure + step.undo)
         for step in steps
     )

@@ -80,7 +80,7 @@ class Runbook:
     steps: tuple[Step, ...]
     has_scripts: bool
     new_spellings: tuple[int, ...] = ()
-    """The lines with a value that dwd 1.1 cannot read."""
+    """The numbers of the lines that write a value in a syntax that dwd 1.1 cannot parse."""
 
 
 class State(StrEnum):

@@ -32,7 +32,7 @@ def update_repair_waits(steps: Sequence[Step]) -> tuple[Step, ...]:
     """Returns the steps, with the checks that wait for repair rewritten to 1.1's meaning of `fully_redundant`."""
     ordered = list(_flatten(steps))
     waits = {step.id for i, step in enumerate(ordered) if _waits_for_repair(step, ordered[:i], ordered[i + 1 :])}
-    return tuple(_update_step(step, waits) for step in steps)
+    return tuple(_rewrite_waits_in_step(step, waits) for step in steps)
 
 
 def _flatten(steps: Sequence[Step]) -> Iterator[Step]:
@@ -49,14 +49,14 @@ def _waits_for_repair(step: Step, before: Sequence[Step], after: Sequence[Step])
     return is_safe and any(earlier.verb in _MOVING_JOBS for earlier in before)
 
 
-def _update_step(step: Step, waits: Collection[str]) -> Step:
+def _rewrite_waits_in_step(step: Step, waits: Collection[str]) -> Step:
     terms = step.expect.split("&&")
     if step.id in waits:
         terms = [_REPAIRED if "".join(term.split()) in _FULLY_REDUNDANT else term for term in terms]
     return replace(
         step,
         expect="&&".join(terms),
-        children=tuple(_update_step(child, waits) for child in step.children),
+        children=tuple(_rewrite_waits_in_step(child, waits) for child in step.children),
         on_failure=update_repair_waits(step.on_failure),
         undo=update_repair_waits(step.undo),
     )

@@ -98,7 +98,7 @@ def add_answer(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entr
 
 def claim_script(entry: Entry, starter: Actor, actor: Actor, reply: Reply) -> Entry:
     """Reserves the step's script for the dwctl process that will run it. A script can be reserved only once."""
-    _require_script(entry, starter, actor)
+    _require_starter_and_pending_script(entry, starter, actor)
     if entry.claimed:
         raise Conflict("runbook.claimed", f"the script of {entry.path} has already been claimed")
     if reply.unix_ms >= entry.tried_unix_ms + entry.timeout_ms:
@@ -119,7 +119,10 @@ def abandon_script(entry: Entry, starter: Actor, actor: Actor, _reply: Reply) ->
 
 
 def require_attempt(entry: Entry, attempt: int) -> Entry:
-    """Returns the entry. Raises Conflict if `attempt` is stale, because the script has been restarted since."""
+    """Returns the entry. Raises Conflict if the step has been restarted since the given attempt.
+
+    `attempt` is that attempt's start time in Unix ms, or 0 to accept any attempt.
+    """
     if attempt not in {0, entry.tried_unix_ms}:
         raise Conflict("runbook.not_waiting", f"{entry.path} was restarted", hint="see `dwctl runbook status`")
     return entry
@@ -153,14 +156,14 @@ def with_output_tail(entry: Entry) -> Entry:
     return entry
 
 
-def _require_script(entry: Entry, starter: Actor, actor: Actor) -> None:
+def _require_starter_and_pending_script(entry: Entry, starter: Actor, actor: Actor) -> None:
     if actor.name != starter.name or actor.role < starter.role:
         raise PermissionDenied("runbook.not_starter", f"only {starter.name} can run the scripts of this run")
     _require_pending_input(entry, SCRIPT)
 
 
 def _require_claim(entry: Entry, starter: Actor, actor: Actor) -> None:
-    _require_script(entry, starter, actor)
+    _require_starter_and_pending_script(entry, starter, actor)
     if not entry.claimed:
         raise Conflict("runbook.not_claimed", f"the script of {entry.path} has not been claimed")
 

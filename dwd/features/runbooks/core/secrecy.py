@@ -13,7 +13,7 @@ from typing import Any
 from dwd.base.errors import InvalidArgument
 
 SECRET_FIELDS = frozenset({"identity", "secret", "client_secret", "secret_key", "secret_url", "session_token", "token"})
-"""Fields of requests and answers of the admin API that hold secrets."""
+"""The fields that hold secrets in admin API requests and responses."""
 _MARK = "<secret "
 
 

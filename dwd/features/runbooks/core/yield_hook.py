@@ -4,4 +4,4 @@ from collections.abc import Callable
 from contextvars import ContextVar
 
 YIELD_HOOK = ContextVar[Callable[[], None]]("yield_hook", default=lambda: None)
-"""The function that a CEL evaluation calls about once a millisecond, so that it can be paused or canceled."""
+"""The function that a CEL evaluation calls about once a millisecond, so the evaluation can be paused or canceled."""

@@ -12,10 +12,10 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, Dimension, Tally
 
 CAUSES_SENT = 8
 CAUSES_KEPT = 64
-"""The most causes of bad events that are kept in memory for one series and minute.
+"""The most causes that are kept in memory for one series and minute.
 
-CAUSES_SENT limits how many of them are sent. Both limits apply separately to nodes, buckets and error codes. The causes
-with the highest counts are kept.
+A cause is a node, bucket or error code to which bad events are attributed. CAUSES_SENT limits how many causes are sent.
+Both limits apply separately to each of the three kinds. The causes with the highest counts are kept.
 """
 
 

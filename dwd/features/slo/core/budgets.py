@@ -29,7 +29,7 @@ _HEARD_WINDOW = "6h"
 
 
 class Pair(NamedTuple):
-    """A long and a short window. A budget is burning while both windows exceed `rate`.
+    """A long and a short time window. A budget is burning while its burn rate exceeds `rate` in both windows.
 
     The short window ends the alert soon after recovery.
     """
@@ -121,7 +121,7 @@ def describe_unmeasured(standings: Iterable[BudgetStatus]) -> str:
 
 
 def budget_query_spans(period: Period, now: int) -> tuple[TallySpan, ...]:
-    """Returns the time spans that `budget_status` needs: the period and, until it ends, the burn rate windows."""
+    """Returns the time spans that `budget_status` needs: the period, plus the burn rate windows if it is ongoing."""
     whole = TallySpan(width=QUARTER, start=period.start, end=period.end)
     return (whole,) if period.end <= now else (whole, *(_build_window(seconds, now) for seconds in WINDOWS.values()))
 

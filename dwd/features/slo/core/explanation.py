@@ -33,7 +33,7 @@ class Consumer:
 
 @frozen
 class Episode:
-    """A stretch of time that was worse than the objective allows."""
+    """A time range in which the service was worse than the objective allows."""
 
     start: int
     end: int

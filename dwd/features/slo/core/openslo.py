@@ -157,7 +157,7 @@ def _check_window_and_method(spec: _Part) -> None:
 
 
 def _parse_target(aim: _Part, *, bounded: bool) -> tuple[float, float]:
-    """Returns the target, and the bound in seconds."""
+    """Returns the target as a fraction of good events, and the threshold in seconds, or 0 if there is none."""
     given = aim.fields(["displayName", "target", "targetPercent", *["op", "value"] * bounded])
     if ("target" in given) == ("targetPercent" in given):
         aim.refuse("must have exactly one of target and targetPercent")

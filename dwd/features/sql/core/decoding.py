@@ -26,7 +26,7 @@ _ZERO_BYTES = {"utf-16-le": re.compile(rb"(?:[^\0]\0){2}"), "utf-16-be": re.comp
 
 
 def find_codec(name: str) -> str | None:
-    """Returns Python's name of a supported encoding."""
+    """Returns Python's canonical name for an encoding, or None if the encoding is not supported."""
     try:
         canonical = codecs.lookup(name).name
     except (LookupError, ValueError, OSError):

@@ -1,4 +1,4 @@
-"""Defines the supported file formats, and detects a format from a key's suffix."""
+"""Defines the supported file formats, and detects a format from an object key's suffix."""
 
 from __future__ import annotations
 

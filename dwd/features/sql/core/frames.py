@@ -29,7 +29,7 @@ RANGE = struct.Struct("!QI")
 COMMAND = struct.Struct("!?Q")
 """The format of a command to the template process, which forks the query workers.
 
-The first field says whether to fork or end a worker. The second is the worker's number.
+The first field says whether to fork a worker or to end one. The second is the worker's number.
 """
 
 LANES = 8

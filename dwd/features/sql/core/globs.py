@@ -44,18 +44,16 @@ class Glob:
 
     bucket: str
     prefix: str
-    """All that comes before the first wildcard."""
+    """The literal start of the key pattern, up to the first wildcard."""
     rest: Pattern | None = None
     """Matches the part of a key after the prefix. If None, the prefix is the exact key."""
     deep: bool = False
     """Whether matching keys may contain a slash after the prefix."""
     named: Pattern | None = None
-    """Matches the hidden names, such as `_temporary`, that the pattern explicitly requests. Those names are not
-    skipped.
-    """
+    """Matches the hidden names, such as `_temporary`, that are not skipped because the pattern asks for them."""
 
     def matches(self, key: str) -> bool:
-        """Returns whether a key that starts with the prefix matches. Folder markers never do."""
+        """Returns whether `key`, which must start with the prefix, matches. A key that ends in a slash never does."""
         return self.rest is not None and not key.endswith("/") and self.rest.matches(key[len(self.prefix) :])
 
     def should_skip_marker(self, key: str) -> bool:

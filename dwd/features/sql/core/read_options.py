@@ -96,7 +96,10 @@ OPTIONS: Mapping[Format, Mapping[str, _Kind]] = {
 
 
 def validate_read_options(form: Format, options: Mapping[str, Value], position: int) -> dict[str, object]:
-    """Returns the options as DuckDB takes them, without `format`. Raises sql.invalid_read."""
+    """Returns the options as DuckDB takes them, without `format`. Raises sql.invalid_read.
+
+    `position` is the character position in the query that an error reports, or 0 for none.
+    """
     known, checked = OPTIONS[form], {}
     for name, value in options.items():
         if name == "format":

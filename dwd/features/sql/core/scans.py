@@ -39,7 +39,7 @@ class Scan:
     named: tuple[str, ...] = ()
     """The buckets that the statement names explicitly.
 
-    The scan needs these names, because listing buckets omits those that belong to other users.
+    The scan needs these names, because the caller's bucket listing omits the buckets of other users.
     """
     distinct: bool = False
     """True if the query ignores duplicate rows."""

@@ -42,7 +42,7 @@ class TableLogs:
     def take_unsearched_prefixes(self, prefix: str) -> list[str]:
         """Returns the key prefixes that must still be listed to find the logs of tables that contain `prefix`.
 
-        A listing of `prefix` itself does not cover them. Each prefix is returned only once.
+        A listing of `prefix` itself does not cover the returned prefixes. Later calls do not return them again.
         """
         folders = [folder for folder in list(_walk_parents(prefix))[:DEPTH_MAX] if folder not in self._searched]
         self._searched.update(folders)

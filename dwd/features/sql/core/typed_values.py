@@ -19,7 +19,7 @@ NUMBER_CHARACTERS_MAX = 80
 _BOOLEANS = {"true": True, "false": False}
 
 
-def _check_length(text: str) -> str:
+def _check_number_length(text: str) -> str:
     if len(text) > NUMBER_CHARACTERS_MAX:
         raise ValueError
     return text
@@ -34,20 +34,20 @@ def parse_float(text: str) -> float:
 
 
 def _parse_decimal(text: str) -> Decimal:
-    number = Decimal(_check_length(text))
+    number = Decimal(_check_number_length(text))
     if not number.is_finite() or abs(number.adjusted()) > NUMBER_CHARACTERS_MAX:
         raise ValueError
     return number
 
 
 def _parse_interval(text: str) -> dt.timedelta:
-    return dt.timedelta(seconds=float(convert_to_unit(_check_length(text), "seconds")))
+    return dt.timedelta(seconds=float(convert_to_unit(_check_number_length(text), "seconds")))
 
 
 _TYPES: Mapping[str, tuple[Callable[[str], Value], str]] = {
     "text": (str, "anything"),
-    "int": (lambda text: int(_check_length(text)), "42"),
-    "float": (lambda text: parse_float(_check_length(text)), "2.5e3"),
+    "int": (lambda text: int(_check_number_length(text)), "42"),
+    "float": (lambda text: parse_float(_check_number_length(text)), "2.5e3"),
     "decimal": (_parse_decimal, "19.99"),
     "bool": (lambda text: _BOOLEANS[match_spelling(text, _BOOLEANS)], "true or false"),
     "date": (dt.date.fromisoformat, "2026-03-01"),

@@ -73,7 +73,7 @@ class WorkerPool:
     async def run(
         self, statement: Statement, sources: Sources, limits: Limits, *, judge: Judge
     ) -> AsyncIterator[AsyncIterator[Part]]:
-        """See `dwd.features.sql.ports.Engine`."""
+        """Runs the statement in a worker, and yields its stream of results. See `dwd.features.sql.ports.Engine`."""
         order = WorkerTask(
             statement=replace(statement, parameters=dict(statement.parameters)),
             catalogue=sources.catalogue,

@@ -29,7 +29,7 @@ _CLUSTER = Caller(user="", access_key="", admin=True)
 
 @frozen
 class ObjectAccess:
-    """Gives all of a node's queries access to objects.
+    """Authorizes, audits and performs object access for queries. All queries on a node share one instance.
 
     Its methods raise the errors of the middleware, `Requester.require` and the object API.
     """
@@ -73,7 +73,7 @@ class ObjectAccess:
         """Opens an object, and returns once the audit record is as durable as the bucket requires."""
         request = _build_request(requester, READ_FILE, Effect.READ, bucket, key)
         async with self.middleware.wrap_request(request):
-            await self._wait_for_rate(requester)
+            await self._wait_for_rate_limit(requester)
             reader = await self._open(requester, bucket, key)
             request.size, request.version = reader.info.size, reader.info.version
         requester.register_access((READ_FILE, bucket, key), partial(self.open_again, requester, bucket, key))
@@ -107,7 +107,7 @@ class ObjectAccess:
     async def _list_pages(self, requester: Requester, glob: Glob) -> AsyncGenerator[ListPage, None]:
         request = ListRequest(bucket=glob.bucket, prefix=glob.prefix, delimiter="" if glob.deep else "/")
         while True:
-            await self._wait_for_rate(requester)
+            await self._wait_for_rate_limit(requester)
             caller = caller_of(requester, self.clock, listing_parameters(glob))
             page = await self.objects.list(caller, request, deadline=self._new_deadline())
             yield page
@@ -115,7 +115,7 @@ class ObjectAccess:
                 return
             request = replace(request, after=page.next_after)
 
-    async def _wait_for_rate(self, requester: Requester) -> None:
+    async def _wait_for_rate_limit(self, requester: Requester) -> None:
         """Waits until the user's rate limit allows a request, or the query times out."""
         while requester.caller.user:
             try:

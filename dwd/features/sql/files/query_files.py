@@ -3,7 +3,8 @@
 Invariants:
 * All bytes of a file come from the version that `find` saw. Any other version is an error.
 * A range read starts only if the caller was authorized within the last JUDGED_SECONDS.
-* A file has one audit record, written before its first byte. A file that is found but never read has none.
+* A file has one audit record, written before its first byte is read. A file that a wildcard matches but the query
+  never reads has none.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ class _Matches:
 
 
 class QueryFiles:
-    """Implements `dwd.features.sql.ports.Files`. Its methods also raise what `ObjectAccess` raises."""
+    """Finds and reads one query's files, as a `ports.Files`. Its methods also raise the errors of `ObjectAccess`."""
 
     def __init__(self, requester: Requester, access: ObjectAccess, throttle: ReadThrottle, recent: RangeCache) -> None:
         self._requester, self._access, self._throttle, self._clock = requester, access, throttle, access.clock
@@ -111,7 +112,7 @@ class QueryFiles:
         glob = parse_glob(pattern)
         await self._refuse_ambiguous_brackets(pattern)
         if glob.rest is None:
-            return (await self._find_one(glob.bucket, glob.prefix),)
+            return (await self._find_by_exact_key(glob.bucket, glob.prefix),)
         matches = await self._list(glob)
         # Spark and Hive leave objects of zero bytes for empty partitions.
         objects = matches.files or matches.empty
@@ -155,7 +156,7 @@ class QueryFiles:
             await self._ensure_reader(pinned)
             raise
 
-    async def _find_one(self, bucket: str, key: str) -> File:
+    async def _find_by_exact_key(self, bucket: str, key: str) -> File:
         """Opens the object with this exact key and pins its version. This requires no permission to list the bucket."""
         if (pinned := self._pinned.get(f"{bucket}/{key}")) is None:
             authorized_at = self._clock.monotonic()

@@ -16,7 +16,7 @@ from dwd.runtime.files import Buffer
 UNUSED_SECONDS = 60.0
 PINNED_RATIO_MAX = 1.5
 ENTRY_BYTES = 2_048
-"""The memory overhead counted for each cache entry, assuming the longest key.
+"""The memory overhead counted for each cache entry, assuming the longest object key.
 
 Counting it limits how many tiny ranges the cache can hold.
 """
@@ -48,7 +48,7 @@ class RangeCache:
         return None if entry is None else entry[0]
 
     def put(self, name: Hashable, data: Buffer) -> None:
-        """Adds a range, or refreshes it."""
+        """Adds or replaces a range, and marks it as just used."""
         if (replaced := self._kept.pop(name, None)) is not None:
             self._bytes -= _pinned_bytes(replaced[0]) + ENTRY_BYTES
         self._bytes += _pinned_bytes(data) + ENTRY_BYTES

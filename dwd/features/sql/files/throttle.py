@@ -3,7 +3,7 @@
 While no client is active, queries read at full speed. Each client request turns throttling on for a short time. During
 that time, only one query reads at once. It reads a small piece and then pauses.
 Invariant: client requests are counted only while queries are reading. At other times, the throttle adds no cost to
-them.
+client requests.
 """
 
 from __future__ import annotations

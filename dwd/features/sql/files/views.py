@@ -190,7 +190,7 @@ class Views:
         for entry in self._records.read_local(self._meta.view):
             view, glob = _from_stored(entry.value).view, _glob(entry.value.view.pattern)
             is_theirs = requester.role is not None or not self._has_new_owner(entry.value)
-            if is_theirs and in_scope(glob.bucket) and await self._may_find(requester, glob):
+            if is_theirs and in_scope(glob.bucket) and await self._may_find_files(requester, glob):
                 views.append(await self.redact_columns(requester, view))
             await asyncio.sleep(0)  # policy evaluation is slow, and the calls above may never yield
         return tuple(views)
@@ -205,8 +205,8 @@ class Views:
     async def list_unreadable(self, requester: Requester, views: Collection[View]) -> list[str]:
         """Returns the names of the views whose files the requester may not read.
 
-        A view counts as readable if the requester may read the key prefix before its first wildcard. It also counts if
-        the requester may read the whole pattern, treated as a literal key.
+        A view counts as readable if the requester may read the key prefix before its first wildcard. It is also
+        readable if the requester may read the whole pattern, treated as a literal key.
         """
         names = []
         for view in views:
@@ -237,7 +237,7 @@ class Views:
             return row is not None and row.owner != entry.owner
         return stamp_ms(row.created) > entry.created_unix_ms
 
-    async def _may_find(self, requester: Requester, glob: Glob) -> bool:
+    async def _may_find_files(self, requester: Requester, glob: Glob) -> bool:
         return await self._is_allowed(requester, Need.LOOK, glob) or (
             not glob.rest and await self._is_allowed(requester, Need.READ, glob)
         )

@@ -135,7 +135,7 @@ def order_parameters(written: Iterable[str]) -> tuple[str, ...]:
 
 
 def bind_parameters(names: Sequence[str], statement: Statement) -> dict[str, Value]:
-    """Returns each parameter's value, ignoring case. Raises a DwError if a value is missing or unused."""
+    """Returns each parameter's value. Names are case-insensitive. Raises a DwError if a value is missing or unused."""
     spelling = {fold_case(name): name for name in names}
     values: dict[str, Value] = {}
     for given, value in statement.parameters.items():
