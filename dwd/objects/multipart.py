@@ -11,10 +11,9 @@ from functools import partial
 from dwd.base import upload_ids
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import CURRENT, is_draft
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands
-from dwd.meta.core.shard.queries import FindCompleted, GetUpload, ListParts
+from dwd.meta.core.shard.queries import GetUpload, ListParts
 from dwd.meta.core.shard.rows import PartRow, UploadRow
 from dwd.net.keys.data_keys import new_stream_salt
 from dwd.objects.access.acl import AclSpec
@@ -40,9 +39,7 @@ from dwd.objects.content_checks import load_validator, require_same_rules, valid
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import (
     checksum_text,
-    composite_etag,
     encode_checksum_spec,
-    parse_checksum,
     parse_checksum_spec,
 )
 from dwd.objects.core.headers import decode_headers
@@ -52,7 +49,7 @@ from dwd.objects.listing import build_part_info, upload_info
 from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.part_access import authorize_part
 from dwd.objects.put import encode_stored_headers, shard_precondition
-from dwd.objects.regions_port import Majority, require_port
+from dwd.objects.retried_completion import replay_completion
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import (
@@ -238,7 +235,10 @@ async def complete_upload(
     try:
         pending, stored = await _read_all_parts(context, bucket, key, upload_id, deadline=deadline)
     except NotFound:
-        return await _replay_completion(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
+        info = await replay_completion(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
+        if info is None:
+            raise _no_such_upload_error(bucket, key, upload_id) from None
+        return info
     upload = upload_info(pending)
     if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
         check_customer_key(context.keys, row, key, pending.sealing, claim.customer_key)
@@ -287,44 +287,6 @@ async def _check_content(
         size = sum(part.size for part in parts)
         await validate_upload(context, validator, row, upload, size, parts[0].number, deadline=deadline)
     await screen_part_boundaries(context, row, upload, parts, customer_key, deadline=deadline)
-
-
-async def _replay_completion(
-    context: Context,
-    row: BucketRow,
-    key: str,
-    upload_id: str,
-    parts: tuple[CompletedPart, ...],
-    precondition: Precondition,
-    majority: Majority | None,
-    *,
-    deadline: float,
-) -> ObjectInfo:
-    """Returns the original result for a retried completion. Raises NotFound objects.no_such_upload."""
-    bucket = row.name
-    answer = await context.meta.read(FindCompleted(bucket=bucket, key=key, upload=upload_id), deadline=deadline)
-    completed = answer.completed
-    if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
-        raise _no_such_upload_error(bucket, key, upload_id)
-    if is_draft(completed.version):
-        pact, writes = context.meta.view.get_strong_config(bucket), require_port(context.regions.strong_writes)
-        if pact is None:
-            raise _no_such_upload_error(bucket, key, upload_id)
-        await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)
-        completed = replace(completed, version=CURRENT)
-    await end_write(majority, completed.version)
-    context.gate.require_lease()
-    return ObjectInfo(
-        bucket=bucket,
-        key=key,
-        size=completed.size,
-        etag=completed.etag,
-        modified_unix_ms=stamp_ms(completed.stamp),
-        headers=ObjectHeaders(),
-        checksum=parse_checksum(completed.checksum),
-        part_count=len(parts),
-        version=version_name(completed.version),
-    )
 
 
 def _check_part_number(number: int) -> None:

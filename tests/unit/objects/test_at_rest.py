@@ -197,6 +197,23 @@ async def test_a_copy_is_refused_when_its_source_was_stored_anew_under_another_k
         await node.service.copy(ADMIN, source, "bkt", "to", deadline=soon())
 
 
+async def test_retried_completion_reports_its_own_encryption_and_never_that_of_a_successor(node: ObjectNode) -> None:
+    async def upload(encryption):
+        service = node.service
+        begun = await service.create_upload(
+            ADMIN, "bkt", "k", headers=ObjectHeaders(), checksum_kind=None, encryption=encryption, deadline=soon()
+        )
+        target = (ADMIN, "bkt", "k", begun.upload_id)
+        part = await service.put_part(*target, 1, Given(b"x"), encryption=encryption, deadline=soon())
+        return lambda: service.complete_upload(*target, (CompletedPart(number=1, etag=part.etag),), deadline=soon())
+
+    complete, overwrite = await upload(CLUSTER), await upload(CUSTOMER)
+    original = await complete()
+    assert await complete() == original
+    successor = await overwrite()
+    assert (await complete()).encryption != successor.encryption
+
+
 async def test_customers_key_is_wanted_again_when_an_upload_with_checksums_is_completed(node: ObjectNode) -> None:
     begun = await node.service.create_upload(
         ADMIN, "bkt", "k", headers=ObjectHeaders(), checksum_kind=CRC32, encryption=CUSTOMER, deadline=soon()
