@@ -12,6 +12,7 @@ import pytest
 
 from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.ids import BlockId
+from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.shard import extents, uploads
 from dwd.meta.core.shard.commands import (
     ChosenPart,
@@ -19,7 +20,9 @@ from dwd.meta.core.shard.commands import (
     CreateUpload,
     DeleteObject,
     Drain,
+    Moved,
     ReplaceBlock,
+    RestoreVersion,
     SharePart,
 )
 from dwd.meta.core.shard.extents import Extent
@@ -73,6 +76,26 @@ def test_forms_are_those_of_the_golden_files(form: int, content: list[Extent]) -
     assert (extents.decode(golden), extents.encode(content)) == (content, golden)
     with pytest.raises(Corrupt):
         extents.decode(golden[:-2])
+
+
+@pytest.mark.parametrize(("is_supported", "expected"), [(True, "STANDARD"), (False, "GLACIER")])
+def test_restore_moves_the_blocks_that_a_part_shares(shard: Group, monkeypatch, is_supported, expected) -> None:
+    if not is_supported:
+        monkeypatch.setattr("dwd.meta.core.shard.drain.SHARED_RESTORE_VERSION", shard.machine.version() + 1)
+    compose(shard, "archived", ("source", 0, 300))
+    shard.send(DeleteObject(bucket="b", key="source", bucket_epoch=1))
+    move(shard, "archived")
+    drain(shard)
+    compose(shard, "copy", ("archived", 0, 300))
+    seen = shard.ask(HeadObject(bucket="b", key="archived")).object.changed
+    version = Moved(key="archived", version=NULL_VERSION, seen=seen, headers=b"")
+    shard.send(
+        RestoreVersion(
+            bucket="b", key="archived", bucket_epoch=1, version=version, storage_class="STANDARD", until_unix_ms=1
+        )
+    )
+    drain(shard)
+    assert set(classes(shard).values()) == {expected}
 
 
 def test_form_is_refused_when_it_is_of_a_later_release() -> None:

@@ -19,9 +19,11 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import extents, references
 from dwd.meta.core.shard.commands import Drain
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At, Value
+from dwd.meta.core.tx import At, Value, has_version
 
 DRAIN_LIMIT_MAX = BLOCKS_PER_ROW_MAX
+SHARED_RESTORE_VERSION = 20
+"""From this version on, a manifest that moves to the standard class takes the blocks of copied parts with it."""
 PART = struct.Struct(">HQQ")
 """One entry of `manifests.parts`: the part number, list ID and size."""
 
@@ -134,7 +136,9 @@ def _set_manifest_class(shard: Shard, job: int, target: str, progress: int) -> t
     row_extents, following = _read_extents(shard, list_id, position), []
     if row_extents and row_extents[-1].length:  # the rest of that block may begin the next part
         following = _read_extents(shard, _find_part_list(shard, int(manifest), part + 1), 0)[:1]
-    references.set_storage_class(shard, [extent.block for extent in row_extents + following], storage_class)
+    is_restore = storage_class == "STANDARD" and has_version(shard.tx, SHARED_RESTORE_VERSION)
+    blocks = [extent.block for extent in row_extents + following]
+    references.set_storage_class(shard, blocks, storage_class, shared=is_restore)
     reached = progress + len(row_extents) if row_extents else (part + 1) << 32
     shard.tx.run("UPDATE drains SET progress = ? WHERE id = ?", (reached, job))
     return len(row_extents), True
