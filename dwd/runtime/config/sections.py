@@ -193,7 +193,7 @@ class Device(Section):
 
     path: Path = Field(description="Data directory. Use a dedicated disk.")
     weight: float = Field(
-        default=1.0, ge=0, le=1_000_000, description="Share of the data relative to other devices; 0 drains it."
+        default=1.0, ge=0, le=1_000_000, description="Multiplies the capacity to give its share of data; 0 drains it."
     )
     zone: Label = Field(
         default="", description="Zone of the device, if it differs from the node's (such as a remote disk shelf)."
@@ -284,7 +284,7 @@ class Raft(Section):
         description=(
             "Maximum number of processes that apply the log entries of shards. A node starts one for every two "
             "gateway workers, if memory allows. A gateway worker's memory limit applies. "
-            "The silence limit is always 4 s."
+            "One that does not respond for 4 s is restarted."
         ),
     )
     snapshot_entries: int = Field(
