@@ -149,7 +149,8 @@ def settle(draft: Draft, tried: Delivery, message: Notification, outcome: Outcom
             dead = replace(delivery, attempts=attempts, due_steady_ms=due, error=error, dead=True)
             draft.deliveries[delivery.number] = dead
             if not delivery.dead:
-                text = f"Delivery {delivery.name} to {delivery.channel} failed permanently: {error}"
+                verdict = "keeps failing" if isinstance(outcome, Retry) else "failed permanently"
+                text = f"Delivery {delivery.name} to {delivery.channel} {verdict}: {error}"
                 events.add_event(draft, "dead_letter", text, warning=True)
         case _:
             assert_never(outcome)

@@ -44,6 +44,7 @@ async def test_waits_double_until_a_dead_letter_alerts_the_other_channel(cluster
     assert len(pager.attempts) == outbox.ATTEMPTS_MAX
     assert 0.5 <= min(shares) < 0.7 < max(shares) <= 1.1
     assert chat.messages[-1].title == "Alert delivery to channel pager is failing"
+    assert "keeps failing" in next(event.text for event in cluster.events() if event.kind == "alert.dead_letter")
     pager.outcome = Delivered
     await cluster.change(lambda draft: outbox.retry(draft, (), "pager", by="ann"))
     await sleep(5)
