@@ -19,7 +19,7 @@ from dwd.meta.core.shard.rows import ShardCounts
 class BlockCatalogue(Protocol):
     """The interface through which repair and garbage collection read and update block rows.
 
-    Reads return pages, like the shard queries of the same names. Updates use compare-and-swap.
+    Each `*_page` method returns one page of a shard query. Updates use compare-and-swap.
     """
 
     def groups(self) -> tuple[GroupId, ...]:

@@ -19,7 +19,7 @@ The allowance is needed because TCP reports a slow reader's progress only every 
 class Transfer:
     """Measures how long a connection's current request waits for its client. Wrap each wait in `with transfer`.
 
-    Waits may nest and overlap. If the request is aborted to shed load, it sees its connection close.
+    Waits may nest and overlap. To shed load, the server may close the request's connection.
     """
 
     __slots__ = ("_since", "_waited", "_waits", "on_wait")

@@ -164,5 +164,5 @@ def _get_row_placement(row: DeviceRow) -> tuple[int, str, str]:
 
 
 def weight_of(capacity_bytes: int, share: float) -> int:
-    """Returns a device's weight: GiB of capacity times the share that the settings give it."""
+    """Returns a device's weight: its capacity in GiB times `share`, the configured weight factor."""
     return max(1, round(capacity_bytes / GIB * share)) if share > 0 else 0

@@ -54,7 +54,7 @@ class Broken:
 
 @accept_former_keywords(complaints="rejections")
 class Engine:
-    """Holds the live replicas and the broken ones. `on_tick(now)` runs after each tick, for slow housekeeping."""
+    """Drives this node's replicas, and records failed ones. `on_tick(now)` runs after each tick, for housekeeping."""
 
     def __init__(
         self,

@@ -72,7 +72,7 @@ class Node:
         self.steps += check.steps
 
     def add_applicator(self, kind: type, part: Callable[[Sequence[Node]], Part], nodes: Sequence[Node]) -> None:
-        """Adds the applicator that `part` builds from the subschemas `nodes`. It applies to values of type `kind`."""
+        """Adds a keyword, such as allOf, that applies `nodes` to a whole value of type `kind`. `part` compiles it."""
         self.same_value.extend(nodes)
         self.parts.append((kind, part(nodes)))
 

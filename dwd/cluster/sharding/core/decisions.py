@@ -37,7 +37,7 @@ class Hold(StrEnum):
 
 @frozen
 class Decision:
-    """A proposed action that moves about `keys` keys.
+    """A proposed split, merge or move. `keys` estimates how many keys it relocates.
 
     The action runs as a job with `arguments`, unless `held` gives a reason to defer it. `seen` describes the
     measurements behind it.

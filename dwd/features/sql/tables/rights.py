@@ -99,17 +99,14 @@ class ScanGuard:
         await self._middleware.check_again(request)
 
     def reaches(self, bucket: str) -> bool:
-        """Returns whether the requester may access anything in the bucket, given any restriction to certain buckets.
-
-        Both the requester's own scope and the scopes of its token are checked.
-        """
+        """Returns whether both the requester's scope and its token's scopes cover at least part of the bucket."""
         return is_bucket_in_scope(self._scope, bucket) and covers_bucket(self._requester.scopes, bucket)
 
     @asynccontextmanager
     async def passing(
         self, right: Right, bucket: str = "", prefix: str = "", *, audit: Audit = Audit.OFF
     ) -> AsyncIterator[Request]:
-        """Runs the enclosed block as a request for `right`, which is authorized and passes through the middleware.
+        """Checks that the requester has `right`, and runs the `with` block as a request inside the middleware.
 
         The request is audited at least at the level `audit`. Raises PermissionDenied, or the middleware's errors.
         """

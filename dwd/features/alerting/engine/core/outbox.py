@@ -57,7 +57,7 @@ LINES_MAX = 20
 
 
 def enqueue(draft: Draft, message: Notification, channels: Iterable[str]) -> None:
-    """Adds a delivery for each channel. A trigger replaces its incident's waiting trigger, and keeps the back-off."""
+    """Adds a delivery for each channel. A new trigger replaces its incident's queued one, and inherits its back-off."""
     number = 0
     for channel in channels:
         number = number or draft.allocate_number("message")
