@@ -28,7 +28,7 @@ class MetaBlockOwner:
 
         Raises if a shard does not respond, or if the local copy of the shard map may be stale.
         """
-        self._meta.freshness.require()
+        await self._meta.freshness.ensure()
         by_group: dict[GroupId, list[BlockId]] = defaultdict(list)
         for block, owner in blocks:
             by_group[self._meta.view.group_of(owner.bucket, owner.key)].append(block)
