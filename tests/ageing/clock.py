@@ -3,10 +3,7 @@
 The calendar is a file with an offset in seconds, which each process maps. The offset is added to the wall clock of dwd,
 dwctl and TLS, and to dwd's monotonic clock. Timers keep real time, so a step also ends the rests of background workers.
 
-Hazards:
-* a worker runs once or a few times in a stepped day, however often it would run in a real one;
-* to Raft, a step is a paused process. A leader steps down unless a majority replies within two heartbeats, which can
-  fail under load, or when all nodes reconnect with renewed certificates.
+Hazard: a worker runs once or a few times in a stepped day, however often it would run in a real one.
 """
 
 from __future__ import annotations
@@ -30,6 +27,8 @@ from dwd.runtime.clock import SystemClock
 ENV_CALENDAR = "AGEING_CALENDAR"
 STARTUP = Path(__file__).resolve().with_name("startup")
 POLL_SECONDS = 0.05
+STEP_TICKS_MIN = 36_000
+"""An hour of missed Raft ticks can only come from a step."""
 UNWOKEN_WORKER = "metrics.history"
 """With one sample a day, it would write more than it can downsample, and its backlog would slow the run."""
 
@@ -90,17 +89,19 @@ def _wake_workers_at_steps() -> None:
 
 
 def _ignore_steps_in_durations(real_monotonic: Callable[[], float]) -> None:
-    """A step must not look like a silent node, a blocked event loop, or a day of work that calls for a pause."""
+    """A step must not look like a silent node, a paused leader, a blocked event loop, or a day of work."""
     from dwd.raft.host.host import Host
+    from dwd.raft.host.replica import Replica
     from dwd.runtime.loop_lag import LoopLag
     from dwd.runtime.pacing import Pacer
 
-    last_contact, initialize_lag = Host.last_contact, LoopLag.__init__
+    last_contact, initialize_lag, tick = Host.last_contact, LoopLag.__init__, Replica.tick
 
     def last_contact_in_real_time(host: Host, node: Any) -> float:
         seconds = last_contact(host, node)
         return seconds if math.isinf(seconds) else seconds % DAY_SECONDS
 
     Host.last_contact = last_contact_in_real_time
+    Replica.tick = lambda replica, now, missed: tick(replica, now, missed if missed < STEP_TICKS_MIN else 0)
     LoopLag.__init__ = lambda lag, _clock: initialize_lag(lag, SimpleNamespace(monotonic=real_monotonic))
     Pacer.compute_pause = lambda _pacer, _seconds: 0.0
