@@ -8,6 +8,7 @@ the WAL, which holds their only copy.
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -15,8 +16,11 @@ from pathlib import Path
 import apsw
 
 from dwd.base.errors import Busy, NoSpace, StorageFailed
-from dwd.meta.store.database import PAGE_BYTES, translate_db_errors
+from dwd.meta.store.database import PAGE_BYTES, size, translate_db_errors
 from dwd.runtime.failed_syncs import skip_closing_checkpoint
+
+WAL_HEADER_BYTES, FRAME_HEADER_BYTES = 32, 24
+"""A WAL consists of a header and one frame for each written page. Source: SQLite's file format, 4.1."""
 
 
 class Checkpointer:
@@ -24,7 +28,7 @@ class Checkpointer:
 
     def __init__(self, connection: apsw.Connection, wal_bytes_max: Callable[[], float]) -> None:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max
-        self._wal = Path(connection.filename_wal)
+        self._database, self._wal = Path(connection.filename), Path(connection.filename_wal)
         self._failure: StorageFailed | None = None
         self._wal_pages = self._pages_at_last_attempt = 0
         connection.set_wal_hook(self._record_wal_size)
@@ -46,6 +50,10 @@ class Checkpointer:
                 except apsw.BusyError:
                     frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
                     return frames == moved
+                except apsw.FullError:
+                    if truncate and self._trim_wal_for_checkpoint():
+                        return self.run(truncate=True)
+                    raise
         except StorageFailed as error:
             self.record_failure(error)
             raise
@@ -63,22 +71,22 @@ class Checkpointer:
                 self.run(truncate=True)
 
     @contextmanager
-    def release_space_on_failure(self) -> Iterator[None]:
+    def release_if_full(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
         """Wraps exactly one transaction. If it raises NoSpace, shrinks the WAL to its earlier size and checkpoints it.
 
         SQLite leaves rolled-back pages at the end of the WAL, where they hold the disk's last free space. A checkpoint
         alone cannot remove them, because it first needs space to grow the database. The rest of the file stays
-        allocated, so that the next transaction can reuse it.
+        allocated, so that the next transaction can reuse it. `require_undamaged` must raise if the rollback failed.
         """
         size_before = self._measure_wal()
         try:
             yield
         except NoSpace:
-            if not self._connection.in_transaction:
-                if size_before is not None and size_before < (self._measure_wal() or 0):
-                    with suppress(OSError):
-                        os.truncate(self._wal, size_before)
-                with suppress(NoSpace, Busy):
+            require_undamaged()
+            with suppress(OSError, NoSpace, Busy), translate_db_errors("releasing space"):
+                if size_before is not None and size_before < self._wal.stat().st_size:
+                    os.truncate(self._wal, size_before)
+                if self._measure_growth() <= shutil.disk_usage(self._wal).free:  # a failure would take all of it
                     self.run()
             raise
 
@@ -97,6 +105,23 @@ class Checkpointer:
             if not is_durable:
                 skip_closing_checkpoint(self._connection)
             self._connection.close()
+
+    def _trim_wal_for_checkpoint(self) -> bool:
+        """Cuts off the unused end of the WAL if that gives the database room to grow. Returns whether it did."""
+        # `_wal_pages` would miss the commits of earlier connections.
+        ((is_busy, frames, _),) = self._connection.execute("PRAGMA wal_checkpoint(NOOP)").fetchall()
+        if is_busy or not isinstance(frames, int) or frames <= 0:
+            return False
+        used_bytes = WAL_HEADER_BYTES + frames * (FRAME_HEADER_BYTES + self._connection.pragma("page_size"))
+        with suppress(OSError):
+            if 0 < self._measure_growth() <= self._wal.stat().st_size - used_bytes:
+                os.truncate(self._wal, used_bytes)
+                return True
+        return False
+
+    def _measure_growth(self) -> int:
+        """Returns the bytes that a checkpoint would add to the database file."""
+        return size(self._connection) - self._database.stat().st_size
 
     def _measure_wal(self) -> int | None:
         try:

@@ -7,12 +7,15 @@ import shutil
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
+import apsw
 import pytest
 
-from dwd.base.errors import NoSpace
+from dwd.base.errors import Corrupt, NoSpace
 from dwd.base.units import KIB, MIB
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
+from dwd.meta.store.vacuum import vacuum
 from dwd.testing.full_vfs import FullVfs
 from tests.support.fakes.meta_group import Group, content_hash
 
@@ -42,10 +45,11 @@ class Shard(Group):
 
 
 @pytest.fixture
-def shard(tmp_path: Path) -> Iterator[Shard]:
+def shard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shard]:
     (tmp_path / "shard").mkdir()
     with closing(Shard(tmp_path / "shard")) as shard:
         shard.send(put("earlier"))
+        monkeypatch.setattr(shutil, "disk_usage", lambda _path: Mock(free=shard.capacity - shard.measure_used()))
         yield shard
         shard.capacity = math.inf
     shard.vfs.unregister()
@@ -55,6 +59,32 @@ def test_free_space_returns_when_the_wal_holds_earlier_commits(shard: Shard) -> 
     shard.capacity = shard.measure_used() + MIB
     shard.fail_large_batch()
     assert shard.capacity - shard.measure_used() > MIB - 2 * len(BODY)
+
+
+def test_no_checkpoint_starts_when_it_would_take_all_free_space_and_fail(shard: Shard) -> None:
+    shard.capacity = shard.measure_used() + len(BODY) // 2
+    shard.fail_large_batch()
+    assert shard.capacity - shard.measure_used() == len(BODY) // 2
+
+
+def test_vacuum_gives_the_unused_end_of_the_wal_to_the_database(shard: Shard) -> None:
+    for key in "abc":
+        shard.send(put(key))
+    shard.machine.checkpoint()
+    shard.capacity = shard.measure_used()
+    shard.send(put("in the reused WAL"))
+    content = content_hash(shard.machine.live.path)
+    vacuum(shard.machine, urgent=True, spare_bytes=0)
+    assert shard.capacity - shard.measure_used() > 2 * len(BODY)
+    assert content_hash(shard.machine.live.path) == content
+
+
+def test_database_is_left_alone_when_the_rollback_finds_damage(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
+    shard.capacity, stored = shard.measure_used() + MIB, shard.machine.live.path.read_bytes()
+    monkeypatch.setattr(type(shard.machine._hasher), "load", Mock(side_effect=apsw.IOError("unreadable")))
+    with pytest.raises(Corrupt):
+        shard.fail_large_batch()
+    assert shard.machine.live.path.read_bytes() == stored
 
 
 def test_delete_reuses_the_wal_when_another_program_takes_all_free_space(shard: Shard) -> None:
