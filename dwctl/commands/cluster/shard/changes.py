@@ -77,7 +77,7 @@ def _fetch_load_median(client: Client, sink: Output, shard: int, *, force: bool)
     """
     reply = client.ask(client.shards.ShowShard, client.shards_pb.ShowShardRequest(shard=shard))
     if reply.spread == "single key" and not force:
-        hint = "cache that key or spread it over several; or pass --force to split at the key median, or --at BUCKET/KEY"
+        hint = "cache that key or spread it over several; or pass --force to split at the median, or --at BUCKET/KEY"
         raise SafetyRefused("shard.single_hot_key", reply.spread_words, hint=hint)
     sink.note(reply.spread_words + ("" if reply.load_median_hex else "; using the key median"))
     return reply.load_median_hex
