@@ -180,11 +180,15 @@ def outcome_text(group: consensus_pb2.LostGroup) -> str:
         )
     if group.committed_index > group.kept_index:
         parts.append(f"entries {group.kept_index + 1}-{group.committed_index} were committed and are LOST")
+    kept_end = _get_chosen_log_end(group)
     if group.losses_possible:
         parts.append(
             f"any entries that the lost voters committed after {max(group.kept_index, group.committed_index)} "
             "are lost, and their number is unknown"
         )
+        if any(s.last_term > kept_end[0] for s in group.survivors):
+            confirmed = next((s.commit_index for s in group.survivors if s.chosen), 0)
+            parts.append(f"a later leader existed, so entries committed after {confirmed} may be lost too")
     else:
         parts.append("too few voters were lost for any acknowledged write to be missing")
     if group.kind == "audit" and (group.losses_possible or group.committed_index > group.kept_index):
@@ -193,8 +197,8 @@ def outcome_text(group: consensus_pb2.LostGroup) -> str:
         f"{s.name or s.node} (up to index {s.last_index}, term {s.last_term})"
         for s in group.survivors
         if not s.chosen
-        and (s.last_term, s.last_index) != _get_chosen_log_end(group)
-        and s.last_index > group.committed_index
+        and (s.last_term, s.last_index) != kept_end
+        and (s.last_index > group.committed_index or s.last_term > kept_end[0])
     ]
     if dropped:
         parts.append(f"diverging logs are discarded: {', '.join(dropped)}")

@@ -94,7 +94,7 @@ class GroupPlan:
     kept: LogIndex
     """The last index of the chosen log."""
     losses_possible: bool
-    """Whether entries after `kept` may have been committed. The recovery would lose such entries.
+    """Whether the chosen log may lack committed entries, which the recovery would lose.
 
     This is possible if a majority of the voters are missing, have an unverified log tail, or are ahead of the chosen
     log. A witness or a quarantined replica can be ahead, because it is never chosen.

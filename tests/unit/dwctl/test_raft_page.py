@@ -162,3 +162,15 @@ def test_recovery_warns_of_lost_audit_records_before_and_after(dwctl: Dwctl, nod
     node.answers["ApplyRecovery"] = [pb.RecoveryProgress(finished=True, warnings=["records are lost"])]
     assert "lost audit records are reused" in dwctl("cluster", "recover", "plan").out
     assert "warning: records are lost" in dwctl("cluster", "recover", "apply", "--hash", "a1", "--yes").err
+
+
+def test_recovery_plan_doubts_the_kept_entries_when_a_witness_has_a_later_term(dwctl: Dwctl, node: Node) -> None:
+    survivors = [
+        pb.LostReplica(name="n1", chosen=True, last_term=2, last_index=90, commit_index=10),
+        pb.LostReplica(name="witness", last_term=3, last_index=50, commit_index=50),
+    ]
+    group = pb.LostGroup(chosen="1", survivors=survivors, committed_index=50, kept_index=90, losses_possible=True)
+    node.answers["PlanRecovery"] = pb.RecoveryPlan(groups=[group])
+    text = " ".join(dwctl("cluster", "recover", "plan").out.split())
+    assert "entries committed after 10 may be lost too" in text
+    assert "discarded: witness (up to index 50, term 3)" in text
