@@ -49,7 +49,7 @@ from dwd.objects.listing import build_part_info, upload_info
 from dwd.objects.new_objects import authorize_new_object
 from dwd.objects.part_access import authorize_part
 from dwd.objects.put import encode_stored_headers, shard_precondition
-from dwd.objects.retried_completion import replay_completion
+from dwd.objects.retried_completion import no_such_upload_error, replay_completion
 from dwd.objects.upload import Target, Upload
 from dwd.objects.upload_port import Body
 from dwd.objects.values import (
@@ -235,10 +235,7 @@ async def complete_upload(
     try:
         pending, stored = await _read_all_parts(context, bucket, key, upload_id, deadline=deadline)
     except NotFound:
-        info = await replay_completion(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
-        if info is None:
-            raise _no_such_upload_error(bucket, key, upload_id) from None
-        return info
+        return await replay_completion(context, row, key, upload_id, parts, precondition, majority, deadline=deadline)
     upload = upload_info(pending)
     if claim.customer_key or upload.checksum_kind is not None:  # as in S3, checksums need the key again
         check_customer_key(context.keys, row, key, pending.sealing, claim.customer_key)
@@ -292,10 +289,6 @@ async def _check_content(
 def _check_part_number(number: int) -> None:
     if not 1 <= number <= commands.PARTS_MAX:
         raise InvalidArgument("objects.invalid_part", f"the part number must be between 1 and {commands.PARTS_MAX}")
-
-
-def _no_such_upload_error(bucket: str, key: str, upload_id: str) -> NotFound:
-    return NotFound("objects.no_such_upload", f"upload {upload_id[:64]!r} of {bucket}/{key} not found")
 
 
 async def abort_upload(
@@ -358,5 +351,5 @@ async def _read_parts(
     query = ListParts(bucket=bucket, key=key, upload=upload_id, after=after, limit=limit)
     answer = await context.meta.read(query, deadline=deadline)
     if answer.upload is None:
-        raise _no_such_upload_error(bucket, key, upload_id)
+        raise no_such_upload_error(bucket, key, upload_id)
     return answer.upload, answer.parts, answer.truncated

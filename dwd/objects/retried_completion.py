@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from dwd.base.errors import NotFound
 from dwd.base.ids import stamp_ms
 from dwd.base.versions import CURRENT, is_draft
 from dwd.meta.core.control.rows import BucketRow
@@ -39,8 +40,8 @@ async def replay_completion(
     majority: Majority | None,
     *,
     deadline: float,
-) -> ObjectInfo | None:
-    """Returns the original result of the upload, or None if it was not completed with these parts.
+) -> ObjectInfo:
+    """Returns the original result of a completed upload. Raises NotFound objects.no_such_upload.
 
     The headers and the encryption are included only while the version that the upload created still exists.
     """
@@ -48,11 +49,11 @@ async def replay_completion(
     answer = await context.meta.read(FindCompleted(bucket=bucket, key=key, upload=upload_id), deadline=deadline)
     completed = answer.completed
     if completed is None or completed.etag != composite_etag([part.etag for part in parts]):
-        return None
+        raise no_such_upload_error(bucket, key, upload_id)
     if is_draft(completed.version):
         pact, writes = context.meta.view.get_strong_config(bucket), require_port(context.regions.strong_writes)
         if pact is None:
-            return None
+            raise no_such_upload_error(bucket, key, upload_id)
         await writes.resume(pact, row, key, completed.version, shard_precondition(precondition), deadline=deadline)
         completed = replace(completed, version=CURRENT)
     await end_write(majority, completed.version)
@@ -73,3 +74,7 @@ async def replay_completion(
     if stored is None or stored.modified != completed.stamp:
         return info
     return replace(info, headers=decode_headers(stored.headers), encryption=object_encryption(stored.sealing))
+
+
+def no_such_upload_error(bucket: str, key: str, upload_id: str) -> NotFound:
+    return NotFound("objects.no_such_upload", f"upload {upload_id[:64]!r} of {bucket}/{key} not found")
