@@ -69,7 +69,7 @@ class BlockReader:
         self.reports, self.tasks, self.clock = reports, tasks, clock
         self._balancer = balancer
         self.purpose = purpose
-        """The priority (client or repair) sent with each request. Devices throttle repair reads."""
+        """The priority sent with each request. Devices throttle repair reads."""
 
     async def read(
         self,
