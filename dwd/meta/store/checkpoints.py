@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import shutil
+from array import array
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -49,6 +50,8 @@ class Checkpointer:
                     self._connection.wal_checkpoint(mode=mode)
                 except apsw.BusyError:
                     frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+                    if frames != moved:
+                        self._reserve_growth()
                     return frames == moved
                 except apsw.FullError:
                     if truncate and self._trim_wal_for_checkpoint():
@@ -105,6 +108,24 @@ class Checkpointer:
             if not is_durable:
                 skip_closing_checkpoint(self._connection)
             self._connection.close()
+
+    def _reserve_growth(self) -> None:
+        """Extends the database file to the size that a complete checkpoint needs, if the disk has room.
+
+        During a long read, the WAL exceeds its limit. If the disk then filled, even the ballast file's space would be
+        too little to empty the WAL.
+        """
+        with suppress(OSError, apsw.Error):
+            if 0 < self._measure_growth() <= shutil.disk_usage(self._wal).free:
+                # Closing a descriptor of our own would drop SQLite's locks. A size hint needs a chunk size.
+                self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [PAGE_BYTES]))
+                try:
+                    self._control_file(apsw.SQLITE_FCNTL_SIZE_HINT, array("q", [size(self._connection)]))
+                finally:
+                    self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [0]))
+
+    def _control_file(self, operation: int, argument: array[int]) -> None:
+        self._connection.file_control("main", operation, argument.buffer_info()[0])
 
     def _trim_wal_for_checkpoint(self) -> bool:
         """Cuts off the unused end of the WAL if that gives the database room to grow. Returns whether it did."""

@@ -15,6 +15,7 @@ import pytest
 from dwd.base.errors import Corrupt, NoSpace
 from dwd.base.units import KIB, MIB
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
+from dwd.meta.store import database
 from dwd.meta.store.vacuum import vacuum
 from dwd.testing.full_vfs import FullVfs
 from tests.support.fakes.meta_group import Group, content_hash
@@ -77,6 +78,20 @@ def test_vacuum_gives_the_unused_end_of_the_wal_to_the_database(shard: Shard) ->
     vacuum(shard.machine, urgent=True, spare_bytes=0)
     assert shard.capacity - shard.measure_used() > 2 * len(BODY)
     assert content_hash(shard.machine.live.path) == content
+
+
+def test_checkpoint_that_a_long_read_delayed_needs_no_more_space(shard: Shard, tmp_path: Path) -> None:
+    path, durable = shard.machine.live.path, shard.machine.checkpoint()
+    with closing(database.connect_reader(path, vfs="")) as reader, reader:
+        database.read_position(reader)
+        shard.send(put("during the read"))
+        assert shard.machine.checkpoint() is None
+        assert (database.read_position(reader).index, reader.pragma("integrity_check")) == (durable, "ok")
+    shutil.copytree(shard.directory, tmp_path / "power-cut", ignore=shutil.ignore_patterns("*-shm", "*-wal"))
+    with closing(Group(tmp_path / "power-cut")) as recovered:
+        assert recovered.machine.position().index == durable
+    shard.capacity = 0
+    assert shard.machine.checkpoint() == durable + 1
 
 
 def test_database_is_left_alone_when_the_rollback_finds_damage(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
