@@ -110,13 +110,13 @@ class Checkpointer:
             self._connection.close()
 
     def _reserve_growth(self) -> None:
-        """Extends the database file to the size that a complete checkpoint needs, if the disk has room.
+        """Extends the database file to the size that a complete checkpoint needs, with at most half the free space.
 
         During a long read, the WAL exceeds its limit. If the disk then filled, even the ballast file's space would be
         too little to empty the WAL.
         """
         with suppress(OSError, apsw.Error):
-            if 0 < self._measure_growth() <= shutil.disk_usage(self._wal).free:
+            if 0 < 2 * self._measure_growth() <= shutil.disk_usage(self._wal).free:
                 # Closing a descriptor of our own would drop SQLite's locks. A size hint needs a chunk size.
                 self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [PAGE_BYTES]))
                 try:

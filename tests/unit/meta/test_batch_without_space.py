@@ -94,6 +94,16 @@ def test_checkpoint_that_a_long_read_delayed_needs_no_more_space(shard: Shard, t
     assert shard.machine.checkpoint() == durable + 1
 
 
+def test_delayed_checkpoint_leaves_the_last_free_space_to_deletes(shard: Shard) -> None:
+    shard.machine.checkpoint()
+    with closing(database.connect_reader(shard.machine.live.path, vfs="")) as reader, reader:
+        database.read_position(reader)
+        shard.send(put("during the read"))
+        used = shard.measure_used()
+        shard.capacity = used + len(BODY) * 3 // 2
+        assert (shard.machine.checkpoint(), shard.measure_used()) == (None, used)
+
+
 def test_database_is_left_alone_when_the_rollback_finds_damage(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
     shard.capacity, stored = shard.measure_used() + MIB, shard.machine.live.path.read_bytes()
     monkeypatch.setattr(type(shard.machine._hasher), "load", Mock(side_effect=apsw.IOError("unreadable")))
