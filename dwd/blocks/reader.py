@@ -52,6 +52,14 @@ _DEGRADED = metrics.counter(
 )
 
 
+class FetchedPieces(list[memoryview]):
+    """The result of a read. `sources` has the indexes of the fragments that were fetched for it."""
+
+    def __init__(self, views: Iterable[memoryview], sources: Iterable[int]) -> None:
+        super().__init__(views)
+        self.sources = sorted(sources)
+
+
 class BlockReader:
     def __init__(
         self,
@@ -72,19 +80,9 @@ class BlockReader:
         """The priority sent with each request. Devices throttle repair reads."""
 
     async def read(
-        self,
-        block: StoredBlock,
-        *,
-        owner: Owner,
-        offset: int,
-        length: int,
-        deadline: float,
-        used: set[int] | None = None,
+        self, block: StoredBlock, *, owner: Owner, offset: int, length: int, deadline: float
     ) -> list[memoryview]:
-        """Returns a verified byte range of the block, in pieces. Raises Unavailable, Corrupt or DeadlineExceeded.
-
-        The indexes of the fragments that were fetched are added to `used`.
-        """
+        """Returns a verified byte range of the block, in pieces. Raises Unavailable, Corrupt or DeadlineExceeded."""
         if length <= 0 or offset >= block.length:
             return []
         if self.topology.layout_of(block.layout_epoch) is None:
@@ -95,12 +93,10 @@ class BlockReader:
         for suspect in suspects:
             attempt = _BlockRead(self, block, owner, profile, pieces, suspect, InFlight(self.tasks, self.clock))
             views = await attempt.run(deadline)
-            if used is not None:
-                used.update(attempt.fetched_indexes)
             if offset > 0 or length < block.length or _checksum(views) == block.crc32c:
                 if suspect >= 0:
                     self.reports.add(block, owner, suspect, "wrong")
-                return views
+                return FetchedPieces(views, attempt.fetched_indexes)
             suspects.extend(index for index in attempt.fetched_indexes if index not in suspects)
         raise Corrupt(
             "blocks.block_checksum", f"checksum mismatch in block {block.block.hex()}", block=block.block.hex()

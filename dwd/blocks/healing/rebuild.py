@@ -39,7 +39,7 @@ from dwd.blocks.healing.rebuild_messages import (
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
 from dwd.blocks.placement.topology import Topology
-from dwd.blocks.reader import BlockReader
+from dwd.blocks.reader import BlockReader, FetchedPieces
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
@@ -197,15 +197,15 @@ class Rebuilder:
         row = block.owned.stored
         if report.unread:
             row = replace(row, missing=tuple(sorted({*row.missing, *report.unread})))
-        used: set[int] = set()
         views = await self._readers[run.purpose].read(
-            row, owner=_get_owner(block), offset=0, length=row.length, deadline=run.deadline, used=used
+            row, owner=_get_owner(block), offset=0, length=row.length, deadline=run.deadline
         )
         profile, places = parse_scheme(row.profile), locate_fragments(self._topology, row)
         size = profile.fragment_length(row.length)
         report.decoded = True
         report.read_bytes += profile.data * size
-        report.read += tuple(FragmentAt(index=index, device=places[index]) for index in sorted(used))
+        if isinstance(views, FetchedPieces):
+            report.read += tuple(FragmentAt(index=index, device=places[index]) for index in views.sources)
         columns = {index: _slice_zero_padded(views, index * size, size) for index in range(profile.data)}
         return [
             (data, page_checksums(data)) for data in rebuild(profile, columns, [target.index for target in block.make])
