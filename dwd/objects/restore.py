@@ -2,20 +2,33 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.blocks.placement.core.classes import STANDARD
 from dwd.blocks.placement.policies import class_remote_tier
+from dwd.meta.client import MetaClient
+from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import Moved, RestoreVersion
 from dwd.meta.core.shard.queries import HeadObject
+from dwd.meta.core.shard.resharding.commands import (
+    RESTORE_BLOCKS_VERSION,
+    ForeignName,
+    ListForeignBlocks,
+    RestoreBlocks,
+)
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.consistency import require_region_can_serve, sync_strong_key
-from dwd.objects.context import Context, propose
+from dwd.objects.context import Context, propose, upgrade_pending_error
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import LATEST_MS, REAL_DAYS
 from dwd.objects.values import Caller
@@ -44,8 +57,40 @@ async def restore(
             return build_restore_command(row, current, until)
 
         if (await propose(context, access.row, build_command, deadline=deadline)).count:
+            await _restore_foreign_blocks(context, row)
             return not headers.restored_until_ms
     raise Unavailable("objects.object_changing", "the object keeps being modified concurrently", hint="try again")
+
+
+async def _restore_foreign_blocks(context: Context, row: ObjectRow) -> None:
+    """Restores the blocks that the version shares with objects in other shards. Only their owners can move them.
+
+    Each page has its own deadline, because the work grows with the object's size.
+    """
+    meta = context.meta
+    if meta.version(CONTROL_GROUP) < RESTORE_BLOCKS_VERSION:
+        return
+    query = ListForeignBlocks(bucket=row.bucket, key=row.key, version=row.version, modified=row.modified)
+    while True:
+        deadline = context.clock.monotonic() + CALL_SECONDS
+        page = await meta.read_key(row.bucket, row.key, query, deadline=deadline)
+        await meta.retry_on_wrong_shard(partial(_send_to_owners, meta, page.names, deadline), deadline=deadline)
+        if not page.next_offset:
+            return
+        query = replace(query, offset=page.next_offset)
+
+
+async def _send_to_owners(meta: MetaClient, blocks: Sequence[ForeignName], deadline: float) -> None:
+    by_owner: defaultdict[GroupId, list[BlockId]] = defaultdict(list)
+    for block in blocks:
+        by_owner[meta.view.group_of(block.bucket, block.key)].append(block.name)
+    for owner, names in by_owner.items():
+        try:
+            await meta.shard(owner, RestoreBlocks(names=tuple(names)), deadline=deadline)
+        except Conflict as error:
+            if error.code == TOO_EARLY:  # finalizing raises the control group's version before the shards'
+                raise upgrade_pending_error() from error
+            raise
 
 
 def build_restore_command(row: ObjectRow, bucket: BucketRow, until_unix_ms: int) -> RestoreVersion:

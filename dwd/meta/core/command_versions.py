@@ -63,7 +63,7 @@ from dwd.meta.core.shard.outbox.commands import OutboxCommand
 from dwd.meta.core.shard.replication import schema as shared
 from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, DropCopies, SharedCommand
 from dwd.meta.core.shard.resharding import schema as resharding
-from dwd.meta.core.shard.resharding.commands import ReshardingCommand
+from dwd.meta.core.shard.resharding.commands import RESTORE_BLOCKS_VERSION, ReshardingCommand, RestoreBlocks
 from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
@@ -102,6 +102,7 @@ SINCE: Mapping[type[object], int] = {
     MergeBuckets: MERGE_BUCKETS_VERSION,
     ChangeIam: iam.VERSION,
     ReturnDevice: RETURN_DEVICE_VERSION,
+    RestoreBlocks: RESTORE_BLOCKS_VERSION,
 }
 """Maps each command type that was added after the oldest group version to the version that introduced it.
 

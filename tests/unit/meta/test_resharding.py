@@ -243,6 +243,43 @@ def test_copy_keeps_its_bytes_when_its_source_goes_beyond_the_cut(run: Any, size
     run(story)
 
 
+async def restore_copy_after_split(store: Store, size: int, *, trims: bool) -> set[str]:
+    """Returns the blocks' storage classes after restoring an archived copy whose source is in another shard."""
+    body, archived, soon = store.site.wan.rng.token_bytes(size), ObjectHeaders(storage_class="GLACIER"), store.site.soon
+    await store.objects.put(USER, BUCKET, LEFT, GivenBody(body), headers=archived, deadline=soon())
+    source = CopySource(bucket=BUCKET, key=LEFT)
+    await store.objects.copy(USER, source, BUCKET, RIGHT, headers=lambda _: archived, deadline=soon())
+    assert len(store.site.shelf.held) == -(-size // BLOCK_BYTES), "the copy shares the blocks"
+    store.split()
+    if trims:
+        reshaping.trim(store.site)
+    with (
+        patch("dwd.objects.restore.class_remote_tier", return_value="far"),
+        patch("dwd.meta.core.shard.resharding.commands.NAMES_MAX", 2),
+    ):
+        assert await store.objects.restore(USER, BUCKET, RIGHT, days=1, deadline=soon())
+    await store.collect()
+    assert await store.get(RIGHT) == body
+    return {storage_class for (storage_class,) in store.site.rows("SELECT class FROM block_classes")}
+
+
+@pytest.mark.parametrize("size", SIZES.values(), ids=SIZES)
+@pytest.mark.parametrize("trims", [False, True])
+def test_restore_moves_the_blocks_that_another_shard_owns(run: Any, size: int, trims: bool) -> None:
+    async def story(store: Store) -> None:
+        assert await restore_copy_after_split(store, size, trims=trims) == {"STANDARD"}
+
+    run(story)
+
+
+def test_restore_sends_no_new_command_until_the_upgrade_is_finalized(run: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def story(store: Store) -> None:
+        assert await restore_copy_after_split(store, BLOCK_BYTES, trims=True) == {"GLACIER"}
+
+    monkeypatch.setattr("dwd.objects.restore.RESTORE_BLOCKS_VERSION", NEWEST + 1)
+    run(story)
+
+
 def test_upload_keeps_a_copied_part_when_its_source_goes_beyond_the_cut(run: Any) -> None:
     async def story(store: Store) -> None:
         body, upload = await store.put(LEFT, 3 * BLOCK_BYTES), await store.begin_upload(RIGHT)

@@ -35,6 +35,7 @@ from dwd.meta.core.shard.resharding.commands import (
     FindClaimed,
     FindMedian,
     FindUsedNames,
+    ListForeignBlocks,
     ListUnusedNames,
     ReshardingQuery,
 )
@@ -88,6 +89,7 @@ LONG = (
     FindClaimed,
     ListUnusedNames,
     FindUsedNames,
+    ListForeignBlocks,
     ScanObjects,
 )
 """Queries that may take milliseconds, such as pages, sums and whole manifests. They run off the event loop."""

@@ -46,6 +46,7 @@ from dwd.meta.core.shard.resharding.commands import (
     EndClaims,
     ForgetNames,
     ReshardingCommand,
+    RestoreBlocks,
     TrimShard,
 )
 from dwd.meta.core.shard.restore import apply as placing
@@ -138,7 +139,7 @@ def _dispatch_to_subpackage(
             return holds.apply(shard, command, at)
         case PlaceVersions() | StageSaved() | OpenVigil() | CloseVigil():
             return placing.apply(shard, command, at)
-        case CloseShard() | CallOff() | TrimShard() | EndClaims() | ForgetNames():
+        case CloseShard() | CallOff() | TrimShard() | EndClaims() | ForgetNames() | RestoreBlocks():
             return resharding.apply(shard, command, at)
         case _:
             assert_never(command)

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import shard_pb2 as dwd_dot_meta_dot_v1_dot_shard__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/meta/v1/resharding.proto\x12\x0b\x64wd.meta.v1\x1a\x17\x64wd/meta/v1/shard.proto\"L\n\x0f\x42\x65ginResharding\x12\x0b\n\x03job\x18\x01 \x01(\x04\x12\x0f\n\x07parents\x18\x02 \x03(\x04\x12\x0b\n\x03\x63ut\x18\x03 \x01(\x0c\x12\x0e\n\x06voters\x18\x04 \x03(\x04\"@\n\x0eNoteResharding\x12\x12\n\nresharding\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\x04\x12\x0c\n\x04\x62orn\x18\x03 \x01(\x08\"\'\n\x11PublishResharding\x12\x12\n\nresharding\x18\x01 \x01(\x04\"#\n\rEndResharding\x12\x12\n\nresharding\x18\x01 \x01(\x04\"0\n\nCloseShard\x12\x12\n\nresharding\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x03(\x04\"\x1d\n\x07\x43\x61llOff\x12\x12\n\nresharding\x18\x01 \x01(\x04\"\x1a\n\tTrimShard\x12\r\n\x05limit\x18\x01 \x01(\x03\"\x1a\n\tEndClaims\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x1c\n\x0b\x46orgetNames\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x12\n\x10GetShardStanding\"n\n\rShardStanding\x12\x15\n\rconfiguration\x18\x01 \x01(\x0c\x12\x0f\n\x07version\x18\x02 \x01(\x03\x12\x12\n\nclosed_for\x18\x03 \x01(\x03\x12\x10\n\x08trimming\x18\x04 \x01(\x08\x12\x0f\n\x07trimmed\x18\x05 \x01(\x03\"\x0c\n\nFindMedian\")\n\x0cMedianAnswer\x12\x0c\n\x04keys\x18\x01 \x01(\x03\x12\x0b\n\x03key\x18\x02 \x01(\x0c\"\x1c\n\x0b\x46indClaimed\x12\r\n\x05names\x18\x01 \x03(\x0c\"9\n\rClaimedAnswer\x12(\n\x06\x62locks\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.PlacedBlock\" \n\x0fListUnusedNames\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x0c\"\x1e\n\rFindUsedNames\x12\r\n\x05names\x18\x01 \x03(\x0c\"8\n\x0b\x46oreignName\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\"7\n\x0c\x46oreignNames\x12\'\n\x05names\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.ForeignNameb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1c\x64wd/meta/v1/resharding.proto\x12\x0b\x64wd.meta.v1\x1a\x17\x64wd/meta/v1/shard.proto\"L\n\x0f\x42\x65ginResharding\x12\x0b\n\x03job\x18\x01 \x01(\x04\x12\x0f\n\x07parents\x18\x02 \x03(\x04\x12\x0b\n\x03\x63ut\x18\x03 \x01(\x0c\x12\x0e\n\x06voters\x18\x04 \x03(\x04\"@\n\x0eNoteResharding\x12\x12\n\nresharding\x18\x01 \x01(\x04\x12\x0c\n\x04node\x18\x02 \x01(\x04\x12\x0c\n\x04\x62orn\x18\x03 \x01(\x08\"\'\n\x11PublishResharding\x12\x12\n\nresharding\x18\x01 \x01(\x04\"#\n\rEndResharding\x12\x12\n\nresharding\x18\x01 \x01(\x04\"0\n\nCloseShard\x12\x12\n\nresharding\x18\x01 \x01(\x04\x12\x0e\n\x06voters\x18\x02 \x03(\x04\"\x1d\n\x07\x43\x61llOff\x12\x12\n\nresharding\x18\x01 \x01(\x04\"\x1a\n\tTrimShard\x12\r\n\x05limit\x18\x01 \x01(\x03\"\x1a\n\tEndClaims\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x1c\n\x0b\x46orgetNames\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x1e\n\rRestoreBlocks\x12\r\n\x05names\x18\x01 \x03(\x0c\"\x12\n\x10GetShardStanding\"n\n\rShardStanding\x12\x15\n\rconfiguration\x18\x01 \x01(\x0c\x12\x0f\n\x07version\x18\x02 \x01(\x03\x12\x12\n\nclosed_for\x18\x03 \x01(\x03\x12\x10\n\x08trimming\x18\x04 \x01(\x08\x12\x0f\n\x07trimmed\x18\x05 \x01(\x03\"\x0c\n\nFindMedian\")\n\x0cMedianAnswer\x12\x0c\n\x04keys\x18\x01 \x01(\x03\x12\x0b\n\x03key\x18\x02 \x01(\x0c\"\x1c\n\x0b\x46indClaimed\x12\r\n\x05names\x18\x01 \x03(\x0c\"9\n\rClaimedAnswer\x12(\n\x06\x62locks\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.PlacedBlock\" \n\x0fListUnusedNames\x12\r\n\x05\x61\x66ter\x18\x01 \x01(\x0c\"\x1e\n\rFindUsedNames\x12\r\n\x05names\x18\x01 \x03(\x0c\"8\n\x0b\x46oreignName\x12\x0c\n\x04name\x18\x01 \x01(\x0c\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0b\n\x03key\x18\x03 \x01(\t\"7\n\x0c\x46oreignNames\x12\'\n\x05names\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.ForeignName\"c\n\x11ListForeignBlocks\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0b\n\x03key\x18\x02 \x01(\t\x12\x0f\n\x07version\x18\x03 \x01(\x04\x12\x10\n\x08modified\x18\x04 \x01(\x04\x12\x0e\n\x06offset\x18\x05 \x01(\x03\"S\n\x13\x46oreignBlocksAnswer\x12\'\n\x05names\x18\x01 \x03(\x0b\x32\x18.dwd.meta.v1.ForeignName\x12\x13\n\x0bnext_offset\x18\x02 \x01(\x03\x62\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -50,24 +50,30 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_ENDCLAIMS']._serialized_end=427
   _globals['_FORGETNAMES']._serialized_start=429
   _globals['_FORGETNAMES']._serialized_end=457
-  _globals['_GETSHARDSTANDING']._serialized_start=459
-  _globals['_GETSHARDSTANDING']._serialized_end=477
-  _globals['_SHARDSTANDING']._serialized_start=479
-  _globals['_SHARDSTANDING']._serialized_end=589
-  _globals['_FINDMEDIAN']._serialized_start=591
-  _globals['_FINDMEDIAN']._serialized_end=603
-  _globals['_MEDIANANSWER']._serialized_start=605
-  _globals['_MEDIANANSWER']._serialized_end=646
-  _globals['_FINDCLAIMED']._serialized_start=648
-  _globals['_FINDCLAIMED']._serialized_end=676
-  _globals['_CLAIMEDANSWER']._serialized_start=678
-  _globals['_CLAIMEDANSWER']._serialized_end=735
-  _globals['_LISTUNUSEDNAMES']._serialized_start=737
-  _globals['_LISTUNUSEDNAMES']._serialized_end=769
-  _globals['_FINDUSEDNAMES']._serialized_start=771
-  _globals['_FINDUSEDNAMES']._serialized_end=801
-  _globals['_FOREIGNNAME']._serialized_start=803
-  _globals['_FOREIGNNAME']._serialized_end=859
-  _globals['_FOREIGNNAMES']._serialized_start=861
-  _globals['_FOREIGNNAMES']._serialized_end=916
+  _globals['_RESTOREBLOCKS']._serialized_start=459
+  _globals['_RESTOREBLOCKS']._serialized_end=489
+  _globals['_GETSHARDSTANDING']._serialized_start=491
+  _globals['_GETSHARDSTANDING']._serialized_end=509
+  _globals['_SHARDSTANDING']._serialized_start=511
+  _globals['_SHARDSTANDING']._serialized_end=621
+  _globals['_FINDMEDIAN']._serialized_start=623
+  _globals['_FINDMEDIAN']._serialized_end=635
+  _globals['_MEDIANANSWER']._serialized_start=637
+  _globals['_MEDIANANSWER']._serialized_end=678
+  _globals['_FINDCLAIMED']._serialized_start=680
+  _globals['_FINDCLAIMED']._serialized_end=708
+  _globals['_CLAIMEDANSWER']._serialized_start=710
+  _globals['_CLAIMEDANSWER']._serialized_end=767
+  _globals['_LISTUNUSEDNAMES']._serialized_start=769
+  _globals['_LISTUNUSEDNAMES']._serialized_end=801
+  _globals['_FINDUSEDNAMES']._serialized_start=803
+  _globals['_FINDUSEDNAMES']._serialized_end=833
+  _globals['_FOREIGNNAME']._serialized_start=835
+  _globals['_FOREIGNNAME']._serialized_end=891
+  _globals['_FOREIGNNAMES']._serialized_start=893
+  _globals['_FOREIGNNAMES']._serialized_end=948
+  _globals['_LISTFOREIGNBLOCKS']._serialized_start=950
+  _globals['_LISTFOREIGNBLOCKS']._serialized_end=1049
+  _globals['_FOREIGNBLOCKSANSWER']._serialized_start=1051
+  _globals['_FOREIGNBLOCKSANSWER']._serialized_end=1134
 # @@protoc_insertion_point(module_scope)

@@ -32,6 +32,8 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
         case commands.ForgetNames():
             unused = [(name,) for name in command.names]
             shard.tx.run_many("DELETE FROM foreign_names WHERE name = ? AND refs = 0", unused)
+        case commands.RestoreBlocks():
+            references.set_storage_class(shard, command.names, "STANDARD", shared=True)
         case _:
             assert_never(command)
     return Receipt(index=at.index, stamp=at.stamp, count=count)

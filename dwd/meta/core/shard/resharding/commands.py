@@ -7,7 +7,7 @@ resharding's ID is the Raft group ID of its first child.
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, NodeId
+from dwd.base.ids import BlockId, NodeId, Stamp
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import PlacedBlock
 
@@ -15,6 +15,8 @@ NAMES_MAX = 1_000
 """The most block IDs in one command or query."""
 KEY_ELSEWHERE = "meta.key_elsewhere"
 """The Conflict code for a command with two keys, if a split has since moved one to another shard."""
+RESTORE_BLOCKS_VERSION = 20
+"""The first version that has RestoreBlocks and ListForeignBlocks."""
 
 
 @frozen
@@ -69,7 +71,17 @@ class ForgetNames:
     names: tuple[BlockId, ...]
 
 
-ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames
+@frozen
+class RestoreBlocks:
+    """Moves these blocks to the standard storage class, because another shard restored an object that shares them.
+
+    Blocks that no longer exist are skipped.
+    """
+
+    names: tuple[BlockId, ...]
+
+
+ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames | RestoreBlocks
 
 
 @frozen
@@ -152,4 +164,26 @@ class FindUsedNames(ShardQuery[ForeignNames]):
     names: tuple[BlockId, ...]
 
 
-ReshardingQuery = GetShardStanding | FindMedian | FindClaimed | ListUnusedNames | FindUsedNames
+@frozen
+class ForeignBlocksAnswer:
+    """One page of an object's foreign blocks, which may be empty. `next_offset` is 0 on the last page."""
+
+    names: tuple[ForeignName, ...] = ()
+    next_offset: int = 0
+
+
+@frozen
+class ListForeignBlocks(ShardQuery[ForeignBlocksAnswer]):
+    """Asks which of a version's blocks belong to other shards, starting at byte `offset` of the object.
+
+    The answer is empty if the version written at `modified` no longer exists.
+    """
+
+    bucket: str
+    key: str
+    version: int
+    modified: Stamp
+    offset: int = 0
+
+
+ReshardingQuery = GetShardStanding | FindMedian | FindClaimed | ListUnusedNames | FindUsedNames | ListForeignBlocks

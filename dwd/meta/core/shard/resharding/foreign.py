@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import BlockId
-from dwd.meta.core.shard.resharding import schema
+from dwd.meta.core.shard.resharding import bounds, schema
 from dwd.meta.core.tx import Reader, Tx
 
 
@@ -35,6 +35,13 @@ def find(reader: Reader, name: BlockId) -> ForeignRow | None:
     statement = "SELECT * FROM foreign_names WHERE name = ? AND refs > 0"
     row = reader.row(statement, (name,)) if schema.is_supported(reader) else None
     return None if row is None else ForeignRow(*row)
+
+
+def may_have_references(reader: Reader) -> bool:
+    """Returns False if no object of this shard uses another shard's block."""
+    if not schema.is_supported(reader):
+        return False
+    return bounds.read_trim_bounds(reader) is not None or reader.row("SELECT 1 FROM foreign_names LIMIT 1") is not None
 
 
 def store_reference(tx: Tx, row: ForeignRow) -> None:

@@ -6,6 +6,7 @@ from typing import assert_never
 
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.shard import read_objects
+from dwd.meta.core.shard.queries import GetObject
 from dwd.meta.core.shard.resharding import bounds, commands, foreign, schema
 from dwd.meta.core.shard.resharding.commands import ForeignName, ForeignNames
 from dwd.meta.core.tx import Reader
@@ -35,6 +36,8 @@ def answer(reader: Reader, query: commands.ReshardingQuery) -> object:
             bounds.require_trimmed(reader)
             used = filter(None, (foreign.find(reader, name) for name in query.names))
             return ForeignNames(names=tuple(ForeignName(name=n, bucket=b, key=k.decode()) for n, b, k, _, _ in used))
+        case commands.ListForeignBlocks():
+            return _list_foreign_blocks(reader, query)
         case _:
             assert_never(query)
 
@@ -59,3 +62,21 @@ def _find_median(reader: Reader) -> commands.MedianAnswer:
     ((keys,),) = reader.rows("SELECT count(*) FROM objects")
     middle = reader.row(_MIDDLE, (keys // 2,)) if keys > 1 else None
     return commands.MedianAnswer(keys=keys, key=b"" if middle is None else middle[0].encode() + b"\0" + middle[1])
+
+
+def _list_foreign_blocks(reader: Reader, query: commands.ListForeignBlocks) -> commands.ForeignBlocksAnswer:
+    if not foreign.may_have_references(reader):
+        return commands.ForeignBlocksAnswer()
+    page = read_objects.get(
+        reader,
+        GetObject(
+            bucket=query.bucket, key=query.key, version=query.version, offset=query.offset, limit=commands.NAMES_MAX
+        ),
+    )
+    if page.object is None or page.object.modified != query.modified:
+        return commands.ForeignBlocksAnswer()
+    blocks = [placed.owned for placed in page.blocks if placed.foreign]
+    return commands.ForeignBlocksAnswer(
+        names=tuple(ForeignName(name=block.stored.block, bucket=block.bucket, key=block.key) for block in blocks),
+        next_offset=page.blocks[-1].end if page.more else 0,
+    )
