@@ -22,6 +22,8 @@ from dwd.runtime.failed_syncs import skip_closing_checkpoint
 
 WAL_HEADER_BYTES, FRAME_HEADER_BYTES = 32, 24
 """A WAL consists of a header and one frame for each written page. Source: SQLite's file format, 4.1."""
+UNRESERVED_PAGES_MAX = 256
+"""How many pages the WAL may grow before the space for its checkpoint is allocated."""
 
 
 class Checkpointer:
@@ -31,7 +33,7 @@ class Checkpointer:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max
         self._database, self._wal = Path(connection.filename), Path(connection.filename_wal)
         self._failure: StorageFailed | None = None
-        self._wal_pages = self._pages_at_last_attempt = 0
+        self._wal_pages = self._pages_at_last_attempt = self._unreserved_pages = 0
         connection.set_wal_hook(self._record_wal_size)
 
     def run(self, *, truncate: bool = False) -> bool:
@@ -43,6 +45,7 @@ class Checkpointer:
         """
         if self._failure is not None:
             raise self._failure
+        self._reserve_growth()  # a partial checkpoint would otherwise leave unallocated holes in the file
         mode = apsw.SQLITE_CHECKPOINT_TRUNCATE if truncate else apsw.SQLITE_CHECKPOINT_RESTART
         try:
             with translate_db_errors("creating a checkpoint"):
@@ -50,8 +53,6 @@ class Checkpointer:
                     self._connection.wal_checkpoint(mode=mode)
                 except apsw.BusyError:
                     frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
-                    if frames != moved:
-                        self._reserve_growth()
                     return frames == moved
                 except apsw.FullError:
                     if truncate and self._trim_wal_for_checkpoint():
@@ -74,12 +75,14 @@ class Checkpointer:
                 self.run(truncate=True)
 
     @contextmanager
-    def release_if_full(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
+    def wrap_transaction(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
         """Wraps exactly one transaction. If it raises NoSpace, shrinks the WAL to its earlier size and checkpoints it.
 
         SQLite leaves rolled-back pages at the end of the WAL, where they hold the disk's last free space. A checkpoint
         alone cannot remove them, because it first needs space to grow the database. The rest of the file stays
         allocated, so that the next transaction can reuse it. `require_undamaged` must raise if the rollback failed.
+
+        After a commit, it allocates the space that the checkpoint will need.
         """
         size_before = self._measure_wal()
         try:
@@ -92,6 +95,8 @@ class Checkpointer:
                 if self._measure_growth() <= shutil.disk_usage(self._wal).free:  # a failure would take all of it
                     self.run()
             raise
+        if self._unreserved_pages >= UNRESERVED_PAGES_MAX:
+            self._reserve_growth()
 
     def record_failure(self, error: StorageFailed) -> None:
         """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""
@@ -112,9 +117,10 @@ class Checkpointer:
     def _reserve_growth(self) -> None:
         """Extends the database file to the size that a complete checkpoint needs, with at most half the free space.
 
-        During a long read, the WAL exceeds its limit. If the disk then filled, even the ballast file's space would be
-        too little to empty the WAL.
+        The WAL can be far larger than the ballast file. If another program then filled the disk, the ballast's space
+        would be too little to empty the WAL. The other half of the free space is left for deletes.
         """
+        self._unreserved_pages = 0
         with suppress(OSError, apsw.Error):
             if 0 < 2 * self._measure_growth() <= shutil.disk_usage(self._wal).free:
                 # Closing a descriptor of our own would drop SQLite's locks. A size hint needs a chunk size.
@@ -151,6 +157,8 @@ class Checkpointer:
             return None
 
     def _record_wal_size(self, _connection: apsw.Connection, _schema: str, wal_pages: int) -> int:
+        has_restarted = wal_pages < self._wal_pages
+        self._unreserved_pages += wal_pages if has_restarted else wal_pages - self._wal_pages
         self._wal_pages = wal_pages
         self._pages_at_last_attempt = min(self._pages_at_last_attempt, wal_pages)
         return apsw.SQLITE_OK

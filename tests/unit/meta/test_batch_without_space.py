@@ -133,3 +133,26 @@ def test_earlier_and_later_commits_survive_a_crash(shard: Shard, tmp_path: Path,
     with closing(Group(tmp_path / "crashed")) as recovered:
         assert recovered.machine.position() == shard.machine.position()
         assert content_hash(recovered.machine.live.path) == content_hash(shard.machine.live.path)
+
+
+@pytest.mark.parametrize("puts", [8, 30])
+def test_checkpoint_needs_little_space_when_the_disk_fills_at_once(shard: Shard, puts: int) -> None:
+    for number in range(puts):
+        shard.send(put(f"k{number}"))
+    content = content_hash(shard.machine.live.path)
+    shard.capacity = shard.measure_used() + MIB
+    vacuum(shard.machine, urgent=True, spare_bytes=0)
+    assert shard.capacity - shard.measure_used() > puts * len(BODY)
+    assert content_hash(shard.machine.live.path) == content
+
+
+def test_database_opens_whole_after_a_power_loss_when_space_was_allocated_ahead(shard: Shard, tmp_path: Path) -> None:
+    durable = shard.machine.checkpoint()
+    path, content = shard.machine.live.path, content_hash(shard.machine.live.path)
+    size = path.stat().st_size
+    for key in "abcdefgh":
+        shard.send(put(key))
+    assert path.stat().st_size > size + MIB // 2
+    shutil.copytree(shard.directory, tmp_path / "power-cut", ignore=shutil.ignore_patterns("*-shm", "*-wal"))
+    with closing(Group(tmp_path / "power-cut")) as recovered:
+        assert (recovered.machine.position().index, content_hash(recovered.machine.live.path)) == (durable, content)
