@@ -82,7 +82,7 @@ class Checkpointer:
         alone cannot remove them, because it first needs space to grow the database. The rest of the file stays
         allocated, so that the next transaction can reuse it. `require_undamaged` must raise if the rollback failed.
 
-        After a commit, it allocates the space that the checkpoint will need.
+        After every UNRESERVED_PAGES_MAX committed pages, it allocates the space that their checkpoint will need.
         """
         size_before = self._measure_wal()
         try:
@@ -115,10 +115,11 @@ class Checkpointer:
             self._connection.close()
 
     def _reserve_growth(self) -> None:
-        """Extends the database file to the size that a complete checkpoint needs, with at most half the free space.
+        """Extends the database file to the size that a complete checkpoint needs, unless the disk is nearly full.
 
         The WAL can be far larger than the ballast file. If another program then filled the disk, the ballast's space
-        would be too little to empty the WAL. The other half of the free space is left for deletes.
+        would be too little to empty the WAL. Because the space is taken early, the disk monitor also refuses new
+        objects while deletes still have room.
         """
         self._unreserved_pages = 0
         with suppress(OSError, apsw.Error):
