@@ -75,7 +75,8 @@ class ForgetNames:
 class RestoreBlocks:
     """Moves these blocks to the standard storage class, because another shard restored an object that shares them.
 
-    Blocks that no longer exist are skipped.
+    Blocks that no longer exist are skipped. The others stay in that class after the restore ends, because this shard
+    cannot tell which objects of other shards still need them there.
     """
 
     names: tuple[BlockId, ...]
@@ -176,7 +177,7 @@ class ForeignBlocksAnswer:
 class ListForeignBlocks(ShardQuery[ForeignBlocksAnswer]):
     """Asks which of a version's blocks belong to other shards, starting at byte `offset` of the object.
 
-    The answer is empty if the version written at `modified` no longer exists.
+    `modified` is the version's timestamp. The answer is empty if the version has since been overwritten or deleted.
     """
 
     bucket: str
