@@ -51,7 +51,7 @@ class _Contact:
 
 
 class ClusterPins:
-    """Collects the pins of all nodes. `nodes` maps each cluster member to whether it may still have downloads."""
+    """Collects the pins of all nodes. `nodes` maps each member to whether it may hold pins, and so is asked."""
 
     def __init__(
         self,

@@ -127,7 +127,8 @@ def _mark_series_ends(into: Column, parts: Parts, slices: list[tuple[int, slice]
 def _convert_sums_to_means(parts: Parts) -> None:
     """Turns the sums of a downsampled gauge into means.
 
-    Varying means and histogram sums are rounded to about seven digits, which halves their size on disk.
+    Means and histogram sums are rounded to about seven digits, which halves their size on disk. The means stay exact if
+    each minimum equals its maximum.
     """
     if SUM in parts:
         parts[SUM] = _round_to_float32(parts[SUM])

@@ -1,6 +1,7 @@
 """Reads and encrypts the small files of identity_dir and data_dir that the metadata copy includes.
 
-They never include sealing.key, the node's private key that decrypts the copy.
+The metadata copy is a backup of the node's metadata on its data devices. It never includes sealing.key, the node's
+private key that decrypts it.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""Encodes and reads the records of the metadata copy. A record holds database pages or a WRITE record of the Raft log.
+"""Encodes and reads the records of the metadata copy, a backup of the node's metadata on its data devices.
 
-Each record is one journal frame. It is compressed with zstd, and encrypted so that only the node's private key
-(sealing.key) decrypts it. Its file, batch and Raft group are authenticated, so a misplaced record fails to decrypt.
+A record holds database pages, or one write to the Raft log. Each record is one journal frame. It is compressed with
+zstd, and encrypted so that only the node's private key (sealing.key) decrypts it. Its file, batch and Raft group are
+authenticated, so a misplaced record fails to decrypt.
 """
 
 from __future__ import annotations

@@ -132,7 +132,7 @@ class Switch:
     async def describe_absent_voters(self, pact: Pact, *, relearn_without: Sequence[str] = ()) -> str:
         """Describes the voters that cannot vote now, and why. Raises InvalidArgument.
 
-        It also allows voters that are recovering lost votes to finish without the regions in `relearn_without`.
+        It also lets a voter that has lost its votes recover them without an answer from the `relearn_without` regions.
         """
         federation = self._quorums.federation()
         voters = bucket_config.voters(federation.charter, pact)
@@ -149,12 +149,12 @@ class Switch:
         return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
     async def verify_initial_data(self, pact: Pact, *, deadline: float) -> None:
-        """Verifies this region's copy of the bucket, if the region's disks predate the bucket's strong consistency.
+        """Verifies this region's copy of the bucket, if it was restored from before strong consistency was enabled.
 
         The region may serve the bucket again once its objects match those of the other regions.
         """
         if not await self._quorums.has_initial_data(pact):
-            await self._find_replication_blocker(self._quorums.federation(), pact, deadline)
+            await self._reconcile_or_explain(self._quorums.federation(), pact, deadline)
 
     async def sync_strong_configs(self, peer: Region) -> None:
         """Learns the peer's configs of strong buckets, and applies them to every local shard.
@@ -199,14 +199,14 @@ class Switch:
             await self._memory.recover_votes(pact)  # there are no votes yet, but only the others can say so
         if pact is None or pact.state is PactState.ACTIVE or federation.own.witness:
             return PactReadiness(obstacle="")
-        check = self._find_replication_blocker if pact.state is PactState.OPENING else self._catch_up_or_explain
+        check = self._reconcile_or_explain if pact.state is PactState.OPENING else self._catch_up_or_explain
         obstacle = await check(federation, pact, self._quorums.new_deadline())
         if pact.state is PactState.OPENING and not obstacle:
             for holder in self._quorums.other_holders(pact):
                 await self._watermarks.send_next(holder)
         return PactReadiness(obstacle=obstacle)
 
-    async def _find_replication_blocker(self, federation: Federation, pact: Pact, deadline: float) -> str:
+    async def _reconcile_or_explain(self, federation: Federation, pact: Pact, deadline: float) -> str:
         view, row = self._meta.view, self._meta.view.bucket(pact.bucket)
         if row is None or view.shared_bucket_id(pact.bucket) != pact.identity:
             return "it does not have the bucket yet" if federation.own.number in pact.holders else ""

@@ -48,7 +48,7 @@ class Voter:
         self._quorums.serve(AskToEnact, self._apply_chosen)
         self._quorums.serve(AskNews, self._list_changed_keys)
         self._quorums.serve(AskMemory, self._report_readiness)
-        self._quorums.serve(AskToRecount, self._mark_rounds_for_restart)
+        self._quorums.serve(AskToRecount, self._restart_paxos_rounds)
         self._quorums.serve(AskVotes, self._list_votes)
 
     async def _report_vote(self, asking: Region, request: AskVote) -> KeyVote:
@@ -90,7 +90,7 @@ class Voter:
             return PactReadiness(obstacle=UNFOUNDED)
         return PactReadiness(obstacle=await self._memory.find_blocker(pact))
 
-    async def _mark_rounds_for_restart(self, asking: Region, request: AskToRecount) -> VoterReply:
+    async def _restart_paxos_rounds(self, asking: Region, request: AskToRecount) -> VoterReply:
         pact = self._validate_request(asking, request, request.bucket, request.era, witnesses=True)
         await self._quorums.set_marker(pact, PactMark.RECOUNT)
         return VoterReply(granted=True)

@@ -36,7 +36,7 @@ class HotKey:
 
 @frozen
 class KeyLoad:
-    """The load by key over the last one to two measurement windows. `earlier` samples the window before those."""
+    """The recent load by key. It covers between one and two measurement windows."""
 
     operations: float = 0.0
     hot: tuple[HotKey, ...] = ()
@@ -45,6 +45,7 @@ class KeyLoad:
     """An upper bound on the operations per second of any key that is not in `hot`."""
     sample: Sample = ()
     earlier: Sample = ()
+    """The keys that were sampled in the preceding window."""
 
 
 class Spread(StrEnum):

@@ -44,7 +44,7 @@ class WorkerPool:
         return [worker.status() for worker in self._workers]
 
     def why_not_started(self) -> str:
-        """Returns a not-ready message until every worker has started serving or has failed once, and then ""."""
+        """Returns why the workers are not ready. The text is empty once each has started serving or has failed."""
         starting = any(worker.state is GatewayWorkerState.STARTING and not worker.replaced for worker in self._workers)
         return "gateway workers are starting" if starting or not self._workers else ""
 

@@ -54,7 +54,7 @@ def infer_parameter_types(query: Query, checked: Checked) -> dict[str, PgType]:
 
 
 def cast_parameters(checked: Checked, position: _Position, types: Mapping[str, PgType]) -> tuple[Checked, _Position]:
-    """Casts the parameters, so that the columns are described as they will be once the client sends these types."""
+    """Casts each parameter to its type, so that Describe reports the column types that execution will return."""
     targets = {name: kind.duckdb.replace("FLOAT", "REAL") for name, kind in types.items()}
     edits = [
         Edit(token.start, token.end, f"({token.text}::{targets[token.text[1:]]})")

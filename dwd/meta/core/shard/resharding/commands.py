@@ -64,8 +64,8 @@ class EndClaims:
 class ForgetNames:
     """Deletes this shard's unused references to blocks that other shards own.
 
-    It is sent once the owning shards have released these blocks (EndClaims). It is also sent if a third shard still
-    uses the blocks. Once that third shard stops using them, it will ask the owners to release them.
+    The command follows EndClaims. For a block that yet another shard uses, there is no EndClaims: the last shard to
+    stop using the block sends it.
     """
 
     names: tuple[BlockId, ...]

@@ -5,9 +5,9 @@ version's data is kept, because it counts as a reference to that data. A merged 
 limits, because it retains the changes of both.
 
 Hazard: a merged hold offers only the changes after the later of its two parents' start times (`since`). Trimming a
-changelog advances that time. If one parent was trimmed past the point up to which the other was backed up, the other's
-changes in between become unreadable. So no shard may trim its changelog beyond the time up to which all shards have
-been backed up.
+changelog advances that time. Suppose that one parent is trimmed up to 10:00, and the other is backed up only until
+9:00. After a merge, the second parent's changes of that hour are unreadable. So no shard may trim its changelog beyond
+the time up to which all shards have been backed up.
 """
 
 from __future__ import annotations
