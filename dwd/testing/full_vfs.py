@@ -5,6 +5,7 @@ As on a real disk, a file's existing bytes can still be overwritten. Only writes
 
 from __future__ import annotations
 
+import ctypes
 from collections.abc import Callable
 from pathlib import Path
 
@@ -33,7 +34,17 @@ class _FullVfsFile(apsw.VFSFile):
     ) -> None:
         super().__init__(base, name, flags)
         self._is_full = is_full
+        self._chunk_bytes = 0
         self._log = f"{name.filename() if isinstance(name, apsw.URIFilename) else name}-wal"
+
+    def xFileControl(self, op: int, ptr: int) -> bool:  # noqa: N802 - SQLite's name
+        """Refuses a size hint that would grow the file while the disk is full. Hints act only with a chunk size."""
+        if op == apsw.SQLITE_FCNTL_CHUNK_SIZE:
+            self._chunk_bytes = ctypes.c_int.from_address(ptr).value
+        is_allocation = op == apsw.SQLITE_FCNTL_SIZE_HINT and self._chunk_bytes
+        if is_allocation and self._is_full() and ctypes.c_int64.from_address(ptr).value > self.xFileSize():
+            raise apsw.IOError("the disk was told to be full")
+        return super().xFileControl(op, ptr)
 
     def xLock(self, level: int) -> None:  # noqa: N802 - SQLite's name
         """Takes a file lock, but refuses an exclusive lock while the disk is full.

@@ -1,14 +1,16 @@
 """Copies the SQLite WAL of a Raft group into its database file, and keeps the WAL within a size limit.
 
-Invariant: after an I/O error, no further checkpoint runs, not even when the database closes. A failed sync may have
-lost pages that SQLite considers copied. Another checkpoint would skip those pages, sync successfully, and then remove
-the WAL, which holds their only copy.
+Invariants:
+* the database file is extended before a transaction commits, so a checkpoint needs no free space. Otherwise, the WAL
+  could take the disk's last space, and could then never be emptied;
+* after an I/O error, no further checkpoint runs, not even when the database closes. A failed sync may have lost pages
+  that SQLite considers copied. Another checkpoint would skip those pages, sync successfully, and then remove the WAL,
+  which holds their only copy.
 """
 
 from __future__ import annotations
 
 import os
-import shutil
 from array import array
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -20,11 +22,6 @@ from dwd.base.errors import Busy, NoSpace, StorageFailed
 from dwd.meta.store.database import PAGE_BYTES, size, translate_db_errors
 from dwd.runtime.failed_syncs import skip_closing_checkpoint
 
-WAL_HEADER_BYTES, FRAME_HEADER_BYTES = 32, 24
-"""A WAL consists of a header and one frame for each written page. Source: SQLite's file format, 4.1."""
-UNRESERVED_PAGES_MAX = 256
-"""How many pages the WAL may grow before the space for its checkpoint is allocated."""
-
 
 class Checkpointer:
     """Runs the WAL checkpoints of a database. It uses the writer's connection and runs on the group's thread."""
@@ -33,7 +30,11 @@ class Checkpointer:
         self._connection, self._wal_bytes_max = connection, wal_bytes_max
         self._database, self._wal = Path(connection.filename), Path(connection.filename_wal)
         self._failure: StorageFailed | None = None
-        self._wal_pages = self._pages_at_last_attempt = self._unreserved_pages = 0
+        self._wal_pages = self._pages_at_last_attempt = 0
+        self._allocated_pages = 0
+        """The number of pages that the database file is known to have room for."""
+        self._size_before_growth: int | None = None
+        """The size of the database file before the current transaction extended it."""
         connection.set_wal_hook(self._record_wal_size)
 
     def run(self, *, truncate: bool = False) -> bool:
@@ -45,7 +46,7 @@ class Checkpointer:
         """
         if self._failure is not None:
             raise self._failure
-        self._reserve_growth()  # a partial checkpoint would otherwise leave unallocated holes in the file
+        self._allocated_pages = 0  # a checkpoint can shorten the file
         mode = apsw.SQLITE_CHECKPOINT_TRUNCATE if truncate else apsw.SQLITE_CHECKPOINT_RESTART
         try:
             with translate_db_errors("creating a checkpoint"):
@@ -54,10 +55,6 @@ class Checkpointer:
                 except apsw.BusyError:
                     frames, moved = self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
                     return frames == moved
-                except apsw.FullError:
-                    if truncate and self._trim_wal_for_checkpoint():
-                        return self.run(truncate=True)
-                    raise
         except StorageFailed as error:
             self.record_failure(error)
             raise
@@ -74,29 +71,33 @@ class Checkpointer:
             with suppress(NoSpace, Busy):
                 self.run(truncate=True)
 
+    def commit(self) -> None:
+        """Allocates the space for the open transaction's checkpoint, and commits. Call it inside `release_if_full`."""
+        if (pages := self._connection.pragma("page_count")) > self._allocated_pages:
+            self._extend_database()
+            self._allocated_pages = pages
+        self._connection.execute("COMMIT")
+
     @contextmanager
-    def wrap_transaction(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
-        """Wraps exactly one transaction. If it raises NoSpace, shrinks the WAL to its earlier size and checkpoints it.
+    def release_if_full(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
+        """Wraps exactly one transaction. If it raises NoSpace, gives back the space that it took, and checkpoints.
 
-        SQLite leaves rolled-back pages at the end of the WAL, where they hold the disk's last free space. A checkpoint
-        alone cannot remove them, because it first needs space to grow the database. The rest of the file stays
-        allocated, so that the next transaction can reuse it. `require_undamaged` must raise if the rollback failed.
-
-        After every UNRESERVED_PAGES_MAX committed pages, it allocates the space that their checkpoint will need.
+        SQLite leaves rolled-back pages at the end of the WAL, where they hold the disk's last free space. The rest of
+        the WAL stays allocated, so that the next transaction can reuse it even if another program fills the disk.
+        `require_undamaged` must raise if the rollback failed.
         """
-        size_before = self._measure_wal()
+        wal_size, self._size_before_growth = _measure_file(self._wal), None
         try:
             yield
         except NoSpace:
             require_undamaged()
             with suppress(OSError, NoSpace, Busy), translate_db_errors("releasing space"):
-                if size_before is not None and size_before < self._wal.stat().st_size:
-                    os.truncate(self._wal, size_before)
-                if self._measure_growth() <= shutil.disk_usage(self._wal).free:  # a failure would take all of it
-                    self.run()
+                self._allocated_pages = 0
+                for path, size_before in ((self._wal, wal_size), (self._database, self._size_before_growth)):
+                    if size_before is not None and size_before < path.stat().st_size:
+                        os.truncate(path, size_before)
+                self.run()
             raise
-        if self._unreserved_pages >= UNRESERVED_PAGES_MAX:
-            self._reserve_growth()
 
     def record_failure(self, error: StorageFailed) -> None:
         """Records an I/O error, so that all later checkpoints are refused. A full disk is not recorded."""
@@ -114,52 +115,28 @@ class Checkpointer:
                 skip_closing_checkpoint(self._connection)
             self._connection.close()
 
-    def _reserve_growth(self) -> None:
-        """Extends the database file to the size that a complete checkpoint needs, unless the disk is nearly full.
-
-        The WAL can be far larger than the ballast file. If another program then filled the disk, the ballast's space
-        would be too little to empty the WAL. Because the space is taken early, the disk monitor also refuses new
-        objects while deletes still have room.
-        """
-        self._unreserved_pages = 0
-        with suppress(OSError, apsw.Error):
-            if 0 < 2 * self._measure_growth() <= shutil.disk_usage(self._wal).free:
-                # Closing a descriptor of our own would drop SQLite's locks. A size hint needs a chunk size.
-                self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [PAGE_BYTES]))
-                try:
-                    self._control_file(apsw.SQLITE_FCNTL_SIZE_HINT, array("q", [size(self._connection)]))
-                finally:
-                    self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [0]))
+    def _extend_database(self) -> None:
+        self._size_before_growth = _measure_file(self._database)
+        # Closing a descriptor of our own would drop SQLite's locks. A size hint needs a chunk size.
+        self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [PAGE_BYTES]))
+        try:
+            self._control_file(apsw.SQLITE_FCNTL_SIZE_HINT, array("q", [size(self._connection)]))
+        except apsw.IOError as error:  # this is how a size hint reports a full disk
+            raise apsw.FullError("cannot extend the database file") from error
+        finally:
+            self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [0]))
 
     def _control_file(self, operation: int, argument: array[int]) -> None:
         self._connection.file_control("main", operation, argument.buffer_info()[0])
 
-    def _trim_wal_for_checkpoint(self) -> bool:
-        """Cuts off the unused end of the WAL if that gives the database room to grow. Returns whether it did."""
-        # `_wal_pages` would miss the commits of earlier connections.
-        ((is_busy, frames, _),) = self._connection.execute("PRAGMA wal_checkpoint(NOOP)").fetchall()
-        if is_busy or not isinstance(frames, int) or frames <= 0:
-            return False
-        used_bytes = WAL_HEADER_BYTES + frames * (FRAME_HEADER_BYTES + self._connection.pragma("page_size"))
-        with suppress(OSError):
-            if 0 < self._measure_growth() <= self._wal.stat().st_size - used_bytes:
-                os.truncate(self._wal, used_bytes)
-                return True
-        return False
-
-    def _measure_growth(self) -> int:
-        """Returns the bytes that a checkpoint would add to the database file."""
-        return size(self._connection) - self._database.stat().st_size
-
-    def _measure_wal(self) -> int | None:
-        try:
-            return self._wal.stat().st_size
-        except OSError:
-            return None
-
     def _record_wal_size(self, _connection: apsw.Connection, _schema: str, wal_pages: int) -> int:
-        has_restarted = wal_pages < self._wal_pages
-        self._unreserved_pages += wal_pages if has_restarted else wal_pages - self._wal_pages
         self._wal_pages = wal_pages
         self._pages_at_last_attempt = min(self._pages_at_last_attempt, wal_pages)
         return apsw.SQLITE_OK
+
+
+def _measure_file(path: Path) -> int | None:
+    try:
+        return path.stat().st_size
+    except OSError:
+        return None

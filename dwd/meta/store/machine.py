@@ -158,11 +158,11 @@ class SqliteMachine:
         self._batch.clear()
         try:
             self._open.checkpointer.limit_wal()
-            with self._open.checkpointer.wrap_transaction(self._require_undamaged), translate_db_errors("applying"):
+            with self._open.checkpointer.release_if_full(self._require_undamaged), translate_db_errors("applying"):
                 self._connection.execute("BEGIN IMMEDIATE")
                 try:
                     position, outcomes = self._apply_all(entries)
-                    self._connection.execute("COMMIT")
+                    self._open.checkpointer.commit()
                 except BaseException:
                     self._roll_back()
                     raise

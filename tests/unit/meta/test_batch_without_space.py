@@ -1,4 +1,4 @@
-"""A batch of entries that fails on a full disk gives back the space that it took."""
+"""On a full disk, a failed batch of entries gives back the space that it took, and the WAL can be emptied."""
 
 from __future__ import annotations
 
@@ -46,11 +46,10 @@ class Shard(Group):
 
 
 @pytest.fixture
-def shard(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shard]:
+def shard(tmp_path: Path) -> Iterator[Shard]:
     (tmp_path / "shard").mkdir()
     with closing(Shard(tmp_path / "shard")) as shard:
         shard.send(put("earlier"))
-        monkeypatch.setattr(shutil, "disk_usage", lambda _path: Mock(free=shard.capacity - shard.measure_used()))
         yield shard
         shard.capacity = math.inf
     shard.vfs.unregister()
@@ -62,22 +61,36 @@ def test_free_space_returns_when_the_wal_holds_earlier_commits(shard: Shard) -> 
     assert shard.capacity - shard.measure_used() > MIB - 2 * len(BODY)
 
 
-def test_no_checkpoint_starts_when_it_would_take_all_free_space_and_fail(shard: Shard) -> None:
-    shard.capacity = shard.measure_used() + len(BODY) // 2
-    shard.fail_large_batch()
-    assert shard.capacity - shard.measure_used() == len(BODY) // 2
-
-
-def test_vacuum_gives_the_unused_end_of_the_wal_to_the_database(shard: Shard) -> None:
-    for key in "abc":
-        shard.send(put(key))
+def test_transaction_is_refused_when_its_checkpoint_would_not_fit(shard: Shard) -> None:
+    """The WAL has room for it, because its start is reused after a checkpoint."""
     shard.machine.checkpoint()
-    shard.capacity = shard.measure_used()
-    shard.send(put("in the reused WAL"))
-    content = content_hash(shard.machine.live.path)
+    shard.capacity = used = shard.measure_used()
+    with pytest.raises(NoSpace):
+        shard.machine.apply([shard.entry(put("late"), sequence=shard.sequence + 1)])
+    assert shard.measure_used() == used
     vacuum(shard.machine, urgent=True, spare_bytes=0)
-    assert shard.capacity - shard.measure_used() > 2 * len(BODY)
-    assert content_hash(shard.machine.live.path) == content
+    assert shard.measure_used() < used - len(BODY)
+
+
+def test_database_file_shrinks_again_when_the_commit_does_not_fit(shard: Shard) -> None:
+    vacuum(shard.machine, urgent=True, spare_bytes=0)
+    used = shard.measure_used()
+    shard.capacity = used + len(BODY)
+    with pytest.raises(NoSpace):
+        shard.machine.apply([shard.entry(put("late"), sequence=shard.sequence + 1)])
+    assert shard.measure_used() == used
+
+
+def test_growth_is_allocated_again_when_a_vacuum_has_shortened_the_file(shard: Shard) -> None:
+    for key in "abcdefgh":
+        shard.send(put(key))
+    for key in "abcdefgh":
+        shard.send(DeleteObject(bucket="b", key=key, bucket_epoch=1))
+    assert vacuum(shard.machine, urgent=True, spare_bytes=0).has_more
+    for key in "abcdef":
+        shard.send(put(key))
+    shard.capacity = 0
+    assert shard.machine.checkpoint() == shard.machine.position().index
 
 
 def test_checkpoint_that_a_long_read_delayed_needs_no_more_space(shard: Shard, tmp_path: Path) -> None:
@@ -94,22 +107,12 @@ def test_checkpoint_that_a_long_read_delayed_needs_no_more_space(shard: Shard, t
     assert shard.machine.checkpoint() == durable + 1
 
 
-def test_delayed_checkpoint_leaves_the_last_free_space_to_deletes(shard: Shard) -> None:
-    shard.machine.checkpoint()
-    with closing(database.connect_reader(shard.machine.live.path, vfs="")) as reader, reader:
-        database.read_position(reader)
-        shard.send(put("during the read"))
-        used = shard.measure_used()
-        shard.capacity = used + len(BODY) * 3 // 2
-        assert (shard.machine.checkpoint(), shard.measure_used()) == (None, used)
-
-
 def test_database_is_left_alone_when_the_rollback_finds_damage(shard: Shard, monkeypatch: pytest.MonkeyPatch) -> None:
     shard.capacity, stored = shard.measure_used() + MIB, shard.machine.live.path.read_bytes()
     monkeypatch.setattr(type(shard.machine._hasher), "load", Mock(side_effect=apsw.IOError("unreadable")))
     with pytest.raises(Corrupt):
         shard.fail_large_batch()
-    assert shard.machine.live.path.read_bytes() == stored
+    assert shard.machine.live.path.read_bytes().rstrip(b"\0") == stored.rstrip(b"\0")
 
 
 def test_delete_reuses_the_wal_when_another_program_takes_all_free_space(shard: Shard) -> None:
@@ -135,12 +138,12 @@ def test_earlier_and_later_commits_survive_a_crash(shard: Shard, tmp_path: Path,
         assert content_hash(recovered.machine.live.path) == content_hash(shard.machine.live.path)
 
 
-@pytest.mark.parametrize("puts", [8, 30])
-def test_checkpoint_needs_little_space_when_the_disk_fills_at_once(shard: Shard, puts: int) -> None:
+@pytest.mark.parametrize("puts", [1, 30])
+def test_checkpoint_needs_no_space_when_another_program_fills_the_disk(shard: Shard, puts: int) -> None:
     for number in range(puts):
         shard.send(put(f"k{number}"))
     content = content_hash(shard.machine.live.path)
-    shard.capacity = shard.measure_used() + MIB
+    shard.capacity = shard.measure_used()
     vacuum(shard.machine, urgent=True, spare_bytes=0)
     assert shard.capacity - shard.measure_used() > puts * len(BODY)
     assert content_hash(shard.machine.live.path) == content
