@@ -1,8 +1,9 @@
 """Copies the SQLite WAL of a Raft group into its database file, and keeps the WAL within a size limit.
 
 Invariants:
-* the database file is extended before a transaction commits, so a checkpoint needs no free space. Otherwise, the WAL
-  could take the disk's last space, and could then never be emptied;
+* a transaction that grows the database extends the file before it commits. Otherwise, the WAL could take the disk's
+  last space, and could then never be emptied. A checkpoint needs free space only on a copy-on-write file system, or for
+  a WAL that an earlier release or a power loss left behind;
 * after an I/O error, no further checkpoint runs, not even when the database closes. A failed sync may have lost pages
   that SQLite considers copied. Another checkpoint would skip those pages, sync successfully, and then remove the WAL,
   which holds their only copy.
@@ -10,6 +11,7 @@ Invariants:
 
 from __future__ import annotations
 
+import errno
 import os
 from array import array
 from collections.abc import Callable, Iterator
@@ -31,8 +33,8 @@ class Checkpointer:
         self._database, self._wal = Path(connection.filename), Path(connection.filename_wal)
         self._failure: StorageFailed | None = None
         self._wal_pages = self._pages_at_last_attempt = 0
-        self._allocated_pages = 0
-        """The number of pages that the database file is known to have room for."""
+        self._committed_pages = 0
+        """The database's size in pages as of the last commit, or 0 if it must be read again."""
         self._size_before_growth: int | None = None
         """The size of the database file before the current transaction extended it."""
         connection.set_wal_hook(self._record_wal_size)
@@ -46,7 +48,7 @@ class Checkpointer:
         """
         if self._failure is not None:
             raise self._failure
-        self._allocated_pages = 0  # a checkpoint can shorten the file
+        self._committed_pages = 0  # a vacuum may have shrunk the database
         mode = apsw.SQLITE_CHECKPOINT_TRUNCATE if truncate else apsw.SQLITE_CHECKPOINT_RESTART
         try:
             with translate_db_errors("creating a checkpoint"):
@@ -73,10 +75,10 @@ class Checkpointer:
 
     def commit(self) -> None:
         """Allocates the space for the open transaction's checkpoint, and commits. Call it inside `release_if_full`."""
-        if (pages := self._connection.pragma("page_count")) > self._allocated_pages:
+        if (pages := self._connection.pragma("page_count")) > self._committed_pages:
             self._extend_database()
-            self._allocated_pages = pages
         self._connection.execute("COMMIT")
+        self._committed_pages = pages
 
     @contextmanager
     def release_if_full(self, require_undamaged: Callable[[], None]) -> Iterator[None]:
@@ -86,13 +88,16 @@ class Checkpointer:
         the WAL stays allocated, so that the next transaction can reuse it even if another program fills the disk.
         `require_undamaged` must raise if the rollback failed.
         """
+        if not self._committed_pages:
+            with translate_db_errors("measuring the database"):
+                self._trim_database()
+                self._committed_pages = self._connection.pragma("page_count")
         wal_size, self._size_before_growth = _measure_file(self._wal), None
         try:
             yield
         except NoSpace:
             require_undamaged()
             with suppress(OSError, NoSpace, Busy), translate_db_errors("releasing space"):
-                self._allocated_pages = 0
                 for path, size_before in ((self._wal, wal_size), (self._database, self._size_before_growth)):
                     if size_before is not None and size_before < path.stat().st_size:
                         os.truncate(path, size_before)
@@ -121,10 +126,24 @@ class Checkpointer:
         self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [PAGE_BYTES]))
         try:
             self._control_file(apsw.SQLITE_FCNTL_SIZE_HINT, array("q", [size(self._connection)]))
-        except apsw.IOError as error:  # this is how a size hint reports a full disk
+        except apsw.IOError as error:  # a size hint reports even a full disk this way
+            self._control_file(apsw.SQLITE_FCNTL_LAST_ERRNO, last_errno := array("i", [0]))
+            if last_errno[0] in {errno.EIO, errno.EROFS}:
+                raise
             raise apsw.FullError("cannot extend the database file") from error
         finally:
             self._control_file(apsw.SQLITE_FCNTL_CHUNK_SIZE, array("i", [0]))
+
+    def _trim_database(self) -> None:
+        """Cuts off space that was allocated for transactions that a crash has undone.
+
+        While the WAL is empty, SQLite takes the file's size for the database's, and the next commit would record it. If
+        a power loss then undid the allocation, SQLite would report corruption.
+        """
+        used_bytes = size(self._connection)
+        with suppress(OSError, NoSpace, Busy):
+            if self._database.stat().st_size > used_bytes and self.run(truncate=True):
+                os.truncate(self._database, used_bytes)
 
     def _control_file(self, operation: int, argument: array[int]) -> None:
         self._connection.file_control("main", operation, argument.buffer_info()[0])

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import errno
 import math
+import os
 import shutil
 from collections.abc import Iterator
 from contextlib import closing
@@ -12,10 +14,11 @@ from unittest.mock import Mock
 import apsw
 import pytest
 
-from dwd.base.errors import Corrupt, NoSpace
+from dwd.base.errors import Corrupt, NoSpace, StorageFailed
 from dwd.base.units import KIB, MIB
 from dwd.meta.core.shard.commands import DeleteObject, PutObject
 from dwd.meta.store import database
+from dwd.meta.store.checkpoints import Checkpointer
 from dwd.meta.store.vacuum import vacuum
 from dwd.testing.full_vfs import FullVfs
 from tests.support.fakes.meta_group import Group, content_hash
@@ -159,3 +162,42 @@ def test_database_opens_whole_after_a_power_loss_when_space_was_allocated_ahead(
     shutil.copytree(shard.directory, tmp_path / "power-cut", ignore=shutil.ignore_patterns("*-shm", "*-wal"))
     with closing(Group(tmp_path / "power-cut")) as recovered:
         assert (recovered.machine.position().index, content_hash(recovered.machine.live.path)) == (durable, content)
+
+
+def test_space_of_undone_transactions_is_given_back_after_a_crash(shard: Shard) -> None:
+    shard.machine.rest()
+    path = shard.machine.live.path
+    size = path.stat().st_size
+    os.truncate(path, size + 2 * MIB)
+    shard.send(DeleteObject(bucket="b", key="earlier", bucket_epoch=1))
+    shard.machine.checkpoint()
+    assert path.stat().st_size == size
+
+
+def test_delete_needs_no_space_when_a_power_loss_undid_the_allocation(shard: Shard, tmp_path: Path) -> None:
+    for key in "abc":
+        shard.send(put(key))
+    shard.machine.checkpoint()
+    size = shard.machine.live.path.stat().st_size
+    shard.send(put("in the reused WAL"))
+    shutil.copytree(shard.directory, tmp_path / "power-cut", ignore=shutil.ignore_patterns("*-shm"))
+    os.truncate(tmp_path / "power-cut" / shard.machine.live.path.relative_to(shard.directory), size)
+    with closing(Shard(tmp_path / "power-cut")) as recovered:
+        recovered.sequence, recovered.capacity = shard.sequence, 0
+        assert recovered.send(DeleteObject(bucket="b", key="a", bucket_epoch=1)).existed
+        recovered.capacity = math.inf
+    recovered.vfs.unregister()
+
+
+@pytest.mark.parametrize(("code", "expected"), [(errno.ENOSPC, NoSpace), (errno.EIO, StorageFailed)])
+def test_failed_allocation_is_a_full_disk_unless_the_disk_is_broken(shard: Shard, monkeypatch, code, expected) -> None:
+    def control_file(_checkpointer, operation, argument) -> None:
+        if operation == apsw.SQLITE_FCNTL_SIZE_HINT:
+            raise apsw.IOError("disk I/O error")
+        if operation == apsw.SQLITE_FCNTL_LAST_ERRNO:
+            argument[0] = code
+
+    monkeypatch.setattr(Checkpointer, "_control_file", control_file)
+    with pytest.raises(StorageFailed) as raised:
+        shard.machine.apply([shard.entry(put("late"), sequence=shard.sequence + 1)])
+    assert raised.type is expected
