@@ -21,6 +21,7 @@ import apsw
 from dwd.base.errors import Busy, Corrupt, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, NodeId
+from dwd.base.limits import ballast_bytes
 from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.versions import KNOWN
 from dwd.meta.store import database
@@ -127,6 +128,15 @@ class CopySource:
             finally:
                 with suppress(apsw.Error):
                     await asyncio.to_thread(connection.close)
+
+    async def require_wal_space(self) -> None:
+        """Raises Busy if the metadata disk is nearly full, or StorageFailed.
+
+        The WAL of a pinned database cannot be emptied. It would take the last space, and then block deletes.
+        """
+        free, total = await asyncio.to_thread(self._files.free_bytes, self._root)
+        if free < ballast_bytes(total) // 2:
+            raise Busy("metadata_copy.disk_full", "the metadata disk is too full for a long read")
 
     def measure(self, group: GroupId) -> int:
         """Returns the total file size of the group's database and WAL, with blocking I/O. Raises DwError or OSError."""

@@ -133,7 +133,12 @@ class CopyWriter:
         return None
 
     async def take_snapshot(self, group: GroupId) -> None:
-        """Copies a database, for a later `advance` to commit. Raises DwError."""
+        """Copies a database, for a later `advance` to commit. Raises DwError.
+
+        If the group can be restored without this snapshot, a nearly full metadata disk ends the attempt with Busy.
+        """
+        if is_restorable(self._groups, group):
+            await self._source.require_wal_space()
         async with self._writing:
             if self._tail.batches:  # entries from before the snapshot can be removed only with their whole segment
                 self._tail = self._make_segment()
@@ -148,6 +153,7 @@ class CopyWriter:
                     segment = await self._append_to(segment, [(group, pages)])
                     if is_renewal and offset:  # it is not urgent, so clients get half of the disk's time
                         await asyncio.sleep(min(clock.monotonic() - began, REST_SECONDS_MAX))
+                        await self._source.require_wal_space()
         except BaseException:
             self._content = None  # the next advance removes the partial file
             raise

@@ -12,6 +12,7 @@ import pytest
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NoSpace, NotFound, SafetyRefused, StorageFailed
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId
+from dwd.base.units import GIB, MIB
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.core.control.commands import BeginResharding
@@ -394,4 +395,53 @@ async def test_snapshot_that_always_fails_does_not_block_other_groups(node, monk
         node.clock.advance(7 * 86_400)
         due_ms = node.clock.unix_ms()
         await node.work_until(has_renewed)
+    await assert_restores(node)
+
+
+def fill_metadata_disk(node, monkeypatch, is_full):
+    def free_bytes(_files, path):
+        return (MIB if path == node.paths.groups and is_full() else GIB), GIB
+
+    monkeypatch.setattr(type(FILES), "free_bytes", free_bytes)
+
+
+@pytest.mark.parametrize("reads_until_full", [0, 2])
+async def test_renewal_of_a_snapshot_waits_while_the_metadata_disk_is_full(node, monkeypatch, reads_until_full):
+    """Its read would keep the WAL from being emptied, and deletes would fail until it ended."""
+    read, require_space, reads, refusals = PinnedDatabase.read, CopySource.require_wal_space, [], []
+
+    def count_read(pinned: PinnedDatabase, offset: int, length: int) -> bytes:
+        reads.append(offset)
+        return read(pinned, offset, length)
+
+    async def count_refusal(source: CopySource) -> None:
+        try:
+            await require_space(source)
+        except Busy as error:
+            refusals.append(error)
+            raise
+
+    async with node.run():
+        await node.catch_up()
+        snapshots = node.list_snapshots()
+        with monkeypatch.context() as full:
+            full.setattr(writer, "PAGES_BYTES", 4_096)
+            full.setattr(PinnedDatabase, "read", count_read)
+            full.setattr(CopySource, "require_wal_space", count_refusal)
+            fill_metadata_disk(node, full, lambda: len(reads) >= reads_until_full)
+            node.clock.advance(7 * 86_400)
+            await node.work_until(lambda: len(refusals) >= 2 or node.list_snapshots() != snapshots)
+            await node.add_user("ann")
+            await node.catch_up()
+            assert node.list_snapshots() == snapshots
+            assert len(reads) <= 2 * reads_until_full  # each of two devices has its own snapshot
+        node.clock.advance(3_600)
+        await node.work_until(lambda: not snapshots & node.list_snapshots())
+    await assert_restores(node)
+
+
+async def test_first_snapshot_is_taken_although_the_metadata_disk_is_full(node, monkeypatch):
+    fill_metadata_disk(node, monkeypatch, lambda: True)
+    monkeypatch.setattr(writer, "PAGES_BYTES", 65_536)
+    await run_and_add(node, "ann")
     await assert_restores(node)
