@@ -127,6 +127,8 @@ def test_entry_changes_nothing_and_passes_later_when_the_disk_is_full(
         for target in case.targets:
             stepper = Stepper(KNOWN, target, batch_rows=BATCH_ROWS, by="ann")
             while command := stepper.next(ledger := group.ledger()):
+                with group.machine.borrow_connection("emptying the WAL") as (_, checkpointer):
+                    assert checkpointer.run(truncate=True)  # the entry could otherwise reuse its space
                 full = True
                 with pytest.raises(NoSpace):
                     group.send(command)
