@@ -8,6 +8,7 @@ fails or is canceled.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -84,10 +85,17 @@ class RegionsKind:
     async def run(self, job: RunningJob) -> None:
         """Claims all regions in step 0, then upgrades one region per step. A permanent error ends all claims."""
         rollout = self._create_run(job)
+        if job.cursor:
+            code, message, hint = json.loads(job.cursor)
+            await rollout.end(message)
+            raise DwError(code, message, hint=hint)
         try:
             await (rollout.upgrade_region(rollout.regions[job.step - 1]) if job.step else rollout.claim_regions())
         except DwError as error:
             if not error.retryable and error.code != FENCED:
+                # Saved first, because a repeated step would find only that the claims have ended.
+                failure = error.code, error.message[:1_000], error.hint[:300]  # these always fit into a cursor
+                await job.report(cursor=json.dumps(failure).encode(), flush=True)
                 await rollout.end(error.message)
             raise
 

@@ -271,6 +271,26 @@ async def test_no_other_region_follows_when_one_stops_and_is_rolled_back(two: li
     assert us.roll.weights == [0, 0]
 
 
+@pytest.mark.slow
+async def test_failure_keeps_its_reason_when_the_job_is_interrupted_after_releasing_the_regions(
+    two: list[Place], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us = two
+    end, reasons = regions_job._RolloutRun.end, []
+
+    async def end_and_fail_once(run: Any, reason: str) -> None:
+        await end(run, reason)
+        reasons.append(reason)
+        if len(reasons) == 1:
+            raise Unavailable("meta.unavailable", "the leader has changed")
+
+    monkeypatch.setattr(regions_job._RolloutRun, "end", end_and_fail_once)
+    us.roll.outcome = Phase.ROLLED_BACK
+    await eu.start()
+    assert (await eu.ended()).error_code == "upgrade.rolled_back"
+    assert reasons == ["region us was rolled back: n1 is slow"] * 2
+
+
 @campaign
 @pytest.mark.parametrize("phase", [Phase.UPGRADED, Phase.ROLLED_BACK])
 async def test_region_is_upgraded_when_it_tried_a_patch_while_it_waited(two: list[Place], phase: Phase) -> None:
