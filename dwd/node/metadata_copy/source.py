@@ -129,14 +129,13 @@ class CopySource:
                 with suppress(apsw.Error):
                     await asyncio.to_thread(connection.close)
 
-    async def require_wal_space(self) -> None:
-        """Raises Busy if the metadata disk is nearly full, or StorageFailed.
+    async def has_wal_space(self) -> bool:
+        """Returns whether the metadata disk has enough space to pin a database for long. Raises StorageFailed.
 
         The WAL of a pinned database cannot be emptied. It would take the last space, and then block deletes.
         """
         free, total = await asyncio.to_thread(self._files.free_bytes, self._root)
-        if free < ballast_bytes(total) // 2:
-            raise Busy("metadata_copy.disk_full", "the metadata disk is too full for a long read")
+        return free >= ballast_bytes(total) // 2
 
     def measure(self, group: GroupId) -> int:
         """Returns the total file size of the group's database and WAL, with blocking I/O. Raises DwError or OSError."""

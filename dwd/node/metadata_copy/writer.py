@@ -12,10 +12,13 @@ Invariants:
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from itertools import count
+
+import structlog
 
 from dwd.base.errors import NotFound
 from dwd.base.ids import GroupId, LogIndex
@@ -61,8 +64,13 @@ SNAPSHOT_AGE_MS_MIN = 60_000
 SNAPSHOT_AGE_MS_MAX = 7 * DAY_SECONDS * 1000
 """The age at which a snapshot is replaced.
 
-Deleted metadata and unnoticed corruption stay in a copy for at most this long.
+This limits how long deleted metadata and unnoticed corruption stay in a copy.
 """
+OVERDUE_AGE_MS = SNAPSHOT_AGE_MS_MAX + DAY_SECONDS * 1000
+"""The age at which a snapshot is replaced even though the metadata disk is nearly full."""
+POSTPONE_SECONDS = 600.0
+
+_log = structlog.get_logger("dwd.node")
 
 
 class CopyWriter:
@@ -87,6 +95,8 @@ class CopyWriter:
         """Snapshots that are not in use yet, each with the log segment that was newest when it began."""
         self._attempts: dict[GroupId, int] = {}
         """The segment number of each group's last snapshot attempt. Groups take turns, so none blocks the others."""
+        self._postponed_until = -math.inf
+        """Until this monotonic time, only missing and overdue snapshots are taken."""
         self._writing = asyncio.Lock()
         self._content: object = None
 
@@ -123,6 +133,8 @@ class CopyWriter:
         for copy in sorted(self._groups.values(), key=lambda copy: (bool(copy.snapshot), self._attempts[copy.group])):
             if copy.group in self._finished or copy.group not in cut.groups or cut.groups[copy.group].failed:
                 continue
+            if cut.monotonic < self._postponed_until and self._can_wait(copy.group):
+                continue
             if copy.snapshot is None:
                 return copy.group
             age_ms, size = abs(cut.unix_ms - copy.snapshot.unix_ms), copy.snapshot.database_bytes
@@ -135,10 +147,10 @@ class CopyWriter:
     async def take_snapshot(self, group: GroupId) -> None:
         """Copies a database, for a later `advance` to commit. Raises DwError.
 
-        If the group can be restored without this snapshot, a nearly full metadata disk ends the attempt with Busy.
+        If the snapshot can wait and the metadata disk is nearly full, this returns without one.
         """
-        if is_restorable(self._groups, group):
-            await self._source.require_wal_space()
+        if await self._postpone_if_full(group):
+            return
         async with self._writing:
             if self._tail.batches:  # entries from before the snapshot can be removed only with their whole segment
                 self._tail = self._make_segment()
@@ -153,7 +165,9 @@ class CopyWriter:
                     segment = await self._append_to(segment, [(group, pages)])
                     if is_renewal and offset:  # it is not urgent, so clients get half of the disk's time
                         await asyncio.sleep(min(clock.monotonic() - began, REST_SECONDS_MAX))
-                        await self._source.require_wal_space()
+                        if await self._postpone_if_full(group):
+                            self._content = None  # the next advance removes the partial file
+                            return
         except BaseException:
             self._content = None  # the next advance removes the partial file
             raise
@@ -167,6 +181,23 @@ class CopyWriter:
             unix_ms=self._context.clock.unix_ms(),
         )
         self._finished[group] = snapshot, first_segment
+
+    def _can_wait(self, group: GroupId) -> bool:
+        """Returns whether the group can be restored from snapshots that are not overdue."""
+        copy = self._groups.get(group)
+        if copy is not None and copy.origin is not None:
+            return all(map(self._can_wait, copy.origin.parents))
+        if copy is None or copy.snapshot is None:
+            return False
+        return abs(self._context.clock.unix_ms() - copy.snapshot.unix_ms) < OVERDUE_AGE_MS
+
+    async def _postpone_if_full(self, group: GroupId) -> bool:
+        """Returns whether the group's snapshot was postponed, because the metadata disk is nearly full."""
+        if not self._can_wait(group) or await self._source.has_wal_space():
+            return False
+        self._postponed_until = self._context.clock.monotonic() + POSTPONE_SECONDS
+        _log.info("snapshot for the metadata copy postponed: the metadata disk is nearly full", group=group)
+        return True
 
     async def _copy_entries(self, status: GroupStatus, cut: Cut, records: list[Record]) -> None:
         group, copy = status.group, self._groups.get(status.group)

@@ -23,6 +23,7 @@ from dwd.node.data_dir.paths import save_peers
 from dwd.node.metadata_copy import search, writer
 from dwd.node.metadata_copy.directory import CopyDirectory
 from dwd.node.metadata_copy.source import CopySource, PinnedDatabase
+from dwd.node.metadata_copy.worker import MetadataCopy
 from dwd.testing.faulty_files import FaultyFiles
 from tests.support.fakes.copied_node import CLOCK, FILES, CopiedNode
 from tests.support.fakes.meta_nodes import soon
@@ -139,33 +140,43 @@ async def test_snapshot_is_consistent_when_the_group_changes_meanwhile(
     await assert_restores(node)
 
 
+async def prepare_resharding(node: CopiedNode, monkeypatch: pytest.MonkeyPatch) -> Resharder:
+    meta = node.meta
+    for group in node.host.groups():
+        for version in range(meta.version(group) + 1, NEWEST + 1):
+            await meta.set_version(group, version, deadline=soon(), by=BY_FOUNDING)
+    monkeypatch.setattr(meta.freshness, "require", lambda: None)
+    return Resharder(
+        node=node.id, host=node.host, databases=node.databases, meta=meta, clock=CLOCK, before_end=node.copy.flush
+    )
+
+
+async def reshard(node: CopiedNode, resharder: Resharder, job: int, parents: tuple[GroupId, ...]) -> None:
+    """Splits one shard, or merges two."""
+    meta = node.meta
+    for child in parents if len(parents) > 1 else ():
+        while (await meta.shard(child, TrimShard(limit=100), deadline=soon())).more:
+            pass
+    begin = BeginResharding(job=JobId(job), parents=parents, cut=b"m", voters=(node.id,))
+    receipt = await meta.control(begin, deadline=soon())
+    await meta.shard(parents[0], CloseShard(resharding=receipt.count), deadline=soon())
+    deadline = soon()
+    while parents[0] in node.host.groups():
+        assert CLOCK.monotonic() < deadline
+        node.clock.advance(0.001)
+        await resharder.work()
+        await asyncio.sleep(0)
+
+
 async def test_new_shards_are_restored_from_their_parents_before_they_have_snapshots(
     node: CopiedNode, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with node.run():
-        meta = node.meta
         await node.catch_up()
-        for group in node.host.groups():
-            for version in range(meta.version(group) + 1, NEWEST + 1):
-                await meta.set_version(group, version, deadline=soon(), by=BY_FOUNDING)
+        resharder = await prepare_resharding(node, monkeypatch)
         monkeypatch.setattr(writer.CopyWriter, "choose_snapshot", lambda *_: None)
-        monkeypatch.setattr(meta.freshness, "require", lambda: None)
-        resharder = Resharder(
-            node=node.id, host=node.host, databases=node.databases, meta=meta, clock=CLOCK, before_end=node.copy.flush
-        )
-        for job, parents in enumerate([(GroupId(1),), (GroupId(2), GroupId(3))], 1):
-            for child in parents if job > 1 else ():
-                while (await meta.shard(child, TrimShard(limit=100), deadline=soon())).more:
-                    pass
-            begin = BeginResharding(job=JobId(job), parents=parents, cut=b"m", voters=(node.id,))
-            receipt = await meta.control(begin, deadline=soon())
-            await meta.shard(parents[0], CloseShard(resharding=receipt.count), deadline=soon())
-            deadline = soon()
-            while parents[0] in node.host.groups():
-                assert CLOCK.monotonic() < deadline
-                node.clock.advance(0.001)
-                await resharder.work()
-                await asyncio.sleep(0)
+        await reshard(node, resharder, 1, (GroupId(1),))
+        await reshard(node, resharder, 2, (GroupId(2), GroupId(3)))
         await node.catch_up()
     hashes = node.lose_metadata_disk()
     await node.restore()
@@ -399,27 +410,31 @@ async def test_snapshot_that_always_fails_does_not_block_other_groups(node, monk
 
 
 def fill_metadata_disk(node, monkeypatch, is_full):
+    """Returns a list that grows whenever the disk is found to be full."""
+    refusals = []
+
     def free_bytes(_files, path):
-        return (MIB if path == node.paths.groups and is_full() else GIB), GIB
+        if path == node.paths.groups and is_full():
+            refusals.append(path)
+            return MIB, GIB
+        return GIB, GIB
 
     monkeypatch.setattr(type(FILES), "free_bytes", free_bytes)
+    return refusals
+
+
+async def wait_for_snapshot_attempts(node):
+    await node.work_until(lambda: not any(target._snapshot.is_running() for target in node.copy._targets))
 
 
 @pytest.mark.parametrize("reads_until_full", [0, 2])
 async def test_renewal_of_a_snapshot_waits_while_the_metadata_disk_is_full(node, monkeypatch, reads_until_full):
     """Its read would keep the WAL from being emptied, and deletes would fail until it ended."""
-    read, require_space, reads, refusals = PinnedDatabase.read, CopySource.require_wal_space, [], []
+    read, reads = PinnedDatabase.read, []
 
     def count_read(pinned: PinnedDatabase, offset: int, length: int) -> bytes:
         reads.append(offset)
         return read(pinned, offset, length)
-
-    async def count_refusal(source: CopySource) -> None:
-        try:
-            await require_space(source)
-        except Busy as error:
-            refusals.append(error)
-            raise
 
     async with node.run():
         await node.catch_up()
@@ -427,10 +442,10 @@ async def test_renewal_of_a_snapshot_waits_while_the_metadata_disk_is_full(node,
         with monkeypatch.context() as full:
             full.setattr(writer, "PAGES_BYTES", 4_096)
             full.setattr(PinnedDatabase, "read", count_read)
-            full.setattr(CopySource, "require_wal_space", count_refusal)
-            fill_metadata_disk(node, full, lambda: len(reads) >= reads_until_full)
+            refusals = fill_metadata_disk(node, full, lambda: len(reads) >= reads_until_full)
             node.clock.advance(7 * 86_400)
             await node.work_until(lambda: len(refusals) >= 2 or node.list_snapshots() != snapshots)
+            await wait_for_snapshot_attempts(node)
             await node.add_user("ann")
             await node.catch_up()
             assert node.list_snapshots() == snapshots
@@ -444,4 +459,64 @@ async def test_first_snapshot_is_taken_although_the_metadata_disk_is_full(node, 
     fill_metadata_disk(node, monkeypatch, lambda: True)
     monkeypatch.setattr(writer, "PAGES_BYTES", 65_536)
     await run_and_add(node, "ann")
+    await assert_restores(node)
+
+
+async def postpone_renewals(node, refusals, hours):
+    for _ in range(hours):
+        wanted = len(refusals) + 2
+        node.clock.advance(3_600)
+        await node.work_until(lambda wanted=wanted: len(refusals) >= wanted)
+        await wait_for_snapshot_attempts(node)
+
+
+async def compact_log_behind_the_copy(node, monkeypatch):
+    """Afterwards the control group cannot be restored without a new snapshot."""
+    with monkeypatch.context() as stalled:
+        stalled.setattr(MetadataCopy, "_run_copy_step", lambda _: None)
+        stalled.setattr(node.copy._source.log, "before_compact", None)
+        await node.add_user("bob")
+        await node.host.compact(CONTROL_GROUP)
+
+
+async def test_postponed_renewals_do_not_delay_a_required_snapshot(node, monkeypatch):
+    async with node.run():
+        await node.catch_up()
+        refusals = fill_metadata_disk(node, monkeypatch, lambda: True)
+        node.clock.advance(7 * 86_400)
+        await postpone_renewals(node, refusals, hours=14)
+        await compact_log_behind_the_copy(node, monkeypatch)
+        await node.catch_up()
+    await assert_restores(node)
+
+
+async def test_postponed_snapshot_of_a_new_shard_does_not_block_a_required_one(node, monkeypatch):
+    async with node.run():
+        await node.catch_up()
+        refusals = fill_metadata_disk(node, monkeypatch, lambda: True)
+        await reshard(node, await prepare_resharding(node, monkeypatch), 1, (GroupId(1),))
+        await postpone_renewals(node, refusals, hours=1)
+        await compact_log_behind_the_copy(node, monkeypatch)
+        await node.catch_up()
+    hashes = node.lose_metadata_disk()
+    await node.restore()
+    assert hashes.items() <= node.hash_groups().items()
+
+
+@pytest.mark.parametrize("splits", [False, True])
+async def test_renewals_wait_for_a_full_metadata_disk_until_the_eighth_day(node, monkeypatch, splits):
+    async with node.run():
+        await node.catch_up()
+        fill_metadata_disk(node, monkeypatch, lambda: True)
+        if splits:
+            await reshard(node, await prepare_resharding(node, monkeypatch), 1, (GroupId(1),))
+            await node.catch_up()
+        node.clock.advance(8 * 86_400)
+        due_ms = node.clock.unix_ms()
+
+        def has_renewed_all():
+            snapshots = [copy.snapshot for manifest in node.read_manifests().values() for copy in manifest.groups]
+            return all(snapshot and snapshot.unix_ms >= due_ms for snapshot in snapshots)
+
+        await node.work_until(has_renewed_all)
     await assert_restores(node)
