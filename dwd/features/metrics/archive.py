@@ -161,7 +161,7 @@ class Archive:
         with self._connect() as db:
             chosen: list[tuple[int, int, float]] = []
             oldest = math.inf
-            for level in RESOLUTIONS:
+            for level, coarser in pairwise((*RESOLUTIONS, RESOLUTIONS[-1])):
                 rows = db.execute(
                     "SELECT start, rowid FROM chunks WHERE step = ? AND metric = ? AND start > ? AND start < ?"
                     " AND (? OR NOT folded)",
@@ -171,8 +171,9 @@ class Archive:
                 if level.step >= resolution.step:
                     first = db.execute(
                         "SELECT min(start) FROM chunks WHERE step = ? AND metric = ?", (level.step, metric)
-                    )
-                    oldest = min(oldest, first.get or math.inf)
+                    ).get
+                    if first:  # the coarser slot around it holds the same increases, so it is left out whole
+                        oldest = min(oldest, first - first % coarser.step)
             for _, row, counts_until in sorted(chosen):
                 for chunk in _read_chunks(db, [row]):
                     yield chunk, counts_until

@@ -33,6 +33,14 @@ async def test_counter_goes_on_when_the_node_restarts(node: HistoryNode, gently:
     assert (await node.values(EACH_SLOT, Span(seconds=30, step_seconds=10))) == [None, None, 1, 1]
 
 
+@pytest.mark.parametrize("seconds_left", [10, 50, 60, 130])
+async def test_first_minute_of_a_history_counts_once_after_downsampling(node: HistoryNode, seconds_left: int) -> None:
+    await node.restart(gently=False, down_seconds=7_200 - seconds_left)
+    await node.serve(20)
+    await node.restart(gently=True)
+    assert await total(node, 900) == [20]
+
+
 async def test_recent_windows_leave_the_disk_alone(node: HistoryNode) -> None:
     await node.serve(250)
     calls = node.thread_calls
