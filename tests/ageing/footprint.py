@@ -24,7 +24,7 @@ SETTLE_DAYS = 11
 IDLE_DAYS = 7
 """One scrub period, so that the figure does not depend on the day of the week."""
 TRACE_SECONDS = 1.0
-DAILY_WORKERS = ("blocks.", "meta.scan")
+DAILY_WORKERS = ("blocks.", "meta.scan", "meta.vacuum")
 EXCLUDED = re.compile(rf"audit|ballast|metrics\.sqlite|{AUDIT_GROUP:016x}")
 """The audit log and the metric history are meant to grow. The ballast is reserved free space."""
 IN_AUDIT_BUCKET = "bucket LIKE 'dwd-audit-%'"
@@ -97,6 +97,7 @@ def _require_rest(store: Store) -> bool:
     busy = [worker for worker in workers if worker["name"].startswith(DAILY_WORKERS) and worker["state"] != "idle"]
     failing = [worker for worker in workers if worker["state"] in {"backing_off", "failed"}]
     assert not busy + failing, busy + failing
+    assert len({worker["node"] for worker in workers}) == len(store.hosts), "a node did not list its workers"
     return True
 
 
