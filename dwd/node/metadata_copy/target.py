@@ -66,6 +66,9 @@ class _Activity:
         self.pause_seconds = backoff.double_pause(self.pause_seconds, RETRY_SECONDS_MIN, self.pause_seconds_max)
         self.retry_at = now + self.pause_seconds
 
+    def end_pause(self) -> None:
+        self.retry_at, self.pause_seconds = -math.inf, 0.0
+
     def reset(self) -> None:
         self.error, self.pause_seconds = None, 0.0
 
@@ -197,6 +200,8 @@ class CopyTarget:
         if await writer.advance(cut):
             self.committed_at = cut.monotonic
             self.is_active = self.has_copy = not cut.superseded
+        elif self.logged_at == self.committed_at:  # a snapshot has just become necessary
+            self._snapshot.end_pause()
         self.logged_at = cut.monotonic
         self._update.reset()
         self._start_snapshot(writer, cut, sizes)

@@ -156,14 +156,14 @@ class CopyWriter:
                 self._tail = self._make_segment()
             segment, first_segment = self._make_segment(), self._tail.number
             self._partial = self._attempts[group] = segment.number
-        clock, is_renewal = self._context.clock, is_restorable(self._groups, group)
+        clock = self._context.clock
         try:
             async with self._source.pin(group) as pinned:
                 for offset in range(0, pinned.size, PAGES_BYTES):
                     began = clock.monotonic()
                     pages = await asyncio.to_thread(pinned.read, offset, PAGES_BYTES)
                     segment = await self._append_to(segment, [(group, pages)])
-                    if is_renewal and offset:  # it is not urgent, so clients get half of the disk's time
+                    if offset and self._can_wait(group):  # clients get half of the disk's time
                         await asyncio.sleep(min(clock.monotonic() - began, REST_SECONDS_MAX))
                         if await self._postpone_if_full(group):
                             self._content = None  # the next advance removes the partial file

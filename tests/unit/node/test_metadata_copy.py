@@ -6,6 +6,7 @@ import asyncio
 import shutil
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -520,3 +521,38 @@ async def test_renewals_wait_for_a_full_metadata_disk_until_the_eighth_day(node,
 
         await node.work_until(has_renewed_all)
     await assert_restores(node)
+
+
+async def test_failed_renewals_do_not_delay_a_required_snapshot(node, monkeypatch):
+    failures = []
+
+    async def fail(_writer, group):
+        failures.append(group)
+        raise Busy("meta.busy", "the database is in use")
+
+    async with node.run():
+        await node.catch_up()
+        with monkeypatch.context() as busy:
+            busy.setattr(writer.CopyWriter, "take_snapshot", fail)
+            node.clock.advance(7 * 86_400)
+            await postpone_renewals(node, failures, hours=14)
+        await compact_log_behind_the_copy(node, monkeypatch)
+        await node.catch_up()
+    await assert_restores(node)
+
+
+@pytest.mark.parametrize(("days", "pauses"), [(7, True), (8, False)])
+async def test_renewal_pauses_between_reads_unless_it_is_overdue(node, monkeypatch, days, pauses):
+    slept = []
+
+    async def sleep(seconds):
+        slept.append(seconds)
+
+    async with node.run():
+        await node.catch_up()
+        snapshots = node.list_snapshots()
+        monkeypatch.setattr(writer, "PAGES_BYTES", 65_536)
+        monkeypatch.setattr(writer, "asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": sleep}))
+        node.clock.advance(days * 86_400)
+        await node.work_until(lambda: not snapshots & node.list_snapshots())
+        assert bool(slept) is pauses
