@@ -30,6 +30,7 @@ PLAIN = structlog.dev.ConsoleRenderer(colors=False, exception_formatter=structlo
 """The default draws each traceback with its local variables, which takes longer than most tests."""
 pytest_plugins = [
     "pytester",
+    "tests.support.memory_files",
     "tests.support.offline",
     "tests.support.parts",
     "tests.support.sampling",
