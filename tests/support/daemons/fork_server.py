@@ -35,8 +35,10 @@ def import_dwd() -> None:
 
     main(lambda: None)
     with speed_up_imports():
-        for name in ("config.load", "node.main", "node.initialise", "node.joining", "node.check"):
+        for name in ("node.config.load", "node.main", "node.initialise", "node.joining", "node.check"):
             import_module(f"dwd.{name}")
+    import_module("dwd.node.config.settings").Settings.model_rebuild()  # pydantic would do this in every fork
+    import_libraries()
 
 
 def import_dwctl() -> None:
@@ -45,6 +47,13 @@ def import_dwctl() -> None:
         for found in pkgutil.walk_packages(import_module(package).__path__, f"{package}."):
             import_module(found.name)
     import_module("tests.support.daemons.forked")
+    import_libraries()
+
+
+def import_libraries() -> None:
+    """Imports the libraries that both programs load at their first connection."""
+    for name in ("x509", "hazmat.backends.openssl", "hazmat.primitives.serialization"):
+        import_module(f"cryptography.{name}")
 
 
 def serve(listener: socket.socket) -> dict[str, Any]:
