@@ -28,10 +28,16 @@ SIZE = BLOCKS * BLOCK_BYTES
 
 
 @pytest.fixture
-async def stored(node: ObjectNode) -> bytes:
+async def uploaded(node: ObjectNode) -> Pieces:
     body = Pieces(BLOCKS)
     await node.service.put(ADMIN, "bkt", "k", body, headers=ObjectHeaders(), deadline=soon())
-    return body.data
+    return body
+
+
+@pytest.fixture
+def stored(uploaded: Pieces) -> bytes:
+    """Python 3.11 calls `repr` on the result of an async fixture, which is slow for so many bytes."""
+    return uploaded.data
 
 
 async def test_one_block_is_fetched_ahead_when_a_client_reads_slowly(node: ObjectNode, stored: bytes) -> None:
