@@ -13,6 +13,8 @@ import pytest
 from tests.compat.releases import EXAMPLE_SUFFIX, kept_examples
 from tests.support.daemons.clients import content
 
+pytestmark = pytest.mark.slow
+
 Program = Callable[..., str]
 
 

@@ -43,6 +43,7 @@ def accepted(s3: Any) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_a_drained_region_names_another_until_it_is_failed_back(world: Federation) -> None:
     eu, probe = world.s3["eu"], f"http://{world.clusters['eu'].node('n1')['admin']}/health/region"
     eu.put_object(Bucket=BUCKET, Key="drained", Body=b"last")
@@ -165,6 +166,7 @@ def test_a_key_is_refused_at_home_when_another_region_revokes_it(world: Federati
     until("both refuse the key", lambda: not accepted(eu) and not accepted(us))
 
 
+@pytest.mark.slow
 def test_a_killed_region_sends_and_gets_what_is_missing_when_it_is_back(world: Federation) -> None:
     try:
         world.cut("eu", "us", "--reset")

@@ -92,6 +92,7 @@ def test_run_names_the_listener_when_its_port_is_in_use(node: Node, listener: st
     assert "Traceback" not in ran.err
 
 
+@pytest.mark.slow
 def test_second_daemon_is_refused_on_the_same_directory_and_the_first_goes_on(node: Node) -> None:
     with node.daemon() as daemon:
         node.wait_ready(daemon)
@@ -159,6 +160,7 @@ def test_run_refuses_a_damaged_identity(node: Node) -> None:
     refused(node.dwd("run"), "identity.damaged", str(node.identity))
 
 
+@pytest.mark.slow
 def test_node_serves_what_it_can_when_a_device_directory_is_missing(node: Node, tmp_path: Path) -> None:
     """A missing disk is a fault of the device, not of the node."""
     disk = tmp_path / "disk"
@@ -182,6 +184,7 @@ def test_node_serves_what_it_can_when_a_device_directory_is_missing(node: Node, 
         assert daemon.end() == 0
 
 
+@pytest.mark.slow
 def test_only_node_serves_an_older_copy_of_its_data_and_says_so(node: Node, tmp_path: Path) -> None:
     """Nobody else has more: what the copy lacks is lost, and the log tells. With peers it would come from them."""
     shutil.copytree(node.data, tmp_path / "copy")

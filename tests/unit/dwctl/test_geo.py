@@ -30,6 +30,8 @@ from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.fakes.waiting import until
 from tests.unit.api.admin.settings.desk import operator
 
+pytestmark = pytest.mark.slow
+
 Geo = Callable[..., Awaitable[Any]]
 
 

@@ -91,6 +91,7 @@ def test_whatever_is_not_a_policy_is_refused_as_such(document: object) -> None:
         run_to_completion(read_policy(json.dumps(document).encode(), "data"))
 
 
+@pytest.mark.slow
 @given(values)
 def test_a_statement_of_anything_is_read_or_refused(statement: object) -> None:
     with suppress(InvalidArgument):

@@ -23,6 +23,8 @@ from tests.support.fakes.object_node import object_node
 from tests.support.fakes.regions import BUCKET, federation, later
 from tests.support.fakes.waiting import until
 
+pytestmark = pytest.mark.slow
+
 USER = "u"
 
 

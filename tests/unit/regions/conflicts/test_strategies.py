@@ -30,6 +30,8 @@ from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.fakes.waiting import until
 from tests.unit.regions.conflicts.conftest import call, clash, everywhere, settled
 
+pytestmark = pytest.mark.slow
+
 
 async def amend(world: World, *priorities: int, draining: str = "") -> None:
     def amended(charter: FederationConfig) -> FederationConfig:
@@ -60,7 +62,6 @@ async def add_remote(site: Site, endpoint: str) -> None:
     await site.meta.control(command, deadline=soon())
 
 
-@pytest.mark.slow
 async def test_highest_priority_wins_among_three_and_the_others_are_kept(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us", "ap") as world:
         eu, us, ap = world.sites
@@ -96,7 +97,6 @@ async def test_what_had_seen_the_winner_stands_even_when_it_arrives_after_the_ru
     assert {one.key for one in (await call(us, "ListConflicts", region="eu")).conflicts} == set(keys)
 
 
-@pytest.mark.slow
 async def test_ruling_is_retracted_when_the_loser_was_deleted_elsewhere(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -133,7 +133,6 @@ async def test_deletion_is_remembered_for_as_long_as_its_key_has_a_record(world:
     assert await everywhere(world, "k") == b"new"
 
 
-@pytest.mark.slow
 async def test_hook_merges_three_writers_after_it_has_failed(tmp_path: Path) -> None:
     failures = [web.Response(status=204), web.Response(body=bytes(hook.MERGED_BYTES_MAX + 1))]
     failures += [web.Response(text="<!DOCTYPE html>Please sign in")]
@@ -257,7 +256,6 @@ async def test_overruled_winner_keeps_the_tags_that_it_got_meanwhile(world: Worl
         assert (tags_in(site, "objects"), tags_in(site, "displaced")) == ([{}], [{"late": "1"}])
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("deletion_wins", [False, True])
 async def test_keep_all_does_not_bring_back_a_deleted_loser(tmp_path: Path, deletion_wins: bool) -> None:
     async with federation(tmp_path, "eu", "us", "ap") as world:

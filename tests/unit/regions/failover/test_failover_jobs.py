@@ -37,6 +37,8 @@ from tests.support.fakes.waiting import until
 from tests.support.regions.failover import Run, charter, hold_objects, own
 from tests.support.regions.replication import configure
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 def _brisk(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -230,7 +232,6 @@ async def test_a_region_is_failed_over_unasked_only_when_nobody_hears_it(three: 
     assert [(one.manner, one.source, one.target) for one in charter(us).failovers] == [(FailoverKind.AUTOMATIC, 1, 2)]
 
 
-@pytest.mark.slow
 async def test_a_region_is_failed_over_unasked_when_the_preferred_voter_does_not_act(tmp_path: Path) -> None:
     async with federation(tmp_path, "eu", "us", "ap") as world:
         eu, us, ap = world.sites
@@ -332,7 +333,6 @@ async def leasing(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     await world.eventually(reported)
 
 
-@pytest.mark.slow
 async def test_no_write_is_taken_once_the_failover_of_a_leasing_region_is_done(
     three: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -424,7 +424,6 @@ async def test_a_dead_letter_does_not_make_later_writes_count_against_a_return(t
     assert [(await standing(mark=one)).is_caught_up for one in (mark, 0)] == [True, False]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("waived", [False, True])
 async def test_a_region_stays_closed_while_its_changes_are_refused(
     three: World, monkeypatch: pytest.MonkeyPatch, waived: bool

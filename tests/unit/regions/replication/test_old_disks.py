@@ -21,6 +21,8 @@ from tests.support.fakes.regions import BUCKET, USER, clusters, federation, late
 from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 from tests.support.regions.replication import configure, doors, refused
 
+pytestmark = pytest.mark.slow
+
 
 def miss_deletions(_from: str, _to: str, request: object) -> object:
     """Leaves the receiver as old disks would: it has acknowledged a deletion, and holds the object."""
@@ -113,7 +115,6 @@ async def test_nothing_is_read_through_that_another_holder_may_have_deleted(
         assert [await ap.get(key) for key in ("kept", "new")] == [b"x", b"x"]
 
 
-@pytest.mark.slow
 async def test_a_deleted_bucket_comes_back_without_the_objects_that_were_deleted(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -24,6 +24,8 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.objects.lifecycle import LaterClock
 
+pytestmark = pytest.mark.slow
+
 SLOT = Slot(key="k", name=NULL_VERSION)
 
 

@@ -34,6 +34,8 @@ from tests.support.regions.outdated_disks import (
     put,
 )
 
+pytestmark = pytest.mark.slow
+
 
 @in_two_regions
 async def test_a_deleted_bucket_stays_deleted(eu: Site, us: Site, net: Nemesis) -> None:

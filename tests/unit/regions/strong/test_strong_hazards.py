@@ -32,6 +32,8 @@ from tests.support.regions.failover import Run
 from tests.support.regions.replication import configure, doors, refused, three, without
 from tests.support.regions.strong import declare, lose, make_strong
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["three"]
 
 

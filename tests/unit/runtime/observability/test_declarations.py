@@ -95,6 +95,7 @@ def test_each_declaration_has_a_meaning_a_unit_and_somebody_who_needs_it() -> No
     assert faults == {}
 
 
+@pytest.mark.slow
 def test_each_counter_and_histogram_is_fed_and_only_with_its_declared_labels() -> None:
     """The labels of gauges are held against their declarations on real daemons: tests/integration/test_metrics.py."""
     unfed = {one.name for one in ours() if isinstance(one, Cumulative)}

@@ -24,6 +24,8 @@ from tests.support.fakes.waiting import until
 from tests.support.features import restore_among_splits
 from tests.unit.features.backup.maintenance.conftest import BUCKET, Keep
 
+pytestmark = pytest.mark.slow
+
 Reshard = Callable[[], Awaitable[None]]
 
 
@@ -47,7 +49,6 @@ async def require_no_gap(keep: Keep) -> None:
     assert not [kept async for kept in gaps(keep.parts, "r").each()]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("shipped", [False, True], ids=["backlog", "shipped between"])
 async def test_every_write_comes_back_when_shards_split_and_merge(
     keep: Keep, reshard: Reshard, *, shipped: bool
@@ -150,7 +151,6 @@ async def archive_until_the_next_backup(keep: Keep, patch: pytest.MonkeyPatch) -
     return (await (await keep.reader()).manifests())[-1].cut
 
 
-@pytest.mark.slow
 async def test_archive_with_a_stream_for_each_shard_is_replaced_without_a_gap(
     keep: Keep, reshard: Reshard, monkeypatch: pytest.MonkeyPatch
 ) -> None:

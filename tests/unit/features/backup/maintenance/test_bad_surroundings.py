@@ -30,6 +30,8 @@ from dwd.runtime.private_files import write_private
 from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
 
+pytestmark = pytest.mark.slow
+
 YEAR_MS = 365 * 86_400_000
 
 

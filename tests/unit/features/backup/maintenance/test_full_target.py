@@ -26,6 +26,8 @@ from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.waiting import until
 from tests.unit.features.backup.maintenance.conftest import Keep
 
+pytestmark = pytest.mark.slow
+
 
 def fill(keep: Keep, patch: pytest.MonkeyPatch, free_bytes: int = 0) -> None:
     """Gives the target's file system the size of what it holds now, and `free_bytes` more."""
@@ -97,7 +99,6 @@ async def test_archiver_asks_for_a_prune_when_the_target_is_full(keep: Keep, mon
     await until(lambda: keep.files("stubs") and keep.files("archive"))
 
 
-@pytest.mark.slow
 async def test_prune_of_a_full_target_ends_when_it_dies_after_each_change(
     keep: Keep, monkeypatch: pytest.MonkeyPatch
 ) -> None:

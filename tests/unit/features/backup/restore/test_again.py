@@ -38,6 +38,8 @@ from tests.support.fakes.restore_site import OWNER, Site
 from tests.support.features.backup import BLOCK, SEALED, failed_restore, keep_versions, upload
 from tests.support.jobs.on_real_node import kill_at_each_change
 
+pytestmark = pytest.mark.slow
+
 
 async def is_watched(site: Site, job: JobId) -> bool:
     query = InspectVersions(job=JobId(DELETIONS_ONLY + job), bucket="photos", sought=())
@@ -113,7 +115,6 @@ async def test_restore_that_is_started_again_leaves_what_clients_did(site: Site,
     assert await fresh.get("deleted") == b"saved"
 
 
-@pytest.mark.slow
 async def test_second_attempt_repairs_and_revives_nothing_when_its_runner_is_killed_at_each_change(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -72,6 +72,8 @@ from tests.support.fakes.regions import later
 from tests.support.fakes.restore_site import OWNER, Site, kinds_of
 from tests.support.jobs.on_real_node import kill_at_each_change
 
+pytestmark = pytest.mark.slow
+
 HOOK, SECRETS = Channel(name="hook", kind=Kind.WEBHOOK), Secrets(url="https://hook.example/x", key="k")
 SINK = Sink(name="siem", kind=SinkKind.SPLUNK, endpoint="https://siem.example:8088", cursor=Cursor(next=900))
 TUNING = RuleOverride(rule="NodeFull", threshold=0.5)
@@ -186,7 +188,6 @@ async def test_holds_and_frameworks_come_back_without_a_bucket_and_add_to_those_
     assert enabled_frameworks(new.meta.view.topology(), "photos") == {Framework.HIPAA}
 
 
-@pytest.mark.slow
 async def test_take_over_goes_on_when_its_runner_is_killed_at_each_change(
     lost: Site, new: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:

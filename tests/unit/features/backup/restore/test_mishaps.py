@@ -26,6 +26,8 @@ from tests.support.fakes.regions import later
 from tests.support.fakes.restore_site import Site
 from tests.support.fakes.waiting import PATIENCE_SECONDS
 
+pytestmark = pytest.mark.slow
+
 LARGE = bytes(range(256)) * 100
 CONTINUOUS = Policy(repo="vault", continuous=True, urgent=True)
 

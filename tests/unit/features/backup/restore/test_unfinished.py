@@ -43,6 +43,8 @@ from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.restore_site import OWNER, Site
 from tests.support.features.backup import BLOCK, HELD, keep_versions
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(autouse=True)
 async def with_locks(site: Site, fresh: Site) -> None:
