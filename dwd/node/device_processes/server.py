@@ -18,7 +18,7 @@ from dwd.blocks.devices.purges import Purges
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.node.device_processes.messages import Pace, ProcessConfig, Report, Status
-from dwd.node.metadata_copy.directory import CopyDirectory, Reply, Request
+from dwd.node.metadata_copy.directory import Append, CopyDirectory, Reply, Request
 from dwd.node.processes.calls import CALL_SECONDS, IpcClient
 from dwd.node.processes.methods import invoke
 from dwd.runtime.observability import recent_lines
@@ -125,6 +125,10 @@ class DeviceServer:
             config, files = self._config, self._device.files
             self._copy = CopyDirectory(files, config.path, config.marker.cluster, self._id, config.reserve_share)
         return await self._copy.handle(request)
+
+    async def append_metadata(self, request: Append) -> Reply:
+        """Appends to the metadata copy. A large `Append` is decoded much faster alone than as one kind of `Request`."""
+        return await self.copy_metadata(request)
 
     async def rebuild(self, call: bytes) -> bytes:
         if self.rebuilds is None or self._device is None:

@@ -22,7 +22,7 @@ from dwd.node.blocks.devices import OwnDevice
 from dwd.node.context import NodeContext
 from dwd.node.device_processes.device import DeviceProcess
 from dwd.node.device_processes.server import DeviceServer
-from dwd.node.metadata_copy.directory import Action, CopyDirectory, Reply, Request
+from dwd.node.metadata_copy.directory import Action, Append, CopyDirectory, Reply, Request
 from dwd.node.metadata_copy.disk_calls import DiskCalls
 from dwd.node.metadata_copy.downtimes import is_from_downtime
 from dwd.node.metadata_copy.manifest import Manifest
@@ -241,6 +241,8 @@ class CopyTarget:
 
         The child process is preferred, because a thread that is stuck on a hung disk keeps the daemon from exiting.
         """
-        if isinstance(self.opened, DeviceProcess):
-            return await self.opened.call(DeviceServer.copy_metadata, request)
-        return await self._directory.handle(request)
+        if not isinstance(self.opened, DeviceProcess):
+            return await self._directory.handle(request)
+        if isinstance(request, Append):
+            return await self.opened.call(DeviceServer.append_metadata, request)
+        return await self.opened.call(DeviceServer.copy_metadata, request)

@@ -18,7 +18,10 @@ from dwd.node.processes.calls import Handlers, IpcCall, IpcClient, Verb
 Ts = TypeVarTuple("Ts")
 R = TypeVar("R")
 
-_JSON = ConfigDict(ser_json_bytes="hex", val_json_bytes="hex", ser_json_inf_nan="constants", hide_input_in_errors=True)
+_JSON = ConfigDict(
+    ser_json_bytes="base64", val_json_bytes="base64", ser_json_inf_nan="constants", hide_input_in_errors=True
+)
+"""Bytes are sent as base64, because pydantic's hex encoding is too slow for megabytes on the event loop."""
 
 
 async def invoke(line: IpcClient, method: Callable[[Any, *Ts], Awaitable[R]], *arguments: *Ts) -> R:
