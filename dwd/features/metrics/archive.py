@@ -226,20 +226,21 @@ class Archive:
         """Evicts chunks to make room for `needed_bytes`.
 
         It picks the resolution that most exceeds its share of the file, and deletes the oldest chunks of the largest
-        metric there.
+        metric there. A stretch is deleted whole: a restart splits it within a coarser slot, and `chunks` cannot use
+        part of such a slot.
         """
         for _ in range(EVICTIONS_A_ROUND):
             self.used_bytes = (db.pragma("page_count") - db.pragma("freelist_count")) * PAGE_BYTES
             if self.used_bytes + needed_bytes <= self._bytes_max * FULL_SHARE:
                 return
             sizes = dict(db.execute("SELECT step, sum(bytes) FROM chunks GROUP BY step"))
-            step = max(RESOLUTIONS, key=lambda resolution: sizes.get(resolution.step, 0) / resolution.share).step
+            level = max(RESOLUTIONS, key=lambda resolution: sizes.get(resolution.step, 0) / resolution.share)
             largest = "SELECT metric, count(*) FROM chunks WHERE step = ? GROUP BY metric ORDER BY sum(bytes) DESC"
-            metric, count = db.execute(f"{largest} LIMIT 1", (step,)).fetchone() or ("", 0)
+            metric, count = db.execute(f"{largest} LIMIT 1", (level.step,)).fetchone() or ("", 0)
             db.execute(
-                "DELETE FROM chunks WHERE rowid IN"
-                " (SELECT rowid FROM chunks WHERE step = ? AND metric = ? ORDER BY start LIMIT ?)",
-                (step, metric, count // 20 + 1),
+                "DELETE FROM chunks WHERE step = ?1 AND metric = ?2 AND start < (SELECT start - start % ?3 + ?3"
+                " FROM chunks WHERE step = ?1 AND metric = ?2 ORDER BY start LIMIT 1 OFFSET ?4)",
+                (level.step, metric, level.stretch, count // 20),
             )
             self._on_evicted(db.changes())
 

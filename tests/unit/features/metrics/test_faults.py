@@ -5,7 +5,7 @@ from __future__ import annotations
 import apsw
 import pytest
 
-from dwd.features.metrics import local
+from dwd.features.metrics import archive, local
 from dwd.runtime.observability.query import Query, Read, Span
 from tests.support.fakes.history_node import HistoryNode
 
@@ -39,6 +39,22 @@ async def test_first_minute_of_a_history_counts_once_after_downsampling(node: Hi
     await node.serve(20)
     await node.restart(gently=True)
     assert await total(node, 900) == [20]
+
+
+@pytest.mark.parametrize("ticks_before_restart", [3, 6, 16])
+async def test_minute_of_a_restart_counts_whole_after_an_eviction(node, monkeypatch, ticks_before_restart):
+    await node.restart(gently=False, down_seconds=6_600)
+    await node.serve(ticks_before_restart)
+    await node.restart(gently=False)
+    await node.serve(70 - ticks_before_restart)
+    await node.restart(gently=True)
+    evicted = []
+    monkeypatch.setattr(node.archive, "_on_evicted", evicted.append)
+    monkeypatch.setattr(archive, "EVICTIONS_A_ROUND", 1)
+    with node.archive._connect() as db:
+        node.archive._make_room(db, archive.BYTES_MAX)
+    assert sum(evicted) > 0
+    assert await total(node, 900) == [70]
 
 
 async def test_recent_windows_leave_the_disk_alone(node: HistoryNode) -> None:
