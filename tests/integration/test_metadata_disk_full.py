@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -16,6 +17,9 @@ import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.units import KIB, MIB
+from dwd.node.metadata_copy.manifest import read_manifest, write_manifest
+from dwd.node.metadata_copy.writer import OVERDUE_AGE_MS
+from dwd.runtime.os_files import OsFiles
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import Daemon, until
 from tests.support.daemons.install import Node
@@ -141,6 +145,47 @@ def test_deletes_free_the_disks_when_another_program_has_filled_them(
     until("no node is full", lambda: site.count_full_nodes() == 0)
     site.put("after")
     site.check(keys[0])
+
+
+def make_snapshots_overdue(device: Path) -> int:
+    """Backdates the snapshots of a stopped node's metadata copy. Returns the time of the copy's last update."""
+    manifest = read_manifest(OsFiles(), device)
+    taken_ms = manifest.unix_ms - OVERDUE_AGE_MS
+    groups = tuple(replace(copy, snapshot=replace(copy.snapshot, unix_ms=taken_ms)) for copy in manifest.groups)
+    write_manifest(OsFiles(), device, replace(manifest, groups=groups))
+    return manifest.unix_ms
+
+
+def test_overdue_snapshots_are_renewed_and_restore_when_the_disk_stays_full(tmp_path: Path, stack: ExitStack) -> None:
+    site, keys = Site(tmp_path, stack, 1), [f"k{number:03}" for number in range(400)]
+    node, device = site.first, site.first.root / "device"
+    for key in keys:
+        site.put(key)
+    until("the ballast is released", lambda: fill_disk(node) or "released the space" in site.daemons[node].text())
+    assert site.daemons[node].end() == 0
+    stopped_ms = make_snapshots_overdue(device)
+    fill_disk(node, leaving=4 * MIB)
+    site.start(node)
+
+    def has_renewed_all() -> bool:
+        fill_disk(node, leaving=4 * MIB)
+        if len(keys) > 300:
+            site.s3.delete_object(Bucket="files", Key=keys[-1])
+            keys.pop()
+        return all(copy.snapshot.unix_ms > stopped_ms for copy in read_manifest(OsFiles(), device).groups)
+
+    until("the snapshots are renewed", has_renewed_all)
+    until("a delete", partial(site.s3.delete_object, Bucket="files", Key=keys.pop()))
+
+    assert site.daemons[node].end() == 0
+    shutil.rmtree(node.data)
+    (node.data.parent / "filler").unlink()
+    node.dwd("restore-metadata", "--force").good()
+    site.start(node)
+    listing = until("a listing", partial(site.s3.list_objects_v2, Bucket="files"))
+    assert [entry["Key"] for entry in listing["Contents"]] == keys
+    for key in keys:
+        site.check(key)
 
 
 def test_start_is_refused_and_nothing_is_lost_when_the_disk_is_read_only(tmp_path: Path, stack: ExitStack) -> None:
