@@ -94,7 +94,7 @@ class Survey:
             layout=layout,
             groups=groups,
             spaces=spaces,
-            loads=await self._loads(layout) if layout is not None else (),
+            loads=await self._read_profile_usage(layout) if layout is not None else (),
             held_blocks=held.blocks,
             held_bytes=held.bytes,
             goals={policy: bucket for policy, bucket in self.policies().items() if policy.goal is not Goal.NONE},
@@ -128,9 +128,9 @@ class Survey:
 
         The result also says which data must be converted to another profile to fit the layout `after`.
         """
-        return predict_drain_conversions(await self._loads(present), after)
+        return predict_drain_conversions(await self._read_profile_usage(present), after)
 
-    async def _loads(self, layout: Layout) -> tuple[Load, ...]:
+    async def _read_profile_usage(self, layout: Layout) -> tuple[Load, ...]:
         """Reads how much data is stored with each redundancy profile. Omits profiles that store no data."""
         deadline = self.clock.monotonic() + ASK_SECONDS
         return tuple(load for load in await read_profile_usage(self.meta, layout, deadline=deadline) if load.data_bytes)

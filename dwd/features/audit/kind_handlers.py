@@ -14,7 +14,7 @@ from dwd.features.audit.siem.store import SINKS_MAX, SinkStore
 
 
 class SinkEntry(Entry):
-    """A new sink starts with the next record."""
+    """A SIEM sink. It receives the audit records that are written after it is added."""
 
     kind: SinkKind
     endpoint: str

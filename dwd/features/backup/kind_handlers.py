@@ -56,12 +56,12 @@ class RepositoryEntry(Entry):
     escrows: Names | None = None
     lock_days: Count | None = None
     upkeep: dict[str, UpkeepEntry] | None = None
-    """The schedules of the tasks catalogue, content, restore and prune."""
+    """Maintenance schedules by task name: `catalogue`, `content`, `restore` or `prune`."""
     identity: Secret = None
-    """Attaches a repository that exists, with either read_only or take_over. It is not stored."""
+    """The private key of an existing repository. It requires read_only or take_over, and is not stored."""
     read_only: bool = False
     take_over: bool = False
-    """The cluster that wrote to the repository before can no longer do so."""
+    """Whether this cluster replaces the previous one as the repository's only writer."""
 
 
 class BackupPolicyEntry(Entry):

@@ -252,7 +252,7 @@ class Recorder:
             await self._wait_for_burst_end(batch, waiting, until=began + GATHER_SECONDS_MAX)
 
     async def _wait_for_burst_end(self, batch: Batch, waiting: _Waiting, *, until: float) -> None:
-        """Waits while new callers keep arriving, because one commit costs as much as many requests.
+        """Delays the batch while new callers keep arriving, so that they share one commit.
 
         Each poll takes a whole turn of the event loop, so a busy node waits longer than an idle one.
         """

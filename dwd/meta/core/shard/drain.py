@@ -23,7 +23,7 @@ from dwd.meta.core.tx import At, Value, has_version
 
 DRAIN_LIMIT_MAX = BLOCKS_PER_ROW_MAX
 SHARED_RESTORE_VERSION = 20
-"""From this version on, a manifest that moves to the standard class takes the blocks of copied parts with it."""
+"""From this version on, moving a large object to STANDARD also moves the blocks that it shares with other objects."""
 PART = struct.Struct(">HQQ")
 """One entry of `manifests.parts`: the part number, list ID and size."""
 
@@ -91,9 +91,9 @@ def _drain_item(
             return _set_manifest_class(shard, job, str(target), progress)
         case DrainKind.CLAIM:
             return (
-                _hold_part_for_sibling(shard, target)
+                _hand_over_part_to_sibling(shard, target)
                 if isinstance(target, str)
-                else _hold_row_for_sibling(shard, job, target, progress)
+                else _mark_row_used_by_sibling(shard, job, target, progress)
             )
         case _:
             assert_never(kind)
@@ -144,7 +144,7 @@ def _set_manifest_class(shard: Shard, job: int, target: str, progress: int) -> t
     return len(row_extents), True
 
 
-def _hold_row_for_sibling(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
+def _mark_row_used_by_sibling(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
     """Marks one list row's blocks as used by the sibling shard. `progress` is `part << 32 | block position`."""
     part, position = divmod(progress, 1 << 32)
     list_id = _find_part_list(shard, manifest, part)
@@ -159,7 +159,7 @@ def _hold_row_for_sibling(shard: Shard, job: int, manifest: int, progress: int) 
     return len(row_extents), True
 
 
-def _hold_part_for_sibling(shard: Shard, upload: str) -> tuple[int, bool]:
+def _hand_over_part_to_sibling(shard: Shard, upload: str) -> tuple[int, bool]:
     """Marks one upload part's blocks as used by the sibling shard, and deletes the part.
 
     Only the first row of the part's block list is read. That suffices, because a list that references blocks of other

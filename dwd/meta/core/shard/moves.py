@@ -61,8 +61,8 @@ def change_storage_class(
 def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
     """Sets the storage class of an object's blocks, and returns whether all of them are known to have that class.
 
-    It returns False for a large object that has a manifest (a list of parts). The change is then queued for later
-    commands. It is skipped instead if the manifest has other references and `shared` is not set.
+    For a large object with a manifest (a list of parts), this queues the change for later commands and returns False.
+    Nothing is queued if the manifest has other references and `shared` is not set.
     """
     if content.blocks is not None:
         return references.set_storage_class(

@@ -134,7 +134,7 @@ class WorldSurvey(Survey):
     def policies(self) -> dict[Policy, str]:
         return {}
 
-    async def _loads(self, layout: Layout) -> tuple[Load, ...]:
+    async def _read_profile_usage(self, layout: Layout) -> tuple[Load, ...]:
         return (Load(profile=parse_profile(self.world.profile), data_bytes=8 * BYTES),)
 
     async def aside(self, work: Callable[[], T]) -> T:

@@ -199,7 +199,7 @@ class SiteSurvey(Survey):
     async def remaining(self, node: NodeId) -> Remaining:
         return Remaining()
 
-    async def _loads(self, layout: Layout) -> tuple[Load, ...]:
+    async def _read_profile_usage(self, layout: Layout) -> tuple[Load, ...]:
         return tuple(Load(profile=scheme, data_bytes=1) for scheme in self.site.stock.blocks)
 
 

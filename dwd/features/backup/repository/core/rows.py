@@ -10,7 +10,7 @@ All numbers are big-endian. "fields" is a sequence of length-prefixed byte strin
     blocks    fields, each: length u32 | crc32c u32 | plain u32 | packing u32 | within u64 | blob size u8 | blob | salt
 
 The names are those of `SavedVersion`, `Content` and `SavedBlock`. `sealing` says how the object is encrypted, `inline`
-is the data of a small object, and `marker` is set for a delete marker.
+is the data of a small object, and `marker` is set for a delete marker. "facts" is the fixed-size header.
 
 Invariant: sort keys compare as `VersionName`s do.
 Hazard: the decoders trust their input. It must be authenticated first.
