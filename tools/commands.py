@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 import typer
@@ -17,6 +18,8 @@ HEAD = """# Commands
 `make docs` generates this page from the same text as `--help` and the man pages. [dwctl.md](dwctl.md) explains what all
 commands share: formats, dry runs, waiting and exit codes.
 """
+FREQUENT_COMMANDS_MIN = 15
+"""An option is explained only once if this many commands have it with the same help text."""
 
 
 def roots() -> dict[str, Any]:
@@ -32,18 +35,36 @@ def reference() -> str:
         parts.append(f"## {name}\n\n{' '.join(build_help_page(name, root).paragraphs)}\n")
         if common := tuple(dict(row for page in pages for row in page.common).items()):
             parts += ["Its commands have these common options, unless noted.\n", _table(common)]
-        parts.extend(section for page in pages for section in _section(page, dict(common)))
+        if frequent := _find_frequent_options(pages):
+            parts += ["These options apply only to the commands that list them.\n", _table(frequent)]
+        parts.extend(section for page in pages for section in _section(page, dict(common), frequent))
     return "\n".join(parts)
 
 
-def _section(page: Page, common: dict[str, str]) -> Iterator[str]:
+def _find_frequent_options(pages: Sequence[Page]) -> Rows:
+    """Returns the options that many commands repeat. An option with several help texts gets its most common one."""
+    rows: dict[str, tuple[str, str]] = {}
+    for row, commands in Counter(row for page in pages for row in page.options).most_common():
+        if commands >= FREQUENT_COMMANDS_MIN:
+            rows.setdefault(_format_flag(row[0]), row)
+    return tuple(rows.values())
+
+
+def _section(page: Page, common: dict[str, str], frequent: Rows) -> Iterator[str]:
     yield f"### `{page.usage.removesuffix(' [OPTIONS]')}`\n\n{' '.join(page.paragraphs)}\n"
     if page.examples:
         yield f"Example: {'; '.join(f'`{one}`' for one in page.examples)}\n"
-    if rows := (*page.arguments, *page.options, *(row for row in page.common if common[row[0]] != row[1])):
+    own_options = [row for row in page.options if row not in frequent]
+    if rows := (*page.arguments, *own_options, *(row for row in page.common if common[row[0]] != row[1])):
         yield _table(rows)
-    if lacking := [f"`{term.split()[0].rstrip(',')}`" for term in common if term not in dict(page.common)]:
+    if flags := [_format_flag(row[0]) for row in page.options if row in frequent]:
+        yield f"[{'More options' if own_options else 'Options'}](#{page.usage.split()[0]}): {', '.join(flags)}.\n"
+    if lacking := [_format_flag(term) for term in common if term not in dict(page.common)]:
         yield f"It has no {', '.join(lacking)}.\n"
+
+
+def _format_flag(term: str) -> str:
+    return f"`{term.split(maxsplit=1)[0].rstrip(',')}`"
 
 
 def _table(rows: Rows) -> str:
