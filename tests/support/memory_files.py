@@ -10,6 +10,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from unittest.mock import patch
 
 import pytest
 
@@ -36,7 +37,10 @@ def tmp_path(request: pytest.FixtureRequest) -> Iterator[Path]:
     if needs_disk(request.node) or not is_memory_usable():
         yield request.getfixturevalue("tmp_path")  # pytest's own
         return
-    with TemporaryDirectory(prefix="dwd-test-", dir=MEMORY, ignore_cleanup_errors=True) as folder:
+    with (
+        TemporaryDirectory(prefix="dwd-test-", dir=MEMORY, ignore_cleanup_errors=True) as folder,
+        patch("dwd.runtime.portable._RWF_NOWAIT", 0),  # tmpfs refuses the flag, which would turn off cached reads
+    ):
         yield Path(folder).resolve()
 
 

@@ -115,7 +115,7 @@ class CountedCluster:
         patch.setattr(MemoryEnd, "write", self._counting("fragment-messages", write))
         for sync in ("fsync", "fdatasync"):
             patch.setattr(os, sync, self._counting("fsyncs", lambda _descriptor: None))
-        patch.setattr(os, "RWF_NOWAIT", 0)  # all is found in the page cache, on any file system
+        patch.setattr("dwd.runtime.portable._RWF_NOWAIT", 0)  # all is found in the page cache, on any file system
         writer = partial(GroupCommitWriter, start_worker=SimMailboxes(self._hand_over))
         patch.setattr("dwd.blocks.devices.volumes.volumes.GroupCommitWriter", writer)
 
