@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from dwd.node.device_processes.device import DeviceProcess
+from dwd.node.device_processes.server import DeviceServer
+from dwd.node.metadata_copy.directory import Append
+from dwd.node.metadata_copy.manifest import Segment
+from dwd.node.metadata_copy.target import CopyTarget
 from dwd.node.processes.methods import invoke, make_method_handlers
 
 
@@ -36,3 +42,9 @@ async def test_large_bytes_are_not_sent_as_hex():
     line, data = DirectLine(), bytes(range(256)) * 256
     await invoke(line, Child.reverse, data)
     assert max(line.sizes) < 1.5 * len(data)
+
+
+async def test_records_of_the_metadata_copy_are_not_decoded_as_a_union():
+    device, request = Mock(DeviceProcess), Append(Segment(number=1, journal=b"journal"), ((1, b"pages"),))
+    await CopyTarget._send(SimpleNamespace(opened=device), request)
+    device.call.assert_awaited_once_with(DeviceServer.append_metadata, request)
