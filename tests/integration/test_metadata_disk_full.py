@@ -103,9 +103,28 @@ def _count_voters(group: Any) -> int:
     return sum(member["role"] == "voter" for member in group["members"])
 
 
-def fill_disk(node: Node, leaving: int = 0) -> None:
+def take_space(node: Node, size: int) -> None:
     with (node.data.parent / "filler").open("ab") as filler, suppress(OSError):
-        os.posix_fallocate(filler.fileno(), filler.tell(), shutil.disk_usage(node.data).free - leaving)
+        os.posix_fallocate(filler.fileno(), filler.tell(), size)
+
+
+def fill_disk(node: Node, leaving: int = 0) -> None:
+    take_space(node, shutil.disk_usage(node.data).free - leaving)
+
+
+def fill_until_ballast_is_released(node: Node) -> None:
+    """Fills the disk repeatedly, because a node that has just emptied a WAL does not need its ballast."""
+    ballast = node.data / "ballast"
+    full_size = ballast.stat().st_size
+
+    def is_released() -> bool:
+        free = shutil.disk_usage(node.data).free  # measured first, so that it never includes the released space
+        if ballast.stat().st_size < full_size:
+            return True
+        take_space(node, free)
+        return False
+
+    until("the ballast is released", is_released)
 
 
 @pytest.fixture
@@ -123,7 +142,7 @@ def test_deletes_free_the_disks_when_another_program_has_filled_them(
         site.put(key)
     upload = site.s3.create_multipart_upload(Bucket="files", Key="upload")["UploadId"]
     if count > 1:
-        fill_disk(site.nodes[-1])
+        fill_until_ballast_is_released(site.nodes[-1])
         until("one node is full", lambda: "released the space" in site.daemons[site.nodes[-1]].text())
         site.put("while a minority is full")
     for node in site.nodes[:2]:
@@ -161,7 +180,7 @@ def test_overdue_snapshots_are_renewed_and_restore_when_the_disk_stays_full(tmp_
     node, device = site.first, site.first.root / "device"
     for key in keys:
         site.put(key)
-    until("the ballast is released", lambda: fill_disk(node) or "released the space" in site.daemons[node].text())
+    fill_until_ballast_is_released(node)
     assert site.daemons[node].end() == 0
     stopped_ms = make_snapshots_overdue(device)
     fill_disk(node, leaving=4 * MIB)
