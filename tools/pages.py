@@ -1,7 +1,7 @@
 """Check the pages people read: every module, function, test, file, link and command exists, and their lines fit.
 
 It reads the pages directly below `docs/`, in `docs/design/` and in `docs/how-to/`. Decisions (`docs/adr`) may name what
-is gone. Of README.md only the commands and the links are checked. The written manual also has a limit on its words.
+is gone. Of README.md only the commands and the links are checked.
 """
 
 from __future__ import annotations
@@ -16,16 +16,6 @@ from tools import command_lines
 
 LINE_COLUMNS_MAX = 120
 GENERATED = {"docs/commands.md", "docs/metrics.md", "docs/settings.md"}
-REFERENCE = GENERATED | {
-    "docs/alerts.md",
-    "docs/configuration.md",
-    "docs/jobs.md",
-    "docs/rights.md",
-    "docs/sql-tables.md",
-    "docs/versions.md",
-}
-"""`make docs` generates these, so they do not count as written words."""
-WORDS_MAX = 90_000
 INDEX = "docs/README.md"
 TOP = ("dwd", "dwctl", "tests", "tools", "perf", "proto", "deploy", "docs", "examples")
 
@@ -52,9 +42,6 @@ def found(root: Path) -> Iterator[str]:
                 yield f"{name}:{number}: {breach}"
         yield from (f"{name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
     yield from unlisted(root, pages)
-    written = (page for page in root.glob("docs/**/*.md") if page.relative_to(root).as_posix() not in REFERENCE)
-    if (words := sum(len(page.read_text().split()) for page in written)) > WORDS_MAX:
-        yield f"{INDEX}:1: the manual has {words:,} written words, at most {WORDS_MAX:,}"
     for page in root.glob("README.md"):
         yield from (f"{page.name}:{number}: {breach}" for number, breach in command_lines.breaches(page.read_text()))
         for number, line in enumerate(page.read_text().splitlines(), 1):

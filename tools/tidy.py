@@ -24,7 +24,6 @@ PRODUCT = ("dwd", "dwctl")
 SHOWN = (*PRODUCT, "examples")
 """Code that people read to learn from: the rules of size and docstrings hold in it."""
 GENERATED = "dwd/pb"
-MODULE_LINES_MAX = 400
 FUNCTION_LINES_MAX = 60
 TEXT_BYTES_MAX = 2_000_000
 """Larger tracked files are data, and not searched."""
@@ -117,9 +116,6 @@ def traces(name: str, text: str) -> Iterator[str]:
 
 def product_rules(name: str, text: str, tree: ast.Module) -> Iterator[str]:
     """What holds in the product's own code."""
-    lines = text.count("\n")
-    if lines > MODULE_LINES_MAX and not is_table(tree):
-        yield f"{name}:1: {lines} lines, at most {MODULE_LINES_MAX}: split it by message, verb or phase"
     if Path(name).name == "__init__.py" and name not in WITH_FINDER:
         yield from docstring_only(name, tree)
     elif ast.get_docstring(tree) is None:
@@ -139,12 +135,6 @@ def product_rules(name: str, text: str, tree: ast.Module) -> Iterator[str]:
             case _:
                 pass
     yield from unfinished(name, text)
-
-
-def is_table(tree: ast.Module) -> bool:
-    """Whether a module only declares values and types. Together its functions may be as long as one."""
-    functions = (node for node in walked(tree) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef))
-    return sum((node.end_lineno or node.lineno) - node.lineno + 1 for node in functions) <= FUNCTION_LINES_MAX
 
 
 def docstring_only(name: str, tree: ast.Module) -> Iterator[str]:

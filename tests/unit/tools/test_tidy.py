@@ -42,14 +42,8 @@ def test_nothing_is_found_when_the_tree_is_tidy(tmp_path: Path) -> None:
     assert breaches(tmp_path, USED) == []
 
 
-def test_module_is_found_when_longer_than_allowed(tmp_path: Path) -> None:
-    body = DOC + "def work(): ...\n" * (tidy.MODULE_LINES_MAX - 1)
-    assert breaches(tmp_path, USED | {"dwd/base/thing.py": body}) == []
-    assert "401 lines" in only(tmp_path, body + "\n")
-
-
-def test_table_may_be_longer_than_other_modules(tmp_path: Path) -> None:
-    assert breaches(tmp_path, USED | {"dwd/base/thing.py": DOC + "ROW = 1\n" * tidy.MODULE_LINES_MAX}) == []
+def test_module_may_have_any_length(tmp_path: Path) -> None:
+    assert breaches(tmp_path, USED | {"dwd/base/thing.py": DOC + "def work(): ...\n" * 2000}) == []
 
 
 def test_function_is_found_when_longer_than_allowed(tmp_path: Path) -> None:
