@@ -67,6 +67,7 @@ SERIES = (
     Series(name="1.1", follows="1.0", version=18),
     Series(name="1.2", follows="1.1", version=19),
     Series(name="1.3", follows="1.2", version=20),
+    Series(name="1.4", follows="1.3", version=21),
 )
 """All known series, oldest first. An entry never changes once it is released.
 
