@@ -1,6 +1,6 @@
 """The image that `make image ENGINE=buildah` built, run as an engine would: as its user, on a read-only root.
 
-Namespaces and chroot stand in for the engine, so this needs root: `IMAGE=dwd:1.3.0 pytest -m campaign` with this file.
+Namespaces and chroot stand in for the engine, so this needs root: `IMAGE=dwd:1.4.0 pytest -m campaign` with this file.
 """
 
 from __future__ import annotations

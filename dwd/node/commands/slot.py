@@ -23,7 +23,7 @@ SLOTS = Path("/opt/dwd/slots")
 
 app = typer.Typer(name="slot", help="Install releases side by side, and switch between them.", no_args_is_help=True)
 SlotsOption = Annotated[Path, typer.Option("--slots", help="Slots directory.")]
-ReleaseArgument = Annotated[str, typer.Argument(help="Release number, like 1.3.0.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="Release number, like 1.4.0.")]
 
 
 @app.command(epilog="Example: dwd slot keygen release.key")
@@ -40,7 +40,7 @@ def keygen(
     print_line(json.dumps({"public_key": key, "file": str(public)}) if as_json else message)
 
 
-@app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.3.0.slot")
+@app.command(epilog="Example: dwd slot pack wheels --key release.key --out dwd-1.4.0.slot")
 def pack(
     wheels: Annotated[
         list[Path], typer.Argument(help="Wheels of dwd and its dependencies, or directories that contain them.")
@@ -78,7 +78,7 @@ def trust(
     print_line(json.dumps({"key": file.stem, "changed": changed}) if as_json else message)
 
 
-@app.command(epilog="Example: dwd slot install dwd-1.3.0.slot")
+@app.command(epilog="Example: dwd slot install dwd-1.4.0.slot")
 def install(
     artefact: Annotated[Path, typer.Argument(help="Artifact from `dwd slot pack`, signed with a trusted key.")],
     slots: SlotsOption = SLOTS,
@@ -130,7 +130,7 @@ def list_slots(config: ConfigOption = None, slots: SlotsOption = SLOTS, as_json:
     print_line(json.dumps(listing.document()) if as_json else listing.text())
 
 
-@app.command(epilog="Example: dwd slot activate 1.3.0 --config /etc/dwd/dwd.toml")
+@app.command(epilog="Example: dwd slot activate 1.4.0 --config /etc/dwd/dwd.toml")
 def activate(
     release: ReleaseArgument,
     config: ConfigOption = None,

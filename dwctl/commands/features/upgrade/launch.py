@@ -36,7 +36,7 @@ class OnFailure(StrEnum):
     ROLLBACK = "rollback"
 
 
-ReleaseArgument = Annotated[str, typer.Argument(help="The target release, such as 1.3.0.")]
+ReleaseArgument = Annotated[str, typer.Argument(help="The target release, such as 1.4.0.")]
 
 
 @frozen
@@ -80,7 +80,7 @@ class Rollout:
         return {name: str(value) for name, value in given.items() if value not in {None, ""}}
 
 
-@app.command(epilog="Example: dwctl upgrade plan 1.3.0; dwctl upgrade plan 1.3.0 --canary n3 --waive backups")
+@app.command(epilog="Example: dwctl upgrade plan 1.4.0; dwctl upgrade plan 1.4.0 --canary n3 --waive backups")
 def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), context: ContextOption = None) -> None:
     """Run the pre-flight checks and show the upgrade order. Exits 4 if a check blocks the upgrade."""
     arguments = rollout.to_job_arguments(release)
@@ -97,7 +97,7 @@ def plan(sink: Output, release: ReleaseArgument, rollout: Rollout = Rollout(), c
     sink.note(f"next: dwctl upgrade start {release} --plan {planned.hash[:HASH_CHARS_SHOWN]}, with the same options")
 
 
-@app.command(epilog="Example: dwctl upgrade start 1.3.0; dwctl upgrade start 1.3.0 --soak 1h --auto-finalize 72h")
+@app.command(epilog="Example: dwctl upgrade start 1.4.0; dwctl upgrade start 1.4.0 --soak 1h --auto-finalize 72h")
 def start(
     sink: Output,
     flags: JobFlags,

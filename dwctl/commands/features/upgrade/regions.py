@@ -37,7 +37,7 @@ InPlaceFlag = Annotated[
 
 
 @app.command(
-    epilog="Example: dwctl upgrade regions start 1.3.0; dwctl upgrade regions start 1.3.0 --region us --approve-at none"
+    epilog="Example: dwctl upgrade regions start 1.4.0; dwctl upgrade regions start 1.4.0 --region us --approve-at none"
 )
 def start(
     sink: Output,
@@ -90,7 +90,7 @@ def approve(
     sink.print_result(as_document(upgrade), f"approved {percent} % of client traffic for region {name}")
 
 
-@app.command(epilog="Example: dwctl upgrade regions allow 1.3.0 --context us")
+@app.command(epilog="Example: dwctl upgrade regions allow 1.4.0 --context us")
 def allow(
     sink: Output,
     release: launch.ReleaseArgument,
