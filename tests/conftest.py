@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import os
 import signal
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
@@ -21,6 +22,7 @@ pytest.register_assert_rewrite(
     *(f"tests.support.{area}" for area in ("blocks", "daemons", "features", "meta", "node", "objects", "regions", "s3"))
 )
 
+from tests.support import child_processes  # noqa: E402
 from tests.support.daemons.forked import forking  # noqa: E402
 from tests.support.daemons.harness import ANY_MACHINE_SQL, Cluster, running  # noqa: E402
 
@@ -40,8 +42,10 @@ collect_ignore = ["clients"]  # these have an environment of their own: `make s3
 
 
 def pytest_configure() -> None:
-    """A shell ignores SIGINT in its background jobs. Programs that the tests interrupt must not inherit that."""
+    # A shell ignores SIGINT in its background jobs. Programs that the tests interrupt must not inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    if os.environ.get(child_processes.SWITCH) and child_processes.are_enabled():
+        os.environ.update(child_processes.daemon_environment())
 
 
 @pytest.hookimpl(wrapper=True)

@@ -16,8 +16,9 @@ from typing import Any
 from tests.history.clients import BUCKET
 from tests.history.record import Fault, History, is_acknowledged
 from tests.history.world import CLOCK, World
+from tests.support import child_processes
 from tests.support.raft.seeded import SeededRng
-from tests.support.testing_daemon import has_shard_processes, signal_shard_processes
+from tests.support.testing_daemon import signal_shard_processes
 
 CALM_SECONDS = (0.3, 2.5)
 """Between two faults of a track, counted from when the cluster did something again."""
@@ -84,7 +85,7 @@ class Nemesis:
                 _ = tracks.create_task(self._hurt_network(stopping, self._rngs[1]))
             if self._shard_faults:
                 _ = tracks.create_task(self._change_shards(stopping, self._rngs[2]))
-            if self._shard_process_faults and has_shard_processes():
+            if self._shard_process_faults and child_processes.are_enabled():
                 _ = tracks.create_task(self._hurt_shard_processes(stopping, self._rngs[3]))
 
     # -- processes and disks ------------------------------------------------------------------------------------

@@ -8,13 +8,14 @@ import pytest
 
 from tests.history.nemesis import SHARD_PROCESS_FAULTS
 from tests.history.run import run
+from tests.support import child_processes
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 OTHER_FAULTS = ("power loss", "pause past election", "fill disk", "isolate", "split", "merge")
 
 
 def test_history_is_linearizable_when_shard_processes_fail(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    monkeypatch.setenv(child_processes.SWITCH, "1")
     done = run(tmp_path, seed=3, seconds=90, nodes=3, power=True, only=(*SHARD_PROCESS_FAULTS, *OTHER_FAULTS))
     assert done.good, str(done)
     assert done.counts.outcomes["ok"] > 0, str(done)

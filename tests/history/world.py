@@ -25,6 +25,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.undo_log import drop_unsynced
 from tests.history.disks import SmallDisks
+from tests.support import child_processes
 from tests.support.daemons.harness import Ran, run
 from tests.support.testing_daemon import faulty_daemon
 
@@ -64,7 +65,7 @@ class World:
         if self._disks is not None:
             self._disks.mount([self.folder.data(f"n{number + 1}") for number in range(self._nodes)])
         self._write_rules()
-        command = faulty_daemon("--faults", str(self._rules_path))
+        command = child_processes.wrap_command(faulty_daemon("--faults", str(self._rules_path)))
         with self._home():
             self.document = cluster.start_cluster(
                 self.folder, nodes=self._nodes, profile=self._profile, report=lambda _: None, command=command
@@ -76,6 +77,8 @@ class World:
             _ = processes.stop(self.folder, self.names)
             self.start(*self.names)
         cluster.wait_ready(self.folder, list(load_plan(self.folder).nodes), lambda _: None)
+        for name in self.names:
+            child_processes.require_running(processes.live_pid(self.folder, name))
 
     def down(self, *, keep: bool = False) -> None:
         """Stop every daemon. `keep` what was on disks of their own, which go."""
@@ -149,7 +152,7 @@ class World:
             if self._recording:
                 shutil.rmtree(self._undo / name, ignore_errors=True)
                 options += ["--record-unsynced", str(self._undo / name)]
-            _ = processes.start(self.folder, name, faulty_daemon(*options))
+            _ = processes.start(self.folder, name, child_processes.wrap_command(faulty_daemon(*options)))
             self.down_on_purpose.discard(name)
 
     def pause(self, *names: str) -> None:

@@ -22,7 +22,7 @@ from perf.upgrade.wheels import FIRST, export_commit
 from tests.support.daemons.clients import SIZES, Load, bucket, client_at, content, verify
 from tests.support.daemons.harness import Cluster, dwd, empty, until
 from tests.support.daemons.install import Node
-from tests.support.daemons.upgrading import require_tag
+from tests.support.daemons.upgrading import obeying_switch, require_tag
 
 GROUPS = (0, 1)
 """Control and the first shard."""
@@ -32,9 +32,15 @@ UNFINALIZED = [PREVIOUS_SERIES.version] * 3
 
 
 @pytest.fixture(scope="session")
-def earlier(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The source of the tagged release."""
+def tagged_source(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return source_of(require_tag(), tmp_path_factory.mktemp("earlier"))
+
+
+@pytest.fixture
+def earlier(tagged_source: Path) -> Iterator[Path]:
+    """The source of the tagged release. The daemons of both releases run child processes."""
+    with obeying_switch():
+        yield tagged_source
 
 
 def source_of(commit: str, root: Path) -> Path:

@@ -9,6 +9,7 @@ import pytest
 
 from tests.power_loss.campaign import KINDS, Campaign
 from tests.power_loss.machine import Loss, PowerCluster
+from tests.support import child_processes
 
 pytestmark = pytest.mark.integration
 
@@ -38,6 +39,8 @@ def campaign(made: PowerCluster) -> Iterator[Campaign]:
 def test_nothing_acknowledged_is_lost_when_all_nodes_lose_power_at_once(campaign: Campaign) -> None:
     campaign.run(len(KINDS))
     assert campaign.ledger.acknowledged > 0
+    if child_processes.are_enabled():
+        assert campaign.shard_process_faults == 2 * len(KINDS), "each must hit a process that has applied entries"
 
 
 @pytest.mark.campaign
@@ -47,13 +50,3 @@ def test_a_loss_is_found_when_syncs_do_nothing(campaign: Campaign, lying: str) -
     with pytest.raises(Loss, match=r"keys are wrong"):
         campaign.run(2, ignoring=[lying])
     assert campaign.ledger.acknowledged > 0
-
-
-@pytest.mark.campaign
-def test_nothing_is_lost_when_shard_processes_fail_first(made: PowerCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
-    made.restore()
-    with Campaign(made, seed=1) as campaign:
-        campaign.run(len(KINDS))
-    assert campaign.ledger.acknowledged > 0
-    assert campaign.shard_process_faults == 2 * len(KINDS), "each must hit a process that has applied entries"

@@ -18,7 +18,7 @@ from tests.support.daemons.balancer import Writers, balancing
 from tests.support.daemons.clients import content
 from tests.support.daemons.federation import Federation, federation
 from tests.support.daemons.harness import until
-from tests.support.daemons.upgrading import await_release, eventually, require_tag, versions
+from tests.support.daemons.upgrading import await_release, eventually, obeying_switch, require_tag, versions
 
 pytestmark = pytest.mark.campaign
 
@@ -30,7 +30,10 @@ QUICKLY = (*ALONE, "--soak", "0s", "--drain", "0s", "--yes")
 @contextmanager
 def two_regions(root: Path, release: str, later: str) -> Iterator[tuple[Federation, Lab, Lab]]:
     slots = stock(release, later)
-    with federation(root, options=("--slots", str(slots), "--release", release)) as world:
+    with (
+        obeying_switch(release, later),
+        federation(root, options=("--slots", str(slots), "--release", release)) as world,
+    ):
         world.bucket("shop")
         yield world, Lab(root / "eu", slots), Lab(root / "us", slots)
 

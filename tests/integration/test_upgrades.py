@@ -19,6 +19,7 @@ from perf.upgrade import wheels
 from perf.upgrade.interruptions import absences, most_away
 from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock
 from perf.upgrade.wheels import CRASHING, FAILING, FIRST, LEAKING, NEXT, SLOW, TAGGED, THIS
+from tests.support import child_processes
 from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
@@ -163,7 +164,7 @@ def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(tmp_path: P
 def test_canary_goes_back_when_its_worker_has_the_fault(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, release: str, reason: str
 ) -> None:
-    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    monkeypatch.setenv(child_processes.SWITCH, "1")
     with serving(tmp_path, THIS, release) as (lab, _):
         lab.ask("upgrade", "start", release, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, "--no-wait")
         await_upgrade(lab, "the canary soaks", lambda found: found["job"]["step_name"] == "soak")

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.support import child_processes
 from tests.support.daemons.harness import Ran, until
 from tests.support.daemons.install import Node
 
@@ -36,11 +37,11 @@ def make_bridge():
 class Host(Node):
     """Listens on the default ports of an address of its own."""
 
-    def __init__(self, root: Path, name: str, address: str, stack: ExitStack, *, extra: str = "") -> None:
+    def __init__(self, root: Path, name: str, address: str, stack: ExitStack) -> None:
         super().__init__(root / name, name)
         self.address, self._stack = address, stack
         self.grpc, self.s3, self.admin, self.regions = (f"{address}:{port}" for port in (7400, 7480, 7490, 7410))
-        self.configure(extra)
+        self.configure()
         self.config.write_text(self.config.read_text().replace("[listen]\n", f'[listen]\nregions = "{self.regions}"\n'))
         holder = stack.enter_context(_running(["unshare", "--net", "sleep", "infinity"]))
         self._namespace = f"/proc/{holder.pid}/ns/net"
@@ -58,7 +59,8 @@ class Host(Node):
 
     def start(self) -> None:
         log = self._stack.enter_context((self.root / "dwd.log").open("ab"))
-        command = self.inside(sys.executable, "-m", "dwd.node.cli", "run", "--config", str(self.config))
+        daemon = (sys.executable, "-m", "dwd.node.cli", "run", "--config", str(self.config))
+        command = self.inside(*child_processes.wrap_command(daemon))
         self.process = self._stack.enter_context(_running(command, stdout=log, stderr=log))
 
     def kill(self) -> None:

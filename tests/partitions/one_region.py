@@ -15,6 +15,7 @@ from tests.history.verdict import judge
 from tests.history.world import CLOCK
 from tests.partitions.hosts import Host, sent_by
 from tests.partitions.results import Result
+from tests.support import child_processes
 from tests.support.daemons.harness import until
 
 GAP_SECONDS_MAX = 3.0
@@ -78,9 +79,7 @@ def play(root: Path, only: list[str], seconds: float) -> Iterator[Result]:
 
 
 def _cluster(root: Path, stack: ExitStack) -> list[Host]:
-    """The second node serves S3 by a gateway worker."""
-    extras = {2: "[gateway]\nworkers = 1\n"}
-    hosts = [Host(root, f"n{at}", f"10.77.0.{at}", stack, extra=extras.get(at, "")) for at in range(1, 6)]
+    hosts = [Host(root, f"n{at}", f"10.77.0.{at}", stack) for at in range(1, 6)]
     first, *others = hosts
     first.init()
     first.start()
@@ -95,6 +94,8 @@ def _cluster(root: Path, stack: ExitStack) -> list[Host]:
 
     until("five nodes serve", lambda: settled() and all(host.passes("ready") for host in hosts), seconds=180)
     until("the layout has five devices", lambda: first.dwctl("bucket", "create", BUCKET, "--profile", "rs-3-2").good())
+    for host in hosts:
+        child_processes.require_running(host.process.pid)
     return hosts
 
 

@@ -21,7 +21,7 @@ SIZES = (5_000_000, 300_000, 3_000)
 def play(root: Path) -> Iterator[Result]:
     with ExitStack() as stack:
         peers = [Host(root, f"mtu{number}", f"10.77.8.{number}", stack) for number in (1, 2)]
-        node = Host(root, "mtu3", "10.77.8.3", stack, extra="[gateway]\nworkers = 1\n")
+        node = Host(root, "mtu3", "10.77.8.3", stack)
         peers[0].init()
         peers[0].start()
         until("the first node serves", peers[0].ready, seconds=120)

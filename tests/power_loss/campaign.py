@@ -19,12 +19,14 @@ from collections.abc import Callable, Sequence
 from enum import Enum
 from pathlib import Path
 
+from dwctl.dev import processes
 from tests.power_loss.clients import BUCKET, Writers, check, clients
 from tests.power_loss.ledger import Ledger
 from tests.power_loss.machine import CLOCK, Loss, PowerCluster
+from tests.support import child_processes
 from tests.support.daemons.harness import until
 from tests.support.raft.seeded import SeededRng
-from tests.support.testing_daemon import find_shard_processes, has_shard_processes, signal_shard_processes
+from tests.support.testing_daemon import find_shard_processes, signal_shard_processes
 
 BEGIN_SECONDS = 30.0
 WRITE_SECONDS = (0.3, 3.0)
@@ -55,6 +57,8 @@ class Campaign:
     def __enter__(self) -> Campaign:
         try:
             _ = self.cluster.start()
+            for name in self.cluster.names:
+                child_processes.require_running(processes.live_pid(self.cluster.folder, name))
             self._endpoints = clients(self.cluster.s3)
             self._endpoints[0].create_bucket(Bucket=BUCKET)
         except BaseException:
@@ -95,7 +99,7 @@ class Campaign:
         if not writers.began.wait(BEGIN_SECONDS):
             raise Loss("nothing can be written")
         began = CLOCK.monotonic()
-        if has_shard_processes():
+        if child_processes.are_enabled():
             try:
                 self._hurt_shard_processes(rng)
             except BaseException:

@@ -23,6 +23,7 @@ from dwd.runtime.clock import SystemClock
 from dwd.runtime.journal.recovery import Recovery
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.undo_log import drop_unsynced
+from tests.support import child_processes
 from tests.support.daemons import forked
 from tests.support.testing_daemon import faulty_daemon
 
@@ -93,7 +94,7 @@ class PowerCluster:
             lies = [str((self.folder.data(name) / part).resolve()) for part in ignoring]
             options = [word for lie in lies for word in ("--ignore-syncs", lie)]
             command = faulty_daemon("--record-unsynced", str(self._undo / name), *options)
-            _ = processes.start(self.folder, name, command)
+            _ = processes.start(self.folder, name, child_processes.wrap_command(command))
         _ = write_cluster_file(self.folder, self.plan)
         self._wait_ready()
         return CLOCK.monotonic() - began

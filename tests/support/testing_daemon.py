@@ -20,11 +20,6 @@ def faulty_daemon(*options: str) -> list[str]:
     return [sys.executable, "-m", "dwd.testing.daemon", "run", *options]
 
 
-def has_shard_processes() -> bool:
-    """Returns whether the environment gives development nodes gateway workers, and so shard processes."""
-    return os.environ.get("DWD_GATEWAY_WORKERS", "0") != "0"
-
-
 def find_shard_processes(folder: DevFolder, name: str) -> set[int]:
     """Returns the node's running shard processes that have applied entries."""
     daemon = processes.live_pid(folder, name)

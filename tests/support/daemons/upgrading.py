@@ -10,11 +10,14 @@ from typing import Any, TypeVar
 
 import pytest
 
+from dwctl.dev import processes
+from dwctl.dev.layout import DevFolder
 from dwd.base.errors import DwError
 from dwd.base.releases import PREVIOUS_SERIES, THIS_SERIES
 from perf.upgrade import wheels
 from perf.upgrade.lab import Lab, founded, stock
 from perf.upgrade.traffic import Traffic
+from tests.support import child_processes
 from tests.support.daemons.harness import Cluster, running, until
 
 T = TypeVar("T")
@@ -26,6 +29,18 @@ SPARSE_RATE = 3.0
 QUICKLY = ("--waive", "backups", "--drain", "1s", "--yes")
 AT_ONCE = ("--soak", "0s", *QUICKLY)
 TAGGED_VERSION, THIS_VERSION, NEXT_VERSION = PREVIOUS_SERIES.version, THIS_SERIES.version, THIS_SERIES.version + 1
+WITHOUT_DEVICE_PROCESSES = frozenset({wheels.FIRST, wheels.SECOND})
+"""These releases reject the setting."""
+
+
+@contextmanager
+def obeying_switch(*releases: str) -> Iterator[None]:
+    """Gives the daemons that start in this block the child processes that all of these releases have."""
+    with pytest.MonkeyPatch.context() as patch:
+        for name, value in child_processes.daemon_environment().items():
+            if name != child_processes.DEVICES_VARIABLE or WITHOUT_DEVICE_PROCESSES.isdisjoint(releases):
+                patch.setenv(name, value)
+        yield
 
 
 @contextmanager
@@ -35,7 +50,10 @@ def serving(root: Path, release: str, *later: str, nodes: int = 3, rate: float =
         require_tag(past)
     shown = Cluster(root / "lab", nodes)
     running.append(shown)
-    with founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
+    with obeying_switch(release, *later), founded(shown.root, stock(release, *later), release, nodes=nodes) as lab:
+        if release not in WITHOUT_DEVICE_PROCESSES:
+            for name in lab.names:
+                child_processes.require_running(processes.live_pid(DevFolder(root=lab.folder), name))
         with lab.traffic(rate) as traffic:
             await_requests(traffic)
             yield lab, traffic
