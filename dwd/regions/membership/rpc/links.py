@@ -5,7 +5,7 @@ and serves no node or operator API. An outgoing channel to a region trusts only 
 
 One connection cannot fill a high-latency link: Linux buffers at most 4 MiB per connection by default, and gRPC's
 initial window is similar. Large requests are therefore spread over several connections, called stripes. Small requests
-use a separate connection.
+use a separate connection. `dwd.regions.membership.endpoints` chooses among the endpoints of a region.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 import grpc
@@ -40,6 +41,7 @@ from dwd.net.rpc.guard import peer_of
 from dwd.net.rpc.options import channel_options
 from dwd.net.rpc.server import RpcServer
 from dwd.regions.membership.admission import APPLY, SERVICE, RegionAdmission
+from dwd.regions.membership.endpoints import EndpointSelector
 from dwd.regions.membership.messages import Application, CharterNews, Greeting
 from dwd.regions.membership.ports import UNKNOWN_METHOD, A, Ask, Audience, R
 from dwd.runtime.tasks import Tasks
@@ -64,6 +66,7 @@ STRIPES_PER_LISTENER = 96
 
 The rest of the listener's connection limit is left for small requests.
 """
+_NO_ANSWER = frozenset({"rpc.unreachable", "rpc.unavailable", "rpc.untrusted", "rpc.deadline", "rpc.cancelled"})
 
 _log = structlog.get_logger("dwd.federation")
 
@@ -106,9 +109,9 @@ class GrpcLinks:
                 listen, credential, admission, clock=clock, limits=LIMITS, identify=admission.identify
             )
         self._channels: dict[_ChannelKey, grpc.aio.Channel] = {}
-        self._avoided_until: dict[str, float] = {}
-        self._rotation_count = 0
         self._closing = Tasks("links", lambda _, error: _log.warning("failed to close channel", exc_info=error))
+        self._pings = Tasks("pings", lambda _, error: _log.warning("failed to ping an endpoint", exc_info=error))
+        self._endpoints = EndpointSelector(clock=clock, tasks=self._pings, reconnect=self._reconnect)
 
     async def start(self) -> int:
         """Starts the listener and returns its port, or 0 if there is none. Raises whatever `RpcServer.start` raises."""
@@ -119,6 +122,7 @@ class GrpcLinks:
         """Ends all incoming and outgoing calls."""
         if self._server is not None:
             await self._server.stop(grace_seconds=0)
+        await self._pings.close()
         for channel in list(self._channels.values()):
             await channel.close()
         await self._closing.close()
@@ -138,7 +142,7 @@ class GrpcLinks:
             (peer.authorities, address) for peer in federation.other_regions() for address in self._addresses(peer)
         }
         self._retire_channels([key for key in self._channels if key[:2] not in wanted])
-        self._avoided_until.clear()
+        self._endpoints.retain({address for _, address in wanted})
         if self._server is not None:
             bundle = "".join(region.authorities for region in federation.charter.regions)
             self._server.renew(replace(self._credential, authority=bundle.encode()))
@@ -164,7 +168,7 @@ class GrpcLinks:
     async def stream(self, region: Region, name: str) -> AsyncIterator[Carrier[bytes]]:
         """Opens a stream to one node of the region, and cancels it on exit. Raises Unavailable."""
         first_failure = ""
-        for address in self._rotate_addresses(self._addresses(region)):
+        for address in await self._rank_for_stream(region):
             key = _ChannelKey(region.authorities, address, bulk=True)
             reason = "" if key in self._channels else await _check_dial_target(address, KNOCK_SECONDS)
             if not reason:
@@ -182,7 +186,7 @@ class GrpcLinks:
                     finally:
                         rpc.cancel()
                     return
-            self._avoided_until[address] = self._clock.monotonic() + SHUNNED_SECONDS
+            self._endpoints.avoid(address, SHUNNED_SECONDS)
             first_failure = first_failure or f"{address}: {reason}"
         raise _make_unreachable_error(region, first_failure)
 
@@ -195,38 +199,41 @@ class GrpcLinks:
         self._add_unary_method(Application.__name__, handle_join_request)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
-        encoded, metadata = encode_value(request), self._build_call_metadata()
-        first_failure, refusal = "", None
-        for address in self._rotate_addresses(self._addresses(region)):
-            key, seconds_left = (
-                _ChannelKey(region.authorities, address, request.bulk),
-                deadline - self._clock.monotonic(),
-            )
+        encoded, metadata, addresses = encode_value(request), self._build_call_metadata(), self._addresses(region)
+        failures: list[str] = []
+        refusals: list[DwError] = []
+
+        async def ask_endpoint(address: str) -> bytes | None:
+            key = _ChannelKey(region.authorities, address, request.bulk)
+            seconds_left = deadline - self._clock.monotonic()
             reason = "" if key in self._channels else await _check_dial_target(address, seconds_left)
             if not reason:
                 seconds = deadline - self._clock.monotonic()
                 if request.carries_objects and seconds > 0:
                     seconds = SLOW_LINK_SECONDS
                 try:
-                    answer = await self._call(
+                    return await self._call(
                         region, key, type(request).__name__, encoded, seconds=seconds, metadata=metadata
                     )
                 except DwError as error:
                     if error.code in {UNKNOWN_METHOD, *request.node_errors}:  # in an upgrade, old nodes lack a method
-                        refusal = error
-                        continue
+                        refusals.append(error)
+                        return None
                     if not (error.retryable and error.code.startswith("rpc.")):
                         raise
                     reason = error.code.removeprefix("rpc.")
-                else:
-                    reply: A = decode_value(reply_type_of(type(request)), answer)
-                    return reply
             if seconds_left > 0:
-                self._avoided_until[address] = self._clock.monotonic() + SHUNNED_SECONDS
-            first_failure = first_failure or f"{address}: {reason}"
-        if refusal is not None and not first_failure:
-            raise refusal
-        raise _make_unreachable_error(region, first_failure)
+                self._endpoints.avoid(address, SHUNNED_SECONDS)
+            failures.append(f"{address}: {reason}")
+            return None
+
+        answer = await self._endpoints.try_in_turn(addresses, ask_endpoint, partial(self._ping, region))
+        if answer is not None:
+            reply: A = decode_value(reply_type_of(type(request)), answer)
+            return reply
+        if refusals and len(refusals) == len(addresses):
+            raise refusals[-1]
+        raise _make_unreachable_error(region, failures[0] if failures else "an endpoint is silent")
 
     async def probe_listener(self, address: str) -> str:
         """Returns why the address does not reach this cluster's inter-region listener, or "" if it does.
@@ -251,6 +258,35 @@ class GrpcLinks:
             if code in {"rpc.unreachable", "rpc.deadline"}
             else "a different service responds at that address"
         )
+
+    async def _ping(self, region: Region, address: str, seconds: float) -> bool:
+        """Returns whether a node answers at the address. An error that the node sends is an answer too."""
+        key, federation = _ChannelKey(region.authorities, address, bulk=False), self._federation()
+        if key not in self._channels and await _check_dial_target(address, seconds):
+            return False
+        greeting = encode_value(Greeting(revision=0 if federation is None else federation.charter.revision))
+        try:
+            await self._call(
+                region, key, Greeting.__name__, greeting, seconds=seconds, metadata=self._build_call_metadata()
+            )
+        except DwError as error:
+            return error.code not in _NO_ANSWER
+        return True
+
+    async def _rank_for_stream(self, region: Region) -> Sequence[str]:
+        """Returns the region's addresses, starting with one that answers now. A stream cannot be repeated elsewhere."""
+        addresses, ping = self._addresses(region), partial(self._ping, region)
+        if len(addresses) == 1:
+            return addresses
+
+        async def check(address: str) -> str | None:
+            return address if await ping(address, KNOCK_SECONDS) else None
+
+        answering = await self._endpoints.try_in_turn(addresses, check, ping)
+        return sorted(addresses, key=lambda address: address != answering)
+
+    def _reconnect(self, address: str) -> None:
+        self._retire_channels([key for key in self._channels if key.address == address])
 
     async def _call(
         self,
@@ -305,13 +341,6 @@ class GrpcLinks:
 
     def _addresses(self, region: Region) -> Sequence[str]:
         return self._proxies.get(region.name) or region.endpoints
-
-    def _rotate_addresses(self, addresses: Sequence[str]) -> list[str]:
-        self._rotation_count += 1
-        first, now = self._rotation_count % max(len(addresses), 1), self._clock.monotonic()
-        return sorted(
-            [*addresses[first:], *addresses[:first]], key=lambda address: self._avoided_until.get(address, 0) > now
-        )
 
     def _get_or_open_channel(self, key: _ChannelKey) -> grpc.aio.Channel:
         if key not in self._channels:

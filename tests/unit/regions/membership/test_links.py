@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -21,7 +22,9 @@ from dwd.regions.membership.messages import CharterNews, Greeting
 from dwd.regions.membership.ports import A, Ask
 from dwd.regions.membership.rpc.links import GrpcLinks
 from dwd.regions.replication.messages import Offer
+from dwd.testing.fault_proxy import FaultProxy
 from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.waiting import PATIENCE_SECONDS, until
 
 EU, US, AP, STRANGER = (create_authority(ClusterId(f"{number:032x}"), clock=CLOCK) for number in range(1, 5))
 HELLO, OFFER = Greeting(revision=1), Offer(bucket="b", identity=1, versions=())
@@ -206,3 +209,37 @@ async def test_large_requests_get_connections_of_their_own_as_far_as_the_listene
         assert len(links._channels) == 1 + stripes
     finally:
         await links.close()
+
+
+@asynccontextmanager
+async def two_endpoints(eu: Listening, silent: set[int]) -> AsyncIterator[tuple[GrpcLinks, Region]]:
+    """Yields links to eu, whose endpoints 1 and 2 drop all packets while they are in `silent`."""
+    directory = Mock(address=lambda _: eu.address)
+    proxy = FaultProxy(NodeId(0), directory, is_cut=lambda *ends: bool(silent & set(ends)), delay_seconds=lambda *_: 0)
+    links = GrpcLinks(listen="", proxies={}, credential=node_of(US), federation=lambda: eu.caller, clock=CLOCK)
+    try:
+        yield links, replace(eu.regions[0], endpoints=(proxy.address(NodeId(1)), proxy.address(NodeId(2))))
+    finally:
+        await links.close()
+        await proxy.close()
+
+
+@pytest.mark.slow
+async def test_transfers_continue_when_an_endpoint_goes_silent(eu: Listening) -> None:
+    silent: set[int] = set()
+    async with two_endpoints(eu, silent) as (links, region):
+
+        async def offer_to_both() -> None:
+            async with asyncio.timeout(PATIENCE_SECONDS):  # the connection itself times out after two minutes
+                calls = (links.ask(region, OFFER, deadline=soon()) for _ in region.endpoints)
+                assert [error.code for error in await asyncio.gather(*calls, return_exceptions=True)] == [
+                    "test.heard"
+                ] * 2
+
+        await offer_to_both()
+        silent.add(1)
+        await offer_to_both()
+        assert await links._rank_for_stream(region) == list(reversed(region.endpoints))
+        silent.symmetric_difference_update({1, 2})
+        await until(lambda: links._endpoints._endpoints[region.endpoints[0]].answered_at > 0)
+        await offer_to_both()
