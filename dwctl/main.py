@@ -112,6 +112,7 @@ VERBS = {
     "doctor": "dwctl.commands.features.diagnosis.doctor",
     "events": "dwctl.commands.cluster.events",
     "why": "dwctl.commands.features.diagnosis.why",
+    "what-if": "dwctl.commands.cluster.what_if",
     "wait": "dwctl.commands.cluster.wait",
     "restore": "dwctl.commands.features.backup.restore",
     "export": "dwctl.commands.features.apply.export",
@@ -125,7 +126,7 @@ HEADINGS = {
     "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
     "Data": ("profile", "lifecycle", "storage-class", "remote", "migrate", "sql"),
     "Users and access": ("user", "key", "policy", "group", "role", "oidc", "access", "operator", "token", "keyring"),
-    "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "drill", "runbook"),
+    "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "drill", "runbook", "what-if"),
     "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),
     "Security and compliance": ("security", "audit", "compliance", "incident", "validate"),
     "Scripting and development": ("export", "diff", "apply", "context", "login", "wait", "completion", "dev"),
@@ -184,7 +185,7 @@ def command_tree(first_word: str = "") -> typer.Typer:
             )
     for name in [first_word] if first_word in VERBS else VERBS:
         command_module = import_module(VERBS[name])
-        app.command(epilog=command_module.EXAMPLE)(getattr(command_module, name))
+        app.command(name, epilog=command_module.EXAMPLE)(getattr(command_module, name.replace("-", "_")))
     return app
 
 

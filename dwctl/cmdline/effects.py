@@ -76,6 +76,7 @@ READING = frozenset(
         "upgrade plan",
         "validate test",
         "wait",
+        "what-if",
         "why",
         "worker gateways",
     }

@@ -128,6 +128,7 @@ _BY_VERB = {
     ("shard move", "--to"): ("node",),
     ("settings set", "values"): ("setting",),
     ("settings unset", "settings"): ("setting",),
+    ("what-if", "--metadata-disk"): ("node",),
     ("why", "thing"): ("node", "job", "bucket"),
 }
 _CREATING_VERBS = frozenset({"add", "create", "init", "invite"})

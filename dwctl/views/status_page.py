@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
+from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.redundancy import describe_single_copies
 from dwd.base.units import counted, format_bytes, format_duration, format_time_left, natural_sort_key
 
@@ -30,7 +31,14 @@ def summary_lines(found: admin_pb2.ClusterStatusReply) -> list[str]:
     regions = f"regions: {found.regions}" if found.regions else ""
     upgrade = f"upgrade: {found.upgrade} (dwctl upgrade status)" if found.upgrade else ""
     stored = (usage_line(found), blocks_line(found), render_protection(found), render_capacity(found))
-    lines = (*stored, certificates_line(found), regions, upgrade, alerts_line(found))
+    lines = (
+        *stored,
+        *map(render_worst_loss, found.if_lost),
+        certificates_line(found),
+        regions,
+        upgrade,
+        alerts_line(found),
+    )
     return [line for line in lines if line]
 
 
@@ -102,13 +110,23 @@ def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
             counted(stored.node_failures_tolerated, "node"),
         )
         parts.append(
-            f"all survive the loss of {devices} or {nodes}"
+            f"enough fragments for the loss of {devices} or {nodes}"
             if stored.device_failures_tolerated
             else "some survive no failure"
         )
     if stored.underprotected_blocks:
         parts.append(f"{stored.underprotected_blocks:,} awaiting a stronger profile")
     return f"stored blocks: {'; '.join(parts)}" if parts else ""
+
+
+def render_worst_loss(worst: admin_pb2.WorstLoss) -> str:
+    """Describes the worst outcome of losing one disk, node, rack or zone, with the command that explains it."""
+    outcome = describe_outcome(worst.verdict)
+    if worst.verdict.outcome == "serves":
+        return f"if any {worst.level} is lost: {outcome}"
+    which = f"any {worst.level}" if worst.affected == worst.count > 1 else f"{worst.level} {worst.domains[0]}"
+    others = f" or {counted(worst.affected - 1, 'other')}" if 1 < worst.affected < worst.count else ""
+    return f"if {which}{others} is lost: {outcome} ({worst.command})"
 
 
 def render_capacity(status: admin_pb2.ClusterStatusReply) -> str:

@@ -18,6 +18,10 @@ class Exit(IntEnum):
     OUTCOME_UNKNOWN = 6
     DENIED = 7
     CONFLICT = 8
+    LOSS_RECOVERABLE = 10
+    """This code and the next two are answers of `dwctl what-if`, not errors."""
+    LOSS_UNKNOWN = 11
+    LOSS_OF_DATA = 12
 
 
 _BY_KIND: tuple[tuple[type[errors.DwError], Exit], ...] = (

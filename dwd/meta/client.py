@@ -8,6 +8,7 @@ Each `deadline` is an absolute time, in the seconds that the client's `Clock.mon
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
@@ -33,7 +34,10 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import KeyedCommand, ShardCommand
 from dwd.meta.core.shard.outbox.commands import SetSubscription
 from dwd.meta.core.shard.queries import (
+    EVERY_BUCKET,
     GetCounts,
+    GetHoldings,
+    HoldingsAnswer,
     KeyedQuery,
     ListAnswer,
     ListObjects,
@@ -88,6 +92,7 @@ class MetaClient:
         self._host = host
         self._databases = databases
         self._counts: dict[GroupId, tuple[LogIndex, ShardCounts]] = {}
+        self._holdings: dict[GroupId, tuple[LogIndex, HoldingsAnswer]] = {}
         self._view = ControlView(databases)
         self.disk_shortages = DiskShortages(self._view)
         self._freshness = freshness or Freshness(host, clock)
@@ -350,6 +355,19 @@ class MetaClient:
         counts = await self.read_group(group, GetCounts(), deadline=deadline)
         self._counts[group] = (position, counts)
         return counts
+
+    async def counts_with_holdings(self, group: GroupId, *, deadline: float) -> tuple[ShardCounts, HoldingsAnswer]:
+        """Returns a shard's totals, and its blocks by scheme and health. Both are cached as in `counts`."""
+        position = self.position(group) if self.leads(group) else ZERO_INDEX
+        cached = self._holdings.get(group)
+        if cached is not None and cached[0] == position and position:
+            return await self.counts(group, deadline=deadline), cached[1]
+        counts, holdings = await asyncio.gather(
+            self.counts(group, deadline=deadline),
+            self.read_group(group, GetHoldings(bucket=EVERY_BUCKET), deadline=deadline),
+        )
+        self._holdings[group] = (position, holdings)
+        return counts, holdings
 
     async def read_local_counts(self, group: GroupId) -> ShardCounts:
         """Returns a shard's counts from the local replica, however stale. Raises Unavailable if there is none."""

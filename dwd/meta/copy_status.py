@@ -5,9 +5,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from dwd.base.clock import Clock
+from dwd.base.ids import DeviceId
 from dwd.runtime.observability.metrics import Audience, gauge
 
 LOSS_SECONDS_MAX = 5.0
@@ -32,6 +33,14 @@ class CopyStatus:
     """
     has_copy: bool = False
     errors: tuple[str, ...] = ()
+    committed_at: dict[DeviceId, float] = field(default_factory=dict)
+    """For each device with a copy, the monotonic time at which that copy was last up to date."""
+
+    def list_current_devices(self) -> list[DeviceId]:
+        """Returns the devices from which a restore would lose at most LOSS_SECONDS_MAX of changes."""
+        oldest = self.clock.monotonic() - LOSS_SECONDS_MAX
+        is_needed = self.complete_at is not None
+        return [device for device, at in self.committed_at.items() if is_needed and at >= oldest]
 
     @property
     def lag_seconds(self) -> float:

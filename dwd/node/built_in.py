@@ -1,6 +1,7 @@
 """Declares the storage system's own services, jobs and settings as a `Feature`, the type that plugins also use."""
 
 from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.points import NODE_STATUS
 from dwd.api.admin.services import BUILT_IN_SERVICES
 from dwd.api.admin.settings.catalogue import BUILT_IN_SETTINGS
 from dwd.api.plugins.access import ADMINS, CONTENTS, RUNNING
@@ -45,5 +46,8 @@ BUILT_IN = Feature(
         JobSpec("shard.move", RUNNING, _JOBS),
         JobSpec("shard.split", RUNNING, _JOBS),
     ),
-    extensions=(KINDS.add("dwd.api.admin.kinds.built_in:KINDS"),),
+    extensions=(
+        KINDS.add("dwd.api.admin.kinds.built_in:KINDS"),
+        NODE_STATUS.add("dwd.node.storage_report:add_storage"),
+    ),
 )

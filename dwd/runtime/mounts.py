@@ -15,6 +15,8 @@ class Mount:
     point: Path
     root: Path
     file_system: str
+    source: str = ""
+    """What was mounted, such as a block device, a ZFS dataset or a server's export."""
 
 
 def find_mount(path: Path, mountinfo: str) -> Mount | None:
@@ -24,7 +26,8 @@ def find_mount(path: Path, mountinfo: str) -> Mount | None:
         fields, _, source = line.partition(" - ")
         root, point = map(_unescape, fields.split()[3:5])
         if path.is_relative_to(point) and (innermost is None or point.is_relative_to(innermost.point)):
-            innermost = Mount(point=point, root=root, file_system=source.split()[0])
+            file_system, _, rest = source.partition(" ")
+            innermost = Mount(point=point, root=root, file_system=file_system, source=rest.partition(" ")[0])
     return innermost
 
 

@@ -374,6 +374,7 @@ BUILT_IN_SERVICES = (
             "ShowAutopilot": READ,
             "ShowTree": STATUS,
             "TellTraffic": NODES_ONLY,
+            "WhatIf": STATUS,
         },
     ),
     Service(

@@ -21,6 +21,7 @@ from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
+from dwd.cluster.survival.core.snapshot import NodeReports
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.view import ControlView
@@ -44,6 +45,10 @@ class Fleet(Protocol):
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
         """Fetches the free, used and total space of each device."""
+        ...
+
+    async def reports(self) -> NodeReports:
+        """Fetches what the survival model needs to know of each node."""
         ...
 
     async def troubles(self) -> tuple[str, ...]:
@@ -102,6 +107,13 @@ class Survey:
 
     def policies(self) -> dict[Policy, str]:
         return policies_in_use(self.meta.view)
+
+    def list_buckets_by_policy(self) -> dict[Policy, list[str]]:
+        """Returns the names of the buckets that use each redundancy policy."""
+        topology, buckets = self.meta.view.topology(), dict[Policy, list[str]]()
+        for row in self.meta.view.buckets():
+            buckets.setdefault(policy_of(row, topology), []).append(row.name)
+        return buckets
 
     def devices(self, node: NodeId) -> tuple[DeviceId, ...]:
         """Returns all of the node's devices, including lost and retired ones."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -16,7 +17,7 @@ from dwd.base.policy import Goal
 from dwd.blocks.placement.goals import policy_of
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalStatus
-from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, sum_block_counts
+from dwd.cluster.survival.core.snapshot import BlockCounts, NodeReports, SurvivalSnapshot, sum_block_counts
 from dwd.meta.core import absences
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
@@ -47,22 +48,34 @@ class Assessor:
             raise version_needed_error(what, absences.VERSION)
 
     async def picture(self) -> SurvivalSnapshot:
-        """Takes a snapshot of the cluster's groups, devices, layouts and block counts."""
+        """Takes a snapshot of the cluster's groups, devices, layouts and block counts. It waits briefly for elections.
+
+        The groups and counts are read in ways that release 1.3 supports too, so this works during an upgrade.
+        """
         survey = self.survey
-        groups, spaces, (stock, epochs) = await asyncio.gather(
-            survey.read_stable_groups(), survey.fleet.spaces(), self._read_block_counts()
+        groups, reports, (stock, epochs) = await asyncio.gather(
+            survey.read_stable_groups(), survey.fleet.reports(), self._read_block_counts()
         )
-        topology = self._meta.view.topology()
-        named = (row.epoch for row in topology.layouts if row.epoch in epochs or (stock.silent and not row.retired))
+        return self.build_snapshot(replace(reports, groups=groups, stock=stock, epochs=epochs))
+
+    def build_snapshot(self, reports: NodeReports) -> SurvivalSnapshot:
+        """Combines the nodes' reports with this node's copy of the topology and the buckets."""
+        survey, topology, stock = self.survey, self._meta.view.topology(), reports.stock
+        named = (
+            row.epoch for row in topology.layouts if row.epoch in reports.epochs or (stock.silent and not row.retired)
+        )
         return SurvivalSnapshot(
             topology=topology,
             devices=tuple(survey.topology.devices().values()),
             layout=survey.layout(),
             in_use=tuple(layout for layout in map(survey.topology.layout_of, named) if layout is not None),
-            groups=groups,
-            spaces=spaces,
+            groups=reports.groups,
+            spaces=reports.spaces,
             stock=stock,
             now_ms=self._clock.unix_ms(),
+            nodes=reports.nodes,
+            policies=survey.list_buckets_by_policy(),
+            scanned=reports.scanned,
         )
 
     async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:

@@ -1452,6 +1452,10 @@ class AdminMethods(ABC):
         'Streams the current state of a job and every later change. The stream ends when the job finishes.'
         return self._call('jobs', 'Jobs', 'WatchJob', {'job': job}, changing=False)
 
+    def what_if(self, *, devices: Iterable[str] | None = None, nodes: Iterable[str] | None = None, metadata_disks: Iterable[str] | None = None, racks: Iterable[str] | None = None, zones: Iterable[str] | None = None, regions: Iterable[str] | None = None) -> topology_pb2.WhatIfReply:
+        'Returns what would happen if all that the request names were lost now. Errors: InvalidArgument, NotFound.\n\ndevices: Device IDs, or unique prefixes. Each is lost with everything on its disk or pool.\n\nnodes: Node names or IDs.\n\nmetadata_disks: The nodes that lose the disk with their data_dir, and everything on it.\n\nracks: Each as ZONE/RACK, or as RACK if only one zone has a rack of that name.\n\nregions: Regions of the federation. They cannot be combined with the other fields.'
+        return self._call('topology', 'Topology', 'WhatIf', {'devices': devices, 'nodes': nodes, 'metadata_disks': metadata_disks, 'racks': racks, 'zones': zones, 'regions': regions}, changing=False)
+
     def who_am_i(self) -> operators_pb2.WhoAmIReply:
         'Calls Operators/WhoAmI.'
         return self._call('operators', 'Operators', 'WhoAmI', {}, changing=False)

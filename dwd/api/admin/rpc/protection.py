@@ -14,7 +14,7 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
-from dwd.blocks.placement.topology import layout_devices
+from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 BUCKETS_NAMED_MAX = 20
@@ -29,6 +29,7 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
         unconverted_buckets=sorted(protection.unconverted_buckets)[:BUCKETS_NAMED_MAX],
         recounting=protection.is_recounting or (layout is not None and _is_layout_change_pending(context, layout)),
         layout_epoch=0 if layout is None else layout.epoch,
+        down_devices=[hex_id(v.device) for v in context.topology.devices().values() if v.health is not DeviceHealth.UP],
     )
     if protection.tolerances:
         report.device_failures_tolerated = min(devices for devices, _ in protection.tolerances)

@@ -15,6 +15,8 @@ from collections.abc import Collection, Iterable, Sequence
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, group_kind
+from dwd.meta.core.shard.queries import Holding
+from dwd.meta.core.shard.rows import ShardCounts
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 FIGURES_SECONDS = 1.0
@@ -48,7 +50,10 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
     try:
         async with asyncio.timeout(FIGURES_SECONDS):
             if leads:
-                counts = await context.meta.counts(group, deadline=context.deadline(FIGURES_SECONDS))
+                deadline = context.deadline(FIGURES_SECONDS)
+                counts, held = await context.meta.counts_with_holdings(group, deadline=deadline)
+                if held.counted:
+                    figures.stored.CopyFrom(_encode_stored_blocks(counts, held.holdings))
             else:
                 counts = await context.meta.read_local_counts(group)
                 age = context.host.seconds_without_leader(group)
@@ -59,6 +64,15 @@ async def _read_shard_stats(context: AdminContext, group: GroupId) -> pb.ShardFi
     figures.objects, figures.bytes, figures.blocks = counts.objects, counts.bytes, counts.blocks
     figures.blocks_short, figures.gc_pending = counts.not_fully_redundant, counts.gc_waiting
     return figures
+
+
+def _encode_stored_blocks(counts: ShardCounts, holdings: Iterable[Holding]) -> pb.StoredBlocks:
+    return pb.StoredBlocks(
+        kinds=[
+            pb.BlockKind(profile=h.profile, missing=h.missing, handed_off=h.lent, blocks=h.blocks) for h in holdings
+        ],
+        layout_epochs=[use.epoch for use in counts.epochs if use.blocks],
+    )
 
 
 def _is_leaderless(context: AdminContext, group: GroupId) -> bool:

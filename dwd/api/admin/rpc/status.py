@@ -20,7 +20,12 @@ from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.base.units import format_time_left
 from dwd.blocks.healing.core.heal_settings import FULLY_REDUNDANT
-from dwd.blocks.placement.stored import count_single_copy_buckets
+from dwd.cluster.survival.core.single_losses import NODE, WorstLoss, judge_single_losses
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.verdict import Need, Outcome
+from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.cluster.survival.rpc.node_reports import decode_node_reports
+from dwd.cluster.survival.rpc.verdicts import encode_worst_loss
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, Liveness, NodeRow, OperatorRow, Standing
@@ -33,6 +38,8 @@ from dwd.raft.core.types import Role
 from dwd.raft.status import GroupStatus
 
 PAGE_BYTES = resource.getpagesize()
+JUDGED_INLINE_DEVICES_MAX = 50
+"""The size of cluster up to which judging all single losses is too quick to be worth a thread."""
 
 
 class StatusServicer(Servicer):
@@ -82,8 +89,6 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
     reply.node.disk_slow = disk.slow
     if (full := context.host.full()) is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
-    for add in await NODE_STATUS.load_active(context):
-        add(context, reply)
     reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
     reply.devices.extend(
         pb.DeviceInfo(
@@ -95,6 +100,7 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
             used_bytes=device.used,
             free_bytes=device.free,
             total_bytes=device.total,
+            reserve_bytes=device.reserve,
             file_system_id=device.file_system_id,
             fragments=device.fragments,
             reason=describe_device_state(device)[1],
@@ -107,6 +113,8 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
     reply.redundancy.blocks_at_risk = exposure.at_risk
     reply.redundancy.stored.CopyFrom(report_local_protection(context))
     reply.uncounted_shards.extend(exposure.uncounted)
+    for add in await NODE_STATUS.load_active(context):
+        add(context, reply)
     await add_local_stats(context, reply)
     return reply
 
@@ -130,9 +138,11 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.regions = await summarize_regions(context)
     reply.now_unix_ms = context.clock.unix_ms()
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
-    reply.redundancy.single_copy_buckets = count_single_copy_buckets(context.meta.view, context.topology)
+    snapshot = context.survival.assessor.build_snapshot(decode_node_reports(replies, context.meta.groups()))
+    reply.redundancy.single_copy_buckets = snapshot.count_single_copy_buckets()
     merge_node_statuses(reply, topology, context.meta.groups(), replies, buckets=count_buckets_if_fresh(context))
     add_capacity(context, reply)
+    await _add_single_losses(context, reply, snapshot)
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
     _add_operators(reply, context.meta.view.operators().operators)
     for add in await CLUSTER_STATUS.load_active(context):
@@ -161,6 +171,21 @@ def merge_node_statuses(
     reply.redundancy.meaning = FULLY_REDUNDANT.effective_value(topology)
     assess_health(reply)
     add_protection(reply, replies.values())
+
+
+async def _add_single_losses(context: AdminContext, reply: pb.ClusterStatusReply, snapshot: SurvivalSnapshot) -> None:
+    """Adds the worst outcome of losing one disk, node, rack or zone. Metadata with one copy is not fully redundant."""
+
+    def judge() -> tuple[WorstLoss, ...]:
+        return judge_single_losses(WhatIf(snapshot))
+
+    is_small = len(snapshot.devices) <= JUDGED_INLINE_DEVICES_MAX
+    losses = judge() if is_small else await context.survival.assessor.survey.aside(judge)
+    reply.if_lost.extend(map(encode_worst_loss, losses))
+    findings = (finding for worst in losses if worst.level == NODE for finding in worst.verdict.findings)
+    has_one_copy = any(finding.need is Need.METADATA and finding.outcome is Outcome.LOST for finding in findings)
+    if has_one_copy and reply.redundancy.fully_redundant and reply.redundancy.meaning != "repaired":
+        reply.redundancy.fully_redundant = False
 
 
 def _add_operators(reply: pb.ClusterStatusReply, rows: Iterable[OperatorRow]) -> None:
@@ -268,6 +293,7 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
         quarantined=status.quarantined or "",
         alarm=status.alarm or "",
         hibernating=status.hibernating,
+        tail_doubt=status.tail_doubt,
     )
     for member in status.members:
         leads = member.member.replica == status.leader
@@ -280,6 +306,8 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
                 role=member.member.role.name.lower(),
                 leader=leads,
                 match_index=member.match,
+                caught_up=member.caught_up,
+                outgoing=member.member.replica in status.configuration.outgoing,
                 applied_index=status.applied if here else 0,
                 last_contact_seconds=min(member.last_contact_seconds, 1e9),
                 state="failed" if here and status.failed is not None else state,

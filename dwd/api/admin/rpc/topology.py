@@ -10,6 +10,7 @@ from functools import partial
 from itertools import islice
 
 from dwd.api.admin.rpc.base import Context, Servicer
+from dwd.api.admin.rpc.what_if import answer_what_if
 from dwd.base.admission import Admission
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
@@ -37,6 +38,9 @@ class TopologyServicer(Servicer, topology_pb2_grpc.TopologyServicer):
             raise InvalidArgument("topology.no_such_level", f"unknown level {request.down_to[:40]!r}", hint=hint)
         assessor = self._context.survival.assessor
         return await assessor.survey.aside(partial(tree_reply, await assessor.picture(), request.down_to or LEVELS[-1]))
+
+    async def WhatIf(self, request: pb.WhatIfRequest, context: Context) -> pb.WhatIfReply:
+        return await answer_what_if(self._context, request)
 
     async def ListGoals(self, request: pb.ListGoalsRequest, context: Context) -> pb.ListGoalsReply:
         """Lists the kind of failure that each bucket must survive, and whether it currently would."""

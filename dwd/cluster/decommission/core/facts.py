@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import field
 
+from dwd.base.disk_sets import DiskSet
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId
 from dwd.base.policy import Policy
@@ -40,6 +41,8 @@ class GroupFacts:
     leader: NodeId
     configuration: Configuration
     working: frozenset[NodeId]
+    lagging: frozenset[NodeId] = frozenset()
+    """The working members that have not caught up with the leader."""
 
     @property
     def name(self) -> str:
@@ -52,11 +55,18 @@ class GroupFacts:
 
 @frozen
 class Space:
-    """A device's space in bytes. `free` is what may still be written, so it excludes any reserved space."""
+    """A device's space in bytes, and the disks under it. Clients cannot use the last `reserve` bytes of `free`."""
 
     free: int
     total: int
     used: int = 0
+    reserve: int = 0
+    disks: tuple[DiskSet, ...] = ()
+
+    @property
+    def room(self) -> int:
+        """The bytes that clients can still write."""
+        return max(0, self.free - self.reserve)
 
 
 @frozen

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 
 from dwd.base.ids import DeviceId, GroupId, NodeId, ReplicaId, parse_hex_id
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
+from dwd.cluster.survival.core.snapshot import NodeReports
+from dwd.cluster.survival.rpc.node_reports import SOUND, decode_node_reports, decode_spaces, is_caught_up
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.view import ControlView
 from dwd.net.rpc.calls import call
@@ -17,8 +19,6 @@ from dwd.runtime.concurrency import fan_out
 GROUPS_SECONDS = 10.0
 NODE_SECONDS = 3.0
 ASKED_AT_ONCE = 16
-SOUND = frozenset({"leader", "replicate", "probe", "snapshot"})
-"""The states in which a Raft member counts as working: its replica responds and is not broken."""
 
 
 class GrpcFleet:
@@ -44,20 +44,20 @@ class GrpcFleet:
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
         """Fetches the free, used and total space of the devices on all nodes that respond."""
+        return decode_spaces((await self._fetch_statuses()).values(), only_readable=False)
 
+    async def reports(self) -> NodeReports:
+        """Fetches what the survival model needs to know of each node that responds."""
+        shards = [shard.group for shard in self._view.topology().shard_map.ranges]
+        return decode_node_reports(await self._fetch_statuses(), shards)
+
+    async def _fetch_statuses(self) -> dict[NodeId, admin_pb2.NodeStatusReply]:
         async def fetch_status(node: NodeId) -> admin_pb2.NodeStatusReply:
             stub = admin_pb2_grpc.AdminStub(self._channels.to(node))
             return await call(stub.NodeStatus, admin_pb2.NodeStatusRequest(), seconds=NODE_SECONDS, mutation=False)
 
         nodes = (row.node for row in self._view.topology().nodes if row.liveness is Liveness.UP)
-        return {
-            DeviceId(parse_hex_id(device.id)): Space(
-                free=device.free_bytes, total=device.total_bytes, used=device.used_bytes
-            )
-            for reply in (await fan_out(nodes, fetch_status, at_once=ASKED_AT_ONCE)).values()
-            for device in reply.devices
-            if device.total_bytes
-        }
+        return await fan_out(nodes, fetch_status, at_once=ASKED_AT_ONCE)
 
 
 def _decode_group(message: consensus_pb2.RaftGroup) -> GroupFacts:
@@ -70,9 +70,16 @@ def _decode_group(message: consensus_pb2.RaftGroup) -> GroupFacts:
         )
         for member in message.members
     )
+    outgoing = tuple(member.replica for member, info in zip(members, message.members, strict=True) if info.outgoing)
+    working = [member for member in message.members if member.state in SOUND]
     return GroupFacts(
         group=GroupId(message.group),
         leader=NodeId(parse_hex_id(message.leader)) if message.leader else NodeId(0),
-        configuration=Configuration(members=members),
-        working=frozenset(NodeId(parse_hex_id(m.node)) for m in message.members if m.state in SOUND),
+        configuration=Configuration(members=members, outgoing=outgoing),
+        working=frozenset(NodeId(parse_hex_id(member.node)) for member in working),
+        lagging=frozenset(
+            NodeId(parse_hex_id(member.node))
+            for member in working
+            if member.own.tail_doubt or not is_caught_up(member, message.commit_index)
+        ),
     )

@@ -3,19 +3,35 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 
+from dwd.base.disk_sets import DiskSet
 from dwd.base.frozen import frozen
-from dwd.base.ids import DeviceId, GroupId
+from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId
+from dwd.base.policy import Policy
 from dwd.base.units import counted
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.topology import DeviceView
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
 from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.queries import Holding
+
+
+@frozen
+class ScannedTolerance:
+    """How many more devices or nodes the weakest block could lose, when the shard leaders last scanned their blocks.
+
+    The devices in `down` were down during every scan, so the two numbers already allow for them.
+    """
+
+    devices: int
+    nodes: int
+    down: frozenset[DeviceId]
 
 
 @frozen
@@ -29,6 +45,8 @@ class BlockCounts:
     blocks: Mapping[Profile, int] = field(default_factory=dict)
     astray: int = 0
     silent: tuple[GroupId, ...] = ()
+    marked: tuple[Holding, ...] = ()
+    """The blocks that `astray` counts, by scheme and by what they lack."""
 
     def list_caveats(self) -> list[str]:
         """Returns the reasons why fault tolerance may be lower than the layouts suggest."""
@@ -41,10 +59,40 @@ class BlockCounts:
 
 
 @frozen
+class NodeFacts:
+    """What a node reports about itself. Release 1.3 reports no machine, disks, keyring version or copies."""
+
+    machine: str = ""
+    data_disks: tuple[DiskSet, ...] = ()
+    identity_disks: tuple[DiskSet, ...] = ()
+    keyring_version: int = 0
+    copy_devices: frozenset[DeviceId] = frozenset()
+    """The devices that have a current copy of the node's metadata."""
+    can_lead: bool = True
+    is_full: bool = False
+    """Whether the disk with the node's metadata is full."""
+
+
+@frozen
+class NodeReports:
+    """What the nodes that responded report together. The fields are those of `SurvivalSnapshot`.
+
+    `epochs` are the layouts that still have blocks.
+    """
+
+    nodes: Mapping[NodeId, NodeFacts]
+    spaces: Mapping[DeviceId, Space]
+    groups: tuple[GroupFacts, ...]
+    stock: BlockCounts
+    epochs: frozenset[LayoutEpoch]
+    scanned: ScannedTolerance | None
+
+
+@frozen
 class SurvivalSnapshot:
     """The cluster state from which fault tolerance is computed.
 
-    `layout` is the newest layout, and `in_use` are those that still have blocks. `spaces` omits unresponsive nodes.
+    `layout` is the newest layout, and `in_use` are those that still have blocks. `spaces` omits unreadable devices.
     """
 
     topology: Topology
@@ -55,6 +103,27 @@ class SurvivalSnapshot:
     spaces: Mapping[DeviceId, Space]
     stock: BlockCounts
     now_ms: int
+    nodes: Mapping[NodeId, NodeFacts] | None = None
+    """The nodes that responded. If None, the nodes were not asked, and those that are marked as up count."""
+    policies: Mapping[Policy, Sequence[str]] = field(default_factory=dict)
+    """The names of the buckets that use each redundancy policy."""
+    scanned: ScannedTolerance | None = None
+    """None unless every shard was scanned since the devices last changed."""
+
+    def list_running_nodes(self) -> frozenset[NodeId]:
+        up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)
+        return up if self.nodes is None else up.intersection(self.nodes)
+
+    def count_single_copy_buckets(self) -> int:
+        """Counts the buckets whose profile, on the newest layout, has no redundancy."""
+        layout, policies = self.layout, self.policies.items()
+        if layout is None:
+            return 0
+        return sum(
+            len(names)
+            for policy, names in policies
+            if not choose_for_layout(policy, layout, self.topology).profile.parity
+        )
 
     def list_layouts(self, scheme: Profile) -> tuple[Layout, ...]:
         """Returns the layouts in use that can hold blocks of this scheme.
@@ -66,11 +135,18 @@ class SurvivalSnapshot:
 
 def sum_block_counts(holdings: Iterable[Holding], silent: Iterable[GroupId] = ()) -> BlockCounts:
     """Sums the shards' counts. Blocks in remote tiers are on no local device, and are omitted."""
-    blocks, astray = Counter[Profile](), 0
+    blocks, marked = Counter[Profile](), Counter[tuple[str, int, bool]]()
     for holding in holdings:
         if not is_remote_tier(holding.profile):
             blocks[parse_scheme(holding.profile)] += holding.blocks
-            astray += holding.blocks if holding.missing or holding.lent else 0
+            if holding.missing or holding.lent:
+                marked[holding.profile, holding.missing, holding.lent] += holding.blocks
     return BlockCounts(
-        blocks=dict(sorted(blocks.items(), key=lambda item: item[0].scheme)), astray=astray, silent=tuple(silent)
+        blocks=dict(sorted(blocks.items(), key=lambda item: item[0].scheme)),
+        astray=marked.total(),
+        silent=tuple(silent),
+        marked=tuple(
+            Holding(profile=profile, missing=missing, lent=lent, blocks=count)
+            for (profile, missing, lent), count in marked.items()
+        ),
     )

@@ -62,6 +62,7 @@ class ClusterStatusReply(_message.Message):
     REGIONS_FIELD_NUMBER: _builtins.int
     ALERTS_FIELD_NUMBER: _builtins.int
     UPGRADE_FIELD_NUMBER: _builtins.int
+    IF_LOST_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     health: _builtins.str
@@ -121,6 +122,10 @@ class ClusterStatusReply(_message.Message):
     def alerts(self) -> Global___AlertCounts:
         """Alert counts, from the responding node's copy of the control group."""
 
+    @_builtins.property
+    def if_lost(self) -> _containers.RepeatedCompositeFieldContainer[Global___WorstLoss]:
+        """The worst outcome of losing one disk, node, rack or zone now. Racks and zones are listed if there are several."""
+
     def __init__(
         self,
         *,
@@ -147,14 +152,205 @@ class ClusterStatusReply(_message.Message):
         regions: _builtins.str = ...,
         alerts: Global___AlertCounts | None = ...,
         upgrade: _builtins.str = ...,
+        if_lost: _abc.Iterable[Global___WorstLoss] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterStatusReply: _TypeAlias = ClusterStatusReply  # noqa: Y015
+
+@_typing.final
+class WorstLoss(_message.Message):
+    """The worst of all single losses of one level."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    LEVEL_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    AFFECTED_FIELD_NUMBER: _builtins.int
+    DOMAINS_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    VERDICT_FIELD_NUMBER: _builtins.int
+    level: _builtins.str
+    """One of "disk", "node", "rack" or "zone"."""
+    count: _builtins.int
+    """The number of working disks, nodes, racks or zones."""
+    affected: _builtins.int
+    """How many of them have this outcome."""
+    command: _builtins.str
+    """The `dwctl what-if` command that asks about the first."""
+    @_builtins.property
+    def domains(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of up to 20 of those. The verdict is about the first."""
+
+    @_builtins.property
+    def verdict(self) -> Global___LossVerdict: ...
+    def __init__(
+        self,
+        *,
+        level: _builtins.str = ...,
+        count: _builtins.int = ...,
+        affected: _builtins.int = ...,
+        domains: _abc.Iterable[_builtins.str] | None = ...,
+        command: _builtins.str = ...,
+        verdict: Global___LossVerdict | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["verdict", b"verdict"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["affected", b"affected", "command", b"command", "count", b"count", "domains", b"domains", "level", b"level", "verdict", b"verdict"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WorstLoss: _TypeAlias = WorstLoss  # noqa: Y015
+
+@_typing.final
+class LossVerdict(_message.Message):
+    """What a loss would lead to, in addition to everything that is already down."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    READS_CONTINUE_FIELD_NUMBER: _builtins.int
+    FINDINGS_FIELD_NUMBER: _builtins.int
+    COMMANDS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    outcome: _builtins.str
+    """One of "serves" (reads and writes continue), "recoverable" (requests fail until `commands` are run), "unknown" (a
+    fact is stale or missing) or "lost" (stored data is lost).
+    """
+    reason: _builtins.str
+    """The text of the finding that decides the outcome."""
+    reads_continue: _builtins.bool
+    """True if every stored object stays readable without an operator."""
+    @_builtins.property
+    def findings(self) -> _containers.RepeatedCompositeFieldContainer[Global___LossFinding]: ...
+    @_builtins.property
+    def commands(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The commands that restore the service, in order. Text after " # " is a comment."""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Facts that do not change the outcome, such as what else is on a disk."""
+
+    def __init__(
+        self,
+        *,
+        outcome: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        reads_continue: _builtins.bool = ...,
+        findings: _abc.Iterable[Global___LossFinding] | None = ...,
+        commands: _abc.Iterable[_builtins.str] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["commands", b"commands", "findings", b"findings", "notes", b"notes", "outcome", b"outcome", "reads_continue", b"reads_continue", "reason", b"reason"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LossVerdict: _TypeAlias = LossVerdict  # noqa: Y015
+
+@_typing.final
+class LossFinding(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    NEED_FIELD_NUMBER: _builtins.int
+    TEXT_FIELD_NUMBER: _builtins.int
+    outcome: _builtins.str
+    """As in LossVerdict."""
+    need: _builtins.str
+    """What is lacking: "nodes", "metadata", "keys", "fragments", "writes" or "regions"."""
+    text: _builtins.str
+    def __init__(
+        self,
+        *,
+        outcome: _builtins.str = ...,
+        need: _builtins.str = ...,
+        text: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["need", b"need", "outcome", b"outcome", "text", b"text"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LossFinding: _TypeAlias = LossFinding  # noqa: Y015
+
+@_typing.final
+class DiskSet(_message.Message):
+    """Disks that store part of a directory together. That part is lost with more than `spare` of them."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DISKS_FIELD_NUMBER: _builtins.int
+    SPARE_FIELD_NUMBER: _builtins.int
+    spare: _builtins.int
+    @_builtins.property
+    def disks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Each disk's or pool's name, followed by "@" and the ID of its machine unless it is on the network."""
+
+    def __init__(
+        self,
+        *,
+        disks: _abc.Iterable[_builtins.str] | None = ...,
+        spare: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disks", b"disks", "spare", b"spare"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DiskSet: _TypeAlias = DiskSet  # noqa: Y015
+
+@_typing.final
+class NodeStorage(_message.Message):
+    """What a node has locally, beyond its devices and replicas."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MACHINE_FIELD_NUMBER: _builtins.int
+    DATA_DISKS_FIELD_NUMBER: _builtins.int
+    IDENTITY_DISKS_FIELD_NUMBER: _builtins.int
+    KEYRING_VERSION_FIELD_NUMBER: _builtins.int
+    METADATA_COPIES_FIELD_NUMBER: _builtins.int
+    machine: _builtins.str
+    """Equal for nodes that run under one kernel. Empty if unknown."""
+    keyring_version: _builtins.int
+    """The version of the newest cluster key that the node has."""
+    @_builtins.property
+    def data_disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
+        """The disks under data_dir."""
+
+    @_builtins.property
+    def identity_disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
+        """The disks under identity_dir."""
+
+    @_builtins.property
+    def metadata_copies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the devices that have a current copy of the node's metadata."""
+
+    def __init__(
+        self,
+        *,
+        machine: _builtins.str = ...,
+        data_disks: _abc.Iterable[Global___DiskSet] | None = ...,
+        identity_disks: _abc.Iterable[Global___DiskSet] | None = ...,
+        keyring_version: _builtins.int = ...,
+        metadata_copies: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_disks", b"data_disks", "identity_disks", b"identity_disks", "keyring_version", b"keyring_version", "machine", b"machine", "metadata_copies", b"metadata_copies"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___NodeStorage: _TypeAlias = NodeStorage  # noqa: Y015
 
 @_typing.final
 class AlertCounts(_message.Message):
@@ -499,6 +695,7 @@ class GroupInfo(_message.Message):
     QUARANTINED_FIELD_NUMBER: _builtins.int
     ALARM_FIELD_NUMBER: _builtins.int
     HIBERNATING_FIELD_NUMBER: _builtins.int
+    TAIL_DOUBT_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
     """The type of the group: "control", "shard" or "audit"."""
@@ -517,6 +714,8 @@ class GroupInfo(_message.Message):
     """A problem that the group cannot fix automatically."""
     hibernating: _builtins.bool
     """True if the group is idle and sends no messages."""
+    tail_doubt: _builtins.bool
+    """True if the reporting replica may have lost the end of its log."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberInfo]: ...
     def __init__(
@@ -534,10 +733,11 @@ class GroupInfo(_message.Message):
         quarantined: _builtins.str = ...,
         alarm: _builtins.str = ...,
         hibernating: _builtins.bool = ...,
+        tail_doubt: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "quarantined", b"quarantined", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "quarantined", b"quarantined", "tail_doubt", b"tail_doubt", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -555,6 +755,8 @@ class MemberInfo(_message.Message):
     APPLIED_INDEX_FIELD_NUMBER: _builtins.int
     LAST_CONTACT_SECONDS_FIELD_NUMBER: _builtins.int
     STATE_FIELD_NUMBER: _builtins.int
+    CAUGHT_UP_FIELD_NUMBER: _builtins.int
+    OUTGOING_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     replica: _builtins.str
     role: _builtins.str
@@ -565,6 +767,10 @@ class MemberInfo(_message.Message):
     last_contact_seconds: _builtins.float
     state: _builtins.str
     """One of "leader", "replicate", "probe", "snapshot", "missing", "failed", "quarantined" or "unknown"."""
+    caught_up: _builtins.bool
+    """True if the leader reports that the replica has nearly all of the log."""
+    outgoing: _builtins.bool
+    """True if the replica votes in the old half of a joint configuration."""
     def __init__(
         self,
         *,
@@ -576,10 +782,12 @@ class MemberInfo(_message.Message):
         applied_index: _builtins.int = ...,
         last_contact_seconds: _builtins.float = ...,
         state: _builtins.str = ...,
+        caught_up: _builtins.bool = ...,
+        outgoing: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "last_contact_seconds", b"last_contact_seconds", "leader", b"leader", "match_index", b"match_index", "node", b"node", "replica", b"replica", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "last_contact_seconds", b"last_contact_seconds", "leader", b"leader", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "replica", b"replica", "role", b"role", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -601,6 +809,8 @@ class DeviceInfo(_message.Message):
     REASON_FIELD_NUMBER: _builtins.int
     FULL_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
     FILE_SYSTEM_ID_FIELD_NUMBER: _builtins.int
+    RESERVE_BYTES_FIELD_NUMBER: _builtins.int
+    DISKS_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node: _builtins.str
     path: _builtins.str
@@ -617,6 +827,12 @@ class DeviceInfo(_message.Message):
     """When the device became full. 0 if it is not full or the time is unknown."""
     file_system_id: _builtins.int
     """Equal for devices of one node that share a file system. 0 if unknown."""
+    reserve_bytes: _builtins.int
+    """The part of the free space that clients may not use."""
+    @_builtins.property
+    def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
+        """The physical disks or the pool under the device. Empty if unknown."""
+
     def __init__(
         self,
         *,
@@ -632,10 +848,12 @@ class DeviceInfo(_message.Message):
         reason: _builtins.str = ...,
         full_since_unix_ms: _builtins.int = ...,
         file_system_id: _builtins.int = ...,
+        reserve_bytes: _builtins.int = ...,
+        disks: _abc.Iterable[Global___DiskSet] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "fragments", b"fragments", "free_bytes", b"free_bytes", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "disks", b"disks", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__fragments: _TypeAlias = _typing.Literal["fragments"]  # noqa: Y015
     _WhichOneofArgType__fragments: _TypeAlias = _typing.Literal["_fragments", b"_fragments"]  # noqa: Y015
@@ -704,6 +922,7 @@ class ShardFigures(_message.Message):
     BLOCKS_SHORT_FIELD_NUMBER: _builtins.int
     GC_PENDING_FIELD_NUMBER: _builtins.int
     AGE_SECONDS_FIELD_NUMBER: _builtins.int
+    STORED_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     leads: _builtins.bool
     objects: _builtins.int
@@ -714,6 +933,10 @@ class ShardFigures(_message.Message):
     gc_pending: _builtins.int
     age_seconds: _builtins.float
     """Seconds since the last contact with a leader. Absent if there was none since the daemon started."""
+    @_builtins.property
+    def stored(self) -> Global___StoredBlocks:
+        """Absent unless the shard's leader reports."""
+
     def __init__(
         self,
         *,
@@ -725,16 +948,75 @@ class ShardFigures(_message.Message):
         blocks_short: _builtins.int = ...,
         gc_pending: _builtins.int = ...,
         age_seconds: _builtins.float | None = ...,
+        stored: Global___StoredBlocks | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_age_seconds", b"_age_seconds", "age_seconds", b"age_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_age_seconds", b"_age_seconds", "age_seconds", b"age_seconds", "stored", b"stored"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_age_seconds", b"_age_seconds", "age_seconds", b"age_seconds", "blocks", b"blocks", "blocks_short", b"blocks_short", "bytes", b"bytes", "gc_pending", b"gc_pending", "group", b"group", "leads", b"leads", "objects", b"objects"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_age_seconds", b"_age_seconds", "age_seconds", b"age_seconds", "blocks", b"blocks", "blocks_short", b"blocks_short", "bytes", b"bytes", "gc_pending", b"gc_pending", "group", b"group", "leads", b"leads", "objects", b"objects", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__age_seconds: _TypeAlias = _typing.Literal["age_seconds"]  # noqa: Y015
     _WhichOneofArgType__age_seconds: _TypeAlias = _typing.Literal["_age_seconds", b"_age_seconds"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__age_seconds) -> _WhichOneofReturnType__age_seconds | None: ...
 
 Global___ShardFigures: _TypeAlias = ShardFigures  # noqa: Y015
+
+@_typing.final
+class StoredBlocks(_message.Message):
+    """How a shard's blocks are stored, according to its counters."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KINDS_FIELD_NUMBER: _builtins.int
+    LAYOUT_EPOCHS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def kinds(self) -> _containers.RepeatedCompositeFieldContainer[Global___BlockKind]: ...
+    @_builtins.property
+    def layout_epochs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The layouts that its blocks use."""
+
+    def __init__(
+        self,
+        *,
+        kinds: _abc.Iterable[Global___BlockKind] | None = ...,
+        layout_epochs: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kinds", b"kinds", "layout_epochs", b"layout_epochs"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StoredBlocks: _TypeAlias = StoredBlocks  # noqa: Y015
+
+@_typing.final
+class BlockKind(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROFILE_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
+    HANDED_OFF_FIELD_NUMBER: _builtins.int
+    BLOCKS_FIELD_NUMBER: _builtins.int
+    profile: _builtins.str
+    missing: _builtins.int
+    """The number of fragments that each of these blocks lacks."""
+    handed_off: _builtins.bool
+    """True if each has a fragment on a substitute device."""
+    blocks: _builtins.int
+    def __init__(
+        self,
+        *,
+        profile: _builtins.str = ...,
+        missing: _builtins.int = ...,
+        handed_off: _builtins.bool = ...,
+        blocks: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["blocks", b"blocks", "handed_off", b"handed_off", "missing", b"missing", "profile", b"profile"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BlockKind: _TypeAlias = BlockKind  # noqa: Y015
 
 @_typing.final
 class Redundancy(_message.Message):
@@ -819,6 +1101,7 @@ class StoredProtection(_message.Message):
     NODE_FAILURES_TOLERATED_FIELD_NUMBER: _builtins.int
     RECOUNTING_FIELD_NUMBER: _builtins.int
     LAYOUT_EPOCH_FIELD_NUMBER: _builtins.int
+    DOWN_DEVICES_FIELD_NUMBER: _builtins.int
     single_copy_blocks: _builtins.int
     """The number of blocks that were stored with only one copy."""
     underprotected_blocks: _builtins.int
@@ -835,6 +1118,10 @@ class StoredProtection(_message.Message):
     def unconverted_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 20 buckets that store single copies, although their profile has redundancy."""
 
+    @_builtins.property
+    def down_devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The devices that the tolerances already count as failed."""
+
     def __init__(
         self,
         *,
@@ -845,10 +1132,11 @@ class StoredProtection(_message.Message):
         node_failures_tolerated: _builtins.int | None = ...,
         recounting: _builtins.bool = ...,
         layout_epoch: _builtins.int = ...,
+        down_devices: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__device_failures_tolerated: _TypeAlias = _typing.Literal["device_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__device_failures_tolerated: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated"]  # noqa: Y015
@@ -957,6 +1245,7 @@ class NodeStatusReply(_message.Message):
     SHARDS_FIELD_NUMBER: _builtins.int
     UNCOUNTED_SHARDS_FIELD_NUMBER: _builtins.int
     BY_SHARD_FIELD_NUMBER: _builtins.int
+    STORAGE_FIELD_NUMBER: _builtins.int
     by_shard: _builtins.bool
     """True if `shards` is complete. Older daemons report only totals, and omit values that are 0."""
     @_builtins.property
@@ -983,6 +1272,8 @@ class NodeStatusReply(_message.Message):
     def uncounted_shards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
         """Shards that this node leads and whose first block scan has not finished."""
 
+    @_builtins.property
+    def storage(self) -> Global___NodeStorage: ...
     def __init__(
         self,
         *,
@@ -994,10 +1285,11 @@ class NodeStatusReply(_message.Message):
         shards: _abc.Iterable[Global___ShardFigures] | None = ...,
         uncounted_shards: _abc.Iterable[_builtins.int] | None = ...,
         by_shard: _builtins.bool = ...,
+        storage: Global___NodeStorage | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "redundancy", b"redundancy", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["node", b"node", "redundancy", b"redundancy", "storage", b"storage", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["by_shard", b"by_shard", "devices", b"devices", "groups", b"groups", "node", b"node", "redundancy", b"redundancy", "shards", b"shards", "uncounted_shards", b"uncounted_shards", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["by_shard", b"by_shard", "devices", b"devices", "groups", b"groups", "node", b"node", "redundancy", b"redundancy", "shards", b"shards", "storage", b"storage", "uncounted_shards", b"uncounted_shards", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -4,6 +4,7 @@ isort:skip_file
 Failure domains, fault tolerance, maintenance and autopilot."""
 
 from collections import abc as _abc
+from dwd.pb.admin.v1 import admin_pb2 as _admin_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -98,6 +99,7 @@ class FailureDomain(_message.Message):
     USED_BYTES_FIELD_NUMBER: _builtins.int
     TOTAL_BYTES_FIELD_NUMBER: _builtins.int
     IF_LOST_FIELD_NUMBER: _builtins.int
+    VERDICT_FIELD_NUMBER: _builtins.int
     level: _builtins.str
     """One of "region", "zone", "rack", "node" or "device"."""
     name: _builtins.str
@@ -117,6 +119,10 @@ class FailureDomain(_message.Message):
     def if_lost(self) -> Global___LossCost:
         """The impact of losing this domain in addition to everything that is already down."""
 
+    @_builtins.property
+    def verdict(self) -> _admin_pb2.LossVerdict:
+        """The outcome of that loss. A device is lost together with everything on its disk. The findings are omitted."""
+
     def __init__(
         self,
         *,
@@ -128,14 +134,99 @@ class FailureDomain(_message.Message):
         used_bytes: _builtins.int = ...,
         total_bytes: _builtins.int = ...,
         if_lost: Global___LossCost | None = ...,
+        verdict: _admin_pb2.LossVerdict | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["if_lost", b"if_lost"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["if_lost", b"if_lost", "verdict", b"verdict"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["depth", b"depth", "health", b"health", "if_lost", b"if_lost", "level", b"level", "name", b"name", "notes", b"notes", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["depth", b"depth", "health", b"health", "if_lost", b"if_lost", "level", b"level", "name", b"name", "notes", b"notes", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "verdict", b"verdict"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___FailureDomain: _TypeAlias = FailureDomain  # noqa: Y015
+
+@_typing.final
+class WhatIfRequest(_message.Message):
+    """What is assumed to be lost. If it names nothing, the reply describes the cluster as it is."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    DEVICES_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    METADATA_DISKS_FIELD_NUMBER: _builtins.int
+    RACKS_FIELD_NUMBER: _builtins.int
+    ZONES_FIELD_NUMBER: _builtins.int
+    REGIONS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Device IDs, or unique prefixes. Each is lost with everything on its disk or pool."""
+
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Node names or IDs."""
+
+    @_builtins.property
+    def metadata_disks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The nodes that lose the disk with their data_dir, and everything on it."""
+
+    @_builtins.property
+    def racks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Each as ZONE/RACK, or as RACK if only one zone has a rack of that name."""
+
+    @_builtins.property
+    def zones(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Regions of the federation. They cannot be combined with the other fields."""
+
+    def __init__(
+        self,
+        *,
+        devices: _abc.Iterable[_builtins.str] | None = ...,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        metadata_disks: _abc.Iterable[_builtins.str] | None = ...,
+        racks: _abc.Iterable[_builtins.str] | None = ...,
+        zones: _abc.Iterable[_builtins.str] | None = ...,
+        regions: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "metadata_disks", b"metadata_disks", "nodes", b"nodes", "racks", b"racks", "regions", b"regions", "zones", b"zones"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WhatIfRequest: _TypeAlias = WhatIfRequest  # noqa: Y015
+
+@_typing.final
+class WhatIfReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    VERDICT_FIELD_NUMBER: _builtins.int
+    NODES_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def verdict(self) -> _admin_pb2.LossVerdict: ...
+    @_builtins.property
+    def nodes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes that would stop."""
+
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the devices that would be lost."""
+
+    def __init__(
+        self,
+        *,
+        verdict: _admin_pb2.LossVerdict | None = ...,
+        nodes: _abc.Iterable[_builtins.str] | None = ...,
+        devices: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["verdict", b"verdict"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "nodes", b"nodes", "verdict", b"verdict"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___WhatIfReply: _TypeAlias = WhatIfReply  # noqa: Y015
 
 @_typing.final
 class ShowTreeReply(_message.Message):

@@ -41,6 +41,11 @@ class TopologyStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_topology__pb2.ShowTreeRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_topology__pb2.ShowTreeReply.FromString,
                 _registered_method=True)
+        self.WhatIf = channel.unary_unary(
+                '/dwd.admin.v1.Topology/WhatIf',
+                request_serializer=dwd_dot_admin_dot_v1_dot_topology__pb2.WhatIfRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_topology__pb2.WhatIfReply.FromString,
+                _registered_method=True)
         self.ListGoals = channel.unary_unary(
                 '/dwd.admin.v1.Topology/ListGoals',
                 request_serializer=dwd_dot_admin_dot_v1_dot_topology__pb2.ListGoalsRequest.SerializeToString,
@@ -70,6 +75,13 @@ class TopologyServicer:
 
     def ShowTree(self, request, context):
         """Returns the health and space usage of every failure domain, and the impact of losing it. Errors: InvalidArgument.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def WhatIf(self, request, context):
+        """Returns what would happen if all that the request names were lost now. Errors: InvalidArgument, NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -110,6 +122,11 @@ def add_TopologyServicer_to_server(servicer, server):
                     servicer.ShowTree,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_topology__pb2.ShowTreeRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_topology__pb2.ShowTreeReply.SerializeToString,
+            ),
+            'WhatIf': grpc.unary_unary_rpc_method_handler(
+                    servicer.WhatIf,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_topology__pb2.WhatIfRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_topology__pb2.WhatIfReply.SerializeToString,
             ),
             'ListGoals': grpc.unary_unary_rpc_method_handler(
                     servicer.ListGoals,
@@ -161,6 +178,33 @@ class Topology:
             '/dwd.admin.v1.Topology/ShowTree',
             dwd_dot_admin_dot_v1_dot_topology__pb2.ShowTreeRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_topology__pb2.ShowTreeReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def WhatIf(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Topology/WhatIf',
+            dwd_dot_admin_dot_v1_dot_topology__pb2.WhatIfRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_topology__pb2.WhatIfReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -37,6 +37,8 @@ class TopologyStub:
     def __new__(cls, channel: _aio.Channel) -> TopologyAsyncStub: ...
     ShowTree: _grpc.UnaryUnaryMultiCallable[_topology_pb2.ShowTreeRequest, _topology_pb2.ShowTreeReply]
     """Returns the health and space usage of every failure domain, and the impact of losing it. Errors: InvalidArgument."""
+    WhatIf: _grpc.UnaryUnaryMultiCallable[_topology_pb2.WhatIfRequest, _topology_pb2.WhatIfReply]
+    """Returns what would happen if all that the request names were lost now. Errors: InvalidArgument, NotFound."""
     ListGoals: _grpc.UnaryUnaryMultiCallable[_topology_pb2.ListGoalsRequest, _topology_pb2.ListGoalsReply]
     """Lists whether buckets meet their survival goals. Errors: NotFound (no such bucket)."""
     ShowAutopilot: _grpc.UnaryUnaryMultiCallable[_topology_pb2.ShowAutopilotRequest, _topology_pb2.ShowAutopilotReply]
@@ -55,6 +57,8 @@ class TopologyAsyncStub(TopologyStub):
     def __init__(self, channel: _aio.Channel) -> None: ...
     ShowTree: _aio.UnaryUnaryMultiCallable[_topology_pb2.ShowTreeRequest, _topology_pb2.ShowTreeReply]  # type: ignore[assignment]
     """Returns the health and space usage of every failure domain, and the impact of losing it. Errors: InvalidArgument."""
+    WhatIf: _aio.UnaryUnaryMultiCallable[_topology_pb2.WhatIfRequest, _topology_pb2.WhatIfReply]  # type: ignore[assignment]
+    """Returns what would happen if all that the request names were lost now. Errors: InvalidArgument, NotFound."""
     ListGoals: _aio.UnaryUnaryMultiCallable[_topology_pb2.ListGoalsRequest, _topology_pb2.ListGoalsReply]  # type: ignore[assignment]
     """Lists whether buckets meet their survival goals. Errors: NotFound (no such bucket)."""
     ShowAutopilot: _aio.UnaryUnaryMultiCallable[_topology_pb2.ShowAutopilotRequest, _topology_pb2.ShowAutopilotReply]  # type: ignore[assignment]
@@ -76,6 +80,14 @@ class TopologyServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_topology_pb2.ShowTreeReply, _abc.Awaitable[_topology_pb2.ShowTreeReply]]:
         """Returns the health and space usage of every failure domain, and the impact of losing it. Errors: InvalidArgument."""
+
+    @_abc_1.abstractmethod
+    def WhatIf(
+        self,
+        request: _topology_pb2.WhatIfRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_topology_pb2.WhatIfReply, _abc.Awaitable[_topology_pb2.WhatIfReply]]:
+        """Returns what would happen if all that the request names were lost now. Errors: InvalidArgument, NotFound."""
 
     @_abc_1.abstractmethod
     def ListGoals(

@@ -29,7 +29,7 @@ from dwd.cluster.failover.leader import LeaderFailover
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.cluster.survival.assessor import Assessor
-from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
+from dwd.cluster.survival.core.snapshot import BlockCounts, NodeFacts, NodeReports, SurvivalSnapshot
 from dwd.meta.core.control.commands import AddDevice, ApplyLayout, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
@@ -102,6 +102,7 @@ class Site:
             spaces=self._spaces(),
             stock=self.stock,
             now_ms=self.cluster.clock.unix_ms(),
+            policies={policy: [bucket] for policy, bucket in self.policies.items()},
         )
 
     def book(self, node: int = 3) -> JobStore:
@@ -131,6 +132,13 @@ class Site:
 
     async def spaces(self) -> Mapping[DeviceId, Space]:
         return self._spaces()
+
+    async def reports(self) -> NodeReports:
+        nodes = dict.fromkeys(self._up(), NodeFacts())
+        spaces, groups = self._spaces(), self._groups()
+        return NodeReports(
+            nodes=nodes, spaces=spaces, groups=groups, stock=self.stock, epochs=frozenset(), scanned=None
+        )
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
         await asyncio.sleep(HAND_OVER_SECONDS)
@@ -192,6 +200,9 @@ class SiteSurvey(Survey):
 
     def policies(self) -> dict[Policy, str]:
         return dict(self.site.policies)
+
+    def list_buckets_by_policy(self) -> dict[Policy, list[str]]:
+        return {policy: [bucket] for policy, bucket in self.site.policies.items()}
 
     async def aside(self, work: Callable[[], T]) -> T:
         return work()

@@ -1,0 +1,34 @@
+"""Describes which physical disks a directory depends on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Set
+
+from dwd.base.frozen import frozen
+
+
+@frozen
+class DiskSet:
+    """Disks that store part of a directory together. That part is lost with more than `spare` of them.
+
+    A plain disk is a set of one, and a mirror of two disks has one to spare. A disk's ID is its name, followed by "@"
+    and the ID of its machine. Storage on the network has no such suffix, because several machines can share it.
+    """
+
+    disks: frozenset[str]
+    spare: int = 0
+
+
+def list_disks(sets: Iterable[DiskSet]) -> frozenset[str]:
+    """Returns the IDs of all disks in the sets."""
+    return frozenset(disk for disk_set in sets for disk in disk_set.disks)
+
+
+def is_lost_with(sets: Iterable[DiskSet], lost: Set[str]) -> bool:
+    """Returns whether a directory that depends on these sets is lost with the disks in `lost`."""
+    return any(len(disk_set.disks & lost) > disk_set.spare for disk_set in sets)
+
+
+def get_disk_name(disk: str) -> str:
+    """Returns the name by which the disk's machine knows it, such as "sda"."""
+    return disk.partition("@")[0]

@@ -1,0 +1,114 @@
+"""Answers the question "what if this is lost?" for one snapshot of the cluster.
+
+A request needs a node that serves clients, a quorum in its Raft groups, the cluster's keys, and enough fragments. A
+write also needs devices with free space. Whatever is down already counts as lost too.
+
+Invariant: a fact that is stale or missing gives UNKNOWN, never SERVES or RECOVERABLE.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Set
+
+from dwd.base.escaping import quote_for_shell
+from dwd.base.ids import DeviceId, NodeId
+from dwd.blocks.placement.topology import DeviceHealth
+from dwd.cluster.survival.core.fragment_check import FragmentCheck
+from dwd.cluster.survival.core.loss import Hardware, Loss
+from dwd.cluster.survival.core.metadata_check import MetadataCheck
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.verdict import Finding, Need, Outcome, Verdict, rank_outcome
+from dwd.cluster.survival.core.write_check import WriteCheck
+from dwd.meta.core.absences import AbsenceKind, list_absences
+
+
+class WhatIf:
+    """Judges any number of losses against one snapshot."""
+
+    def __init__(self, snapshot: SurvivalSnapshot) -> None:
+        self.snapshot, self.hardware = snapshot, Hardware(snapshot)
+        self.running = snapshot.list_running_nodes()
+        self.readable = frozenset(
+            view.device
+            for view in snapshot.devices
+            if view.health is DeviceHealth.UP and view.node in self.running and view.device in snapshot.spaces
+        )
+        self.writes = WriteCheck(snapshot, self.hardware, self.readable)
+        self._fragments = FragmentCheck(snapshot, self.readable)
+        self._metadata = MetadataCheck(snapshot, self.hardware, self.running)
+        self._failed_over = frozenset(list_absences(snapshot.topology, AbsenceKind.FAILOVER))
+        self._reports = snapshot.nodes or {}
+        newest = max((report.keyring_version for report in self._reports.values()), default=0)
+        self._lacking_keys = {node for node, report in self._reports.items() if 0 < report.keyring_version < newest}
+
+    def ask(self, domains: Loss, *, devices: Collection[DeviceId] = (), data_dirs: Collection[NodeId] = ()) -> Verdict:
+        """Judges the loss of `domains`, and of the disks under the devices and data directories.
+
+        The verdict's notes name what else shares those disks, or the machines of the lost nodes.
+        """
+        asked = Loss(devices=frozenset(devices), data_dirs=frozenset(data_dirs))
+        on_disks = self.hardware.select_disks(devices, data_dirs)
+        notes = (
+            *self.hardware.describe_shared_disks(asked, on_disks),
+            *self.hardware.describe_shared_machines(domains.nodes),
+        )
+        return Verdict(findings=self.judge(domains.merge(on_disks)).findings, notes=notes)
+
+    def judge(self, loss: Loss) -> Verdict:
+        """Judges the loss of exactly these nodes, devices and directories."""
+        verdict = Verdict(findings=tuple(self._check_without(loss, loss.stopped)))
+        if (damaged := loss.stopped - loss.nodes) and verdict.outcome in {Outcome.UNKNOWN, Outcome.LOST}:
+            restored = Verdict(findings=tuple(self._check_after_restoring(loss, damaged)))
+            verdict = min(verdict, restored, key=lambda candidate: rank_outcome(candidate.outcome))
+        if unidentified := self.hardware.list_unidentified(loss):
+            text = f"{self.hardware.format_nodes(unidentified)} did not report which directories share a disk"
+            verdict = Verdict(
+                findings=(*verdict.findings, Finding(outcome=Outcome.UNKNOWN, need=Need.NODES, text=text))
+            )
+        return verdict
+
+    def _check_without(self, loss: Loss, stopped: Set[NodeId]) -> Iterator[Finding]:
+        """Checks all needs while the nodes in `stopped` are off. Nothing is said of writes once data is lost."""
+        gone = loss.devices | self.hardware.list_devices(stopped)
+        stored = [*self._metadata.check(stopped), *self._check_keys(stopped), *self._fragments.check(gone)]
+        yield from stored
+        if all(finding.outcome is not Outcome.LOST for finding in stored):
+            yield from self._check_serving_nodes(stopped)
+            yield from self.writes.check(Loss(nodes=frozenset(stopped)), gone)
+
+    def _check_after_restoring(self, loss: Loss, damaged: Set[NodeId]) -> Iterator[Finding]:
+        """Checks the needs once the `damaged` nodes run again on a new metadata disk, with their other devices."""
+        restorable = {node for node in damaged if self._has_surviving_copy(node, loss)}
+        if restorable != damaged or len(damaged) > 1:
+            yield from self._check_without(loss, loss.stopped)
+            return
+        (node,) = restorable
+        (name,) = self.hardware.list_names(restorable)
+        if node in loss.identity_dirs:
+            text = f"{name} can be restored from the copy on its devices only with a sealing.key that you have saved"
+            outcome, command = Outcome.UNKNOWN, f"dwd restore-metadata --key sealing.key # on {name}"
+        else:
+            text = f"{name} would stop until it is restored from the copy on its devices, without its last 5 seconds"
+            outcome, command = Outcome.RECOVERABLE, f"dwd restore-metadata # on {name}"
+        yield Finding(outcome=outcome, need=Need.METADATA, text=text, commands=(command,))
+        yield from self._check_without(loss, loss.nodes)
+
+    def _has_surviving_copy(self, node: NodeId, loss: Loss) -> bool:
+        return node in self._reports and bool(self._reports[node].copy_devices - loss.devices)
+
+    def _check_keys(self, stopped: Set[NodeId]) -> Iterator[Finding]:
+        survivors = self.running - stopped
+        if survivors and survivors <= self._lacking_keys:
+            text = f"only {self.hardware.format_nodes(survivors)} would be left, without the cluster's newest key"
+            yield Finding(outcome=Outcome.UNKNOWN, need=Need.KEYS, text=text)
+
+    def _check_serving_nodes(self, stopped: Set[NodeId]) -> Iterator[Finding]:
+        survivors = self.running - stopped
+        if survivors and survivors <= self._failed_over:
+            names = self.hardware.list_names(survivors)
+            yield Finding(
+                outcome=Outcome.RECOVERABLE,
+                need=Need.NODES,
+                text="every remaining node is failed over, and serves no clients",
+                commands=tuple(f"dwctl failover node {quote_for_shell(name)} --return" for name in names),
+            )

@@ -1,0 +1,181 @@
+"""Predicts whether new objects can be stored on the devices that remain after a loss.
+
+`predict_write` follows the attempts of `dwd.blocks.store` and the rules of `dwd.blocks.writer`, for the worst
+partition. The survival simulator compares it with real writes.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterator, Set
+from dataclasses import replace
+from functools import lru_cache
+
+from dwd.base.escaping import quote_for_shell
+from dwd.base.frozen import frozen
+from dwd.base.ids import DeviceId, hex_id
+from dwd.base.policy import Goal, Policy, Tier
+from dwd.base.settings.declaration import TIER
+from dwd.base.units import join_first_few
+from dwd.blocks.placement.core.choice import (
+    choose_profile,
+    describe_shortfall,
+    list_equivalent_profiles,
+    list_weaker_profiles,
+)
+from dwd.blocks.placement.core.domains import Domains
+from dwd.blocks.placement.core.profiles import Kind, Profile, scheme_for
+from dwd.blocks.placement.policies import device_domains, layout_domains
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
+from dwd.cluster.survival.core.loss import Hardware, Loss
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
+
+ADD_NODE = "dwctl node join-token"
+
+
+@frozen
+class Capacity:
+    """Where blocks can be written.
+
+    `layout` is the shape of the layout, and `writable` that of the devices that accept data. `unreachable` counts the
+    layout's devices that are down.
+    """
+
+    layout: Domains
+    writable: Domains
+    unreachable: int
+
+
+@frozen
+class Write:
+    """How a block is stored. `scheme` can differ from `wanted`, and `omitted` copies are left for repair."""
+
+    wanted: Profile
+    scheme: Profile
+    omitted: int = 0
+
+
+@lru_cache(maxsize=1024)
+def predict_write(policy: Policy, tier: Tier, capacity: Capacity) -> Write | None:
+    """Returns how a large block of this policy would be stored, or None if large or small blocks would be rejected."""
+    profile = choose_profile(policy, capacity.layout, tier).profile
+    if _predict_scheme(scheme_for(profile, 0), policy, capacity) is None:
+        return None
+    return _predict_scheme(profile, policy, capacity)
+
+
+def _predict_scheme(wanted: Profile, policy: Policy, capacity: Capacity) -> Write | None:
+    layout, writable = capacity.layout, capacity.writable
+    goal = Goal.NONE if policy.allow_fallback else policy.goal
+    fits = not describe_shortfall(wanted, layout) if policy.allow_fallback else layout.devices >= wanted.fragments
+    durable = [*([wanted] if fits else []), *list_equivalent_profiles(wanted)]
+    for scheme in durable:
+        if (scheme is wanted or not describe_shortfall(scheme, writable)) and _can_place(scheme, goal, capacity, 0):
+            return Write(wanted=wanted, scheme=scheme)
+    if durable and durable[-1].kind is Kind.COPIES:
+        omitted = durable[-1].fragments - writable.devices
+        if 0 < omitted <= capacity.unreachable and _can_place(durable[-1], goal, capacity, omitted):
+            return Write(wanted=wanted, scheme=durable[-1], omitted=omitted)
+    for scheme in list_weaker_profiles(wanted) if policy.allow_fallback else ():
+        if not describe_shortfall(scheme, writable) and _can_place(scheme, goal, capacity, 0):
+            return Write(wanted=wanted, scheme=scheme)
+    return None
+
+
+def _can_place(scheme: Profile, goal: Goal, capacity: Capacity, omitted: int) -> bool:
+    """Returns whether the fragments fit so that the block survives one more loss, and meets the goal.
+
+    The further loss is that of a node, or that of a device if the layout has too few nodes.
+    """
+    fragments, spare = scheme.fragments - omitted, scheme.parity - omitted
+    if not scheme.parity:
+        return goal is Goal.NONE and capacity.writable.devices > 0
+    tolerates_node = _count_places(capacity.layout, Goal.NODE, scheme.parity) >= scheme.fragments
+    levels = {Goal.NODE if tolerates_node else Goal.DEVICE, goal}
+    return all(_count_places(capacity.writable, level, spare) >= fragments for level in levels)
+
+
+def _count_places(domains: Domains, level: Goal, per_domain: int) -> int:
+    """Returns how many fragments fit on distinct devices, with at most `per_domain` in each domain of the level."""
+    if level is Goal.NODE or (level is Goal.RACK and domains.racks):
+        sizes = [size for zone in (domains.zones if level is Goal.NODE else domains.racks) for size in zone]
+    elif level in {Goal.RACK, Goal.ZONE}:
+        sizes = [sum(zone) for zone in domains.zones]
+    else:
+        sizes = [1] * domains.devices
+    return sum(min(size, per_domain) for size in sizes)
+
+
+class WriteCheck:
+    """Checks any number of losses against one snapshot. `readable` are the devices that respond now."""
+
+    def __init__(self, snapshot: SurvivalSnapshot, hardware: Hardware, readable: Set[DeviceId]) -> None:
+        self._snapshot, self._hardware = snapshot, hardware
+        self._tier = TIER.effective_value(snapshot.topology)
+        self._layout = None if snapshot.layout is None else layout_domains(snapshot.layout)
+        self._placed = (
+            frozenset(placed.device for placed in snapshot.layout.devices) if snapshot.layout else frozenset()
+        )
+        self._readable = readable
+        self._writable = {
+            view.device: view
+            for view in snapshot.devices
+            if view.device in readable and view.is_placeable and snapshot.spaces[view.device].room
+        }
+        self._sizes = Counter(view.node for view in self._writable.values())
+        self._shapes: dict[tuple[object, ...], Domains] = {}
+
+    def find_capacity(self, gone: Set[DeviceId]) -> Capacity | None:
+        """Returns where blocks can be written without these devices, or None if the cluster has no layout."""
+        if self._layout is None:
+            return None
+        unreachable = self._unreachable_now + len(self._placed & gone & self._readable)
+        return Capacity(layout=self._layout, writable=self._find_writable(gone), unreachable=unreachable)
+
+    @property
+    def _unreachable_now(self) -> int:
+        return len(self._placed - self._readable)
+
+    def check(self, loss: Loss, gone: Set[DeviceId]) -> Iterator[Finding]:
+        """Yields a finding if some bucket would reject new objects. `gone` are all devices that `loss` takes away."""
+        capacity = self.find_capacity(gone)
+        if capacity is None:
+            yield Finding(outcome=Outcome.UNKNOWN, need=Need.WRITES, text="the cluster has no layout yet")
+        elif buckets := self._list_unwritable(capacity):
+            left = f"only {capacity.writable}" if capacity.writable.devices else "no device"
+            text = f"writes to {join_first_few(buckets, 3)} would fail: {left} would accept data"
+            commands = tuple(self._list_commands(loss, gone, capacity))
+            yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=commands)
+
+    def _list_unwritable(self, capacity: Capacity) -> list[str]:
+        policies = self._snapshot.policies.items()
+        return sorted(
+            b for policy, buckets in policies if not predict_write(policy, self._tier, capacity) for b in buckets
+        )
+
+    def _find_writable(self, gone: Set[DeviceId]) -> Domains:
+        """Returns the shape of the remaining writable devices. Losses of equal devices share the work."""
+        lost = Counter(
+            replace(self._writable[device], device=DeviceId(0)) for device in gone if device in self._writable
+        )
+        shape = tuple(sorted((view.zone, view.rack, self._sizes[view.node], n) for view, n in lost.items()))
+        if len(lost) > 1 or shape not in self._shapes:
+            self._shapes[shape] = device_domains([view for view in self._writable.values() if view.device not in gone])
+        return self._shapes[shape]
+
+    def _list_commands(self, loss: Loss, gone: Set[DeviceId], capacity: Capacity) -> Iterator[str]:
+        """Yields the commands that take the lost hardware out of the layout, and add a node if that is not enough."""
+        views = [view for view in self._snapshot.devices if view.health is not DeviceHealth.LOST]
+        missing = [view for view in views if view.device in gone or view.device not in self._readable]
+        staying = [view for view in views if view.is_placeable and view.device in self._readable - gone]
+        smaller = Capacity(layout=device_domains(staying), writable=capacity.writable, unreachable=0)
+        if not staying or self._list_unwritable(smaller):
+            yield f"{ADD_NODE} # add nodes in place of what is lost or full"
+        yield from self._list_removals(loss, missing)
+
+    def _list_removals(self, loss: Loss, missing: Collection[DeviceView]) -> Iterator[str]:
+        running = self._snapshot.list_running_nodes() - loss.stopped
+        for name in self._hardware.list_names({view.node for view in missing} - running):
+            yield f"dwctl node remove {quote_for_shell(name)} --force"
+        yield from (f"dwctl device retire {hex_id(view.device)} --force" for view in missing if view.node in running)

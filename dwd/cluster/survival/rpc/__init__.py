@@ -1,0 +1,1 @@
+"""Converts between the survival model and gRPC messages."""

@@ -1,0 +1,88 @@
+"""Finds the physical disks or the pool under a file system, from /proc and /sys. It never touches the disks.
+
+Hazard: virtual disks of one host, and volumes of one RAID controller or storage array, look like separate disks.
+
+Source: sysfs(5), proc_pid_mountinfo(5), and md(4) for the RAID levels.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from pathlib import Path
+
+from dwd.base.disk_sets import DiskSet, list_disks
+from dwd.runtime.mounts import Mount, find_mount
+from dwd.runtime.resources import ROOT, read_kernel_file
+
+MACHINE_ID_CHARS = 13
+LAYERS_MAX = 8
+"""The deepest stack of block devices that is followed, such as LVM on encryption on RAID."""
+_PARITY_DISKS = {"raid4": 1, "raid5": 1, "raid6": 2, "raid10": 1}
+_NVME_NAMESPACE = re.compile(r"(nvme\d+)n\d+")
+_NETWORK_SOURCE = re.compile(r"//([^/]+)/.*|(.+):/.*")
+
+
+def read_machine_id(root: Path = ROOT) -> str:
+    """Returns an ID that all processes under this kernel share, or an empty string if a sandbox hides it."""
+    return read_kernel_file(root / "proc/sys/kernel/random/boot_id")[:MACHINE_ID_CHARS]
+
+
+def find_disk_sets(path: Path, file_system_id: int, machine: str, root: Path = ROOT) -> tuple[DiskSet, ...]:
+    """Returns the disks under the directory `path`, whose `st_dev` is `file_system_id`.
+
+    A file system whose disks cannot be seen, such as a ZFS pool or a file server, counts as one disk.
+    """
+    number = f"{os.major(file_system_id)}:{os.minor(file_system_id)}"
+    if (block := root / "sys/dev/block" / number).exists():
+        return tuple(_follow_block_device(block.resolve(), machine, LAYERS_MAX))
+    mountinfo = read_kernel_file(root / "proc/self/mountinfo")
+    mount = find_mount(Path(os.path.realpath(path)), mountinfo)
+    if mount is None:
+        return (_make_single_disk(number, machine),)
+    if mount.file_system == "zfs":
+        return (_make_single_disk(f"pool {mount.source.partition('/')[0]}", machine),)
+    if server := _NETWORK_SOURCE.fullmatch(mount.source):
+        return (DiskSet(disks=frozenset({f"server {(server[1] or server[2]).rpartition('@')[2]}"})),)
+    if blocks := _list_source_devices(mount, root):
+        return tuple(found for block in blocks for found in _follow_block_device(block, machine, LAYERS_MAX))
+    return (_make_single_disk(f"{mount.file_system} {number}", machine),)
+
+
+def _list_source_devices(mount: Mount, root: Path) -> list[Path]:
+    """Returns the block devices of a file system that has no device number of its own, as btrfs and FUSE have none."""
+    if not mount.source.startswith("/dev/"):
+        return []
+    name = Path(os.path.realpath(root / mount.source.lstrip("/"))).name
+    for member in root.glob("sys/fs/btrfs/*/devices/*"):
+        if member.name == name:
+            return sorted(device.resolve() for device in member.parent.iterdir())
+    block = root / "sys/class/block" / name
+    return [block.resolve()] if block.exists() else []
+
+
+def _follow_block_device(block: Path, machine: str, layers_left: int) -> Iterator[DiskSet]:
+    if (block / "partition").exists():
+        block = block.parent
+    members = sorted(member.resolve() for member in block.glob("slaves/*")) if layers_left else []
+    if not members:
+        namespace = _NVME_NAMESPACE.fullmatch(block.name)
+        yield _make_single_disk(namespace[1] if namespace else block.name, machine)
+        return
+    below = [found for member in members for found in _follow_block_device(member, machine, layers_left - 1)]
+    disks = list_disks(below)
+    spare = _count_spare_members(block, len(members)) if len(disks) >= len(members) else 0
+    yield from [DiskSet(disks=disks, spare=spare)] if spare else below
+
+
+def _count_spare_members(block: Path, members: int) -> int:
+    """Returns how many more members a software RAID can lose. Any other kind of block device needs all of them."""
+    level, slots, failed = (read_kernel_file(block / "md" / name) for name in ("level", "raid_disks", "degraded"))
+    copies = int(slots) if slots.isdigit() else members
+    redundant = copies - 1 if level == "raid1" else _PARITY_DISKS.get(level, 0)
+    return max(0, redundant - int(failed if failed.isdigit() else 0))
+
+
+def _make_single_disk(name: str, machine: str) -> DiskSet:
+    return DiskSet(disks=frozenset({f"{name}@{machine}"}))
