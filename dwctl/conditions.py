@@ -108,7 +108,8 @@ def _check_layout(client: Client, _ready: str) -> Seen:
 def _check_heal(client: Client, _done: str) -> Seen:
     status = client.ask(client.healing.HealStatus, client.heal_pb.HealStatusRequest(), seconds=STATUS_SECONDS)
     if status.unknown_shards or status.uncounted_shards:
-        return Seen(holds=False, found="some shards have not been counted yet")
+        so_far = f"; at least {counted(status.degraded_min, 'block')} remaining" if status.degraded_min else ""
+        return Seen(holds=False, found=f"some shards have not been counted yet{so_far}")
     remaining = max(
         status.degraded + status.stranded, status.parked_count, sum(group.blocks for group in status.classes)
     )

@@ -31,16 +31,26 @@ def title(found: heal_pb2.HealStatusReply) -> str:
     if found.unknown_shards:
         return "unknown: some shards have no reachable leader"
     if found.uncounted_shards or not found.HasField("degraded"):
+        if found.degraded_min:
+            return f"at least {counted(found.degraded_min, 'block')} degraded; blocks are still being counted"
         return "not known yet: blocks are being counted"
     if not found.degraded and not found.todo_bytes and not found.stored.underprotected_blocks:
-        single = describe_single_copies(found.single_copy_buckets, len(found.nodes), found.stored.single_copy_blocks)
-        state = f"nothing to repair, but {single}" if single else "all blocks are fully redundant"
-        if found.stranded:
-            return f"{state}; {found.stranded} cannot be moved until more devices are added"
-        return state if single else f"{state} and correctly placed"
+        return _describe_without_repairs(found)
     rate = f"{format_bytes(int(found.rate_bytes))}/s, {found.rate_blocks:.1f} blocks/s" if found.rate_blocks else "idle"
     left = "" if found.eta_seconds <= 0 else f", about {format_duration(found.eta_seconds)} left"
     return f"{counted(found.degraded, 'block')} degraded, {format_bytes(found.todo_bytes)} to write, {rate}{left}"
+
+
+def _describe_without_repairs(status: heal_pb2.HealStatusReply) -> str:
+    single = describe_single_copies(status.single_copy_buckets, len(status.nodes), status.stored.single_copy_blocks)
+    state = f"nothing to repair, but {single}" if single else "all blocks are fully redundant"
+    if status.stranded:
+        return f"{state}; {status.stranded} cannot be moved until more devices are added"
+    if single:
+        return state
+    if status.stored.recounting:
+        return "no block is degraded; their placement is being checked"
+    return f"{state} and correctly placed"
 
 
 def summary_lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]:

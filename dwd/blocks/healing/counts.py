@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import TypeVar
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
@@ -19,6 +20,8 @@ EXPOSED_MAX = 10_000
 
 A block is exposed if it is degraded and one more failure would make it unreadable.
 """
+
+K = TypeVar("K")
 
 
 @frozen
@@ -79,6 +82,8 @@ class WalkCounts:
     unreadable: int = 0
     waiting: int = 0
     stranded: int = 0
+    degraded_unmarked: int = 0
+    """The degraded blocks whose rows are not marked for repair. They lack only fragments on devices that are down."""
     todo: dict[Urgency, Amount] = field(default_factory=dict)
     outgoing: dict[DeviceId, Amount] = field(default_factory=dict)
     incoming: dict[DeviceId, Amount] = field(default_factory=dict)
@@ -108,6 +113,8 @@ class WalkCounts:
         self.blocks += 1
         self.tolerances.add((verdict.survives, verdict.survives_nodes))
         self.degraded += verdict.degraded
+        if verdict.degraded and not row.lacks_target_redundancy:
+            self.degraded_unmarked += 1
         self.at_risk += verdict.at_risk
         self.unreadable += verdict.survives < 0
         if verdict.exposed and len(self.exposed) < EXPOSED_MAX:
@@ -119,8 +126,13 @@ class WalkCounts:
         self._adjust_pending(row, verdict, 1)
 
     def record_repair(self, row: StoredBlock, verdict: BlockNeeds) -> None:
-        """Removes a healed block from the pending work."""
-        self.degraded = max(0, self.degraded - verdict.degraded)
+        """Removes a healed block from the pending work.
+
+        A marked row may be newer than the scan, so its repair never stands for that of an unmarked one.
+        """
+        if verdict.degraded and not row.lacks_target_redundancy:
+            self.degraded_unmarked = max(0, self.degraded_unmarked - 1)
+        self.degraded = max(self.degraded_unmarked, self.degraded - verdict.degraded)
         self.at_risk = max(0, self.at_risk - verdict.at_risk)
         self.exposed.pop(row.block, None)
         self._adjust_pending(row, verdict, -1)
@@ -144,6 +156,22 @@ class WalkCounts:
         if other.degraded:
             self.degraded_buckets |= other.degraded_buckets
 
+    def raise_to(self, other: WalkCounts) -> None:
+        """Raises each figure to that of another scan of the same shard, where that is higher."""
+        self.blocks = max(self.blocks, other.blocks)
+        self.degraded = max(self.degraded, other.degraded)
+        self.at_risk = max(self.at_risk, other.at_risk)
+        self.unreadable = max(self.unreadable, other.unreadable)
+        self.waiting = max(self.waiting, other.waiting)
+        self.stranded = max(self.stranded, other.stranded)
+        _raise_amounts(self.todo, other.todo)
+        _raise_amounts(self.outgoing, other.outgoing)
+        _raise_amounts(self.incoming, other.incoming)
+        self.exposed = other.exposed | self.exposed
+        self.tolerances |= other.tolerances
+        if other.degraded:
+            self.degraded_buckets |= other.degraded_buckets
+
     def _adjust_pending(self, row: StoredBlock, needs: BlockNeeds, sign: int) -> None:
         size = parse_scheme(row.profile).fragment_length(row.length)
         self.todo.setdefault(needs.urgency, Amount()).add(
@@ -153,6 +181,12 @@ class WalkCounts:
             if source is not None:
                 self.outgoing.setdefault(source, Amount()).add(sign, sign * size)
             self.incoming.setdefault(home, Amount()).add(sign, sign * size)
+
+
+def _raise_amounts(amounts: dict[K, Amount], others: Mapping[K, Amount]) -> None:
+    for key, other in others.items():
+        if key not in amounts or other.blocks > amounts[key].blocks:
+            amounts[key] = Amount(other.blocks, other.bytes)
 
 
 def sum_walk_counts(countings: Iterable[WalkCounts]) -> WalkCounts:

@@ -11,6 +11,7 @@ The check uses only the devices' indexes. Fragments are read only to recover a b
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 
@@ -100,6 +101,17 @@ class Presence:
             for device in retry:
                 self._schedule_retry(group, device, devices)
         return list(changed.values())
+
+    def count_misses(self, page: Sequence[OwnedBlock], changed: Sequence[OwnedBlock]) -> Counter[DeviceId]:
+        """Counts, by device, the fragments that `check` found absent. `changed` is what it returned for `page`."""
+        missing = {owned.stored.block: owned.stored.missing for owned in changed}
+        return Counter(
+            device
+            for owned in page
+            if owned.stored.block in missing
+            for index, device in locate_fragments(self._topology, owned.stored).items()
+            if index in missing[owned.stored.block]
+        )
 
     def _schedule_retry(self, group: GroupId, device: DeviceId, asking: dict[DeviceId, int]) -> None:
         asking.pop(device, None)

@@ -51,6 +51,12 @@ class PresencePasses:
         walk.after, walk.asking = BlockId(current.cursor), self._list_devices_up_since(math.inf)
         return walk
 
+    async def restart(self, walk: Walk) -> None:
+        """Makes the shard's next pass begin at once and at the first row, whether or not one is running."""
+        self._rest_until[walk.group] = 0.0
+        if not (await self._passes.read(_pass_name(walk))).is_finished:
+            await self._passes.advance(_pass_name(walk), b"")
+
     async def advance(self, walk: Walk) -> None:
         await self._passes.advance(_pass_name(walk), walk.after)
 

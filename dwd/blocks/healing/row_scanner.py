@@ -6,6 +6,7 @@ fragments already match the newest layout, the scan just updates the epoch in it
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -83,6 +84,24 @@ class Walk:
     met_down_device: bool = False
     met_unmarked_work: bool = False
     """Whether the scan found work in a row that is not marked for repair. Only a scan of all rows finds such work."""
+    misses: Counter[DeviceId] = field(default_factory=Counter)
+    """The number of fragments that the pass found absent from each device in `asking`."""
+    always_down: frozenset[DeviceId] = field(init=False)
+    """The devices that have been down ever since the pass began."""
+    ever_down: frozenset[DeviceId] = field(init=False)
+    """The devices that the pass took as down for any row."""
+    is_mixed: bool = False
+    """Whether the cluster changed during the pass, so that its rows were judged by different states."""
+
+    def __post_init__(self) -> None:
+        self.always_down = self.ever_down = self.world.down
+
+    def follow(self, world: ClusterState) -> None:
+        """Judges the remaining rows by `world`."""
+        self.is_mixed |= world != self.world
+        self.always_down &= world.down
+        self.ever_down |= world.down
+        self.world = world
 
     def has_passed(self, block: BlockId) -> bool:
         return bool(self.after) and (get_placement_bits(block), block) <= (get_placement_bits(self.after), self.after)
@@ -109,6 +128,8 @@ class RowScanner:
         else:
             page = await self.catalogue.repair_page(group, after=walk.after, limit=limit, deadline=deadline)
         changed = await self.presence.check(group, page.blocks, walk.asking)
+        if changed:
+            walk.misses += self.presence.count_misses(page.blocks, changed)
         rows, nodes = {owned.stored.block: owned for owned in (*page.blocks, *changed)}, self._map_device_nodes()
         deferred = sum(repair.code == "blocks.no_space" for repair in self.queue.parked.values())
         walk.is_out_of_space = deferred >= NO_SPACE_DEFERRED_MAX

@@ -10,19 +10,19 @@ problem, such as a missing fragment. There are four kinds of scan (pass):
 * presence: reads all rows, and asks the devices whether they have the fragments. It runs daily, and after a device
   returns. A small shard does this check as part of its count.
 
-Every change of the cluster-wide state in the control Raft group wakes the worker.
+A count from before a loss never stands for the present (`dwd.blocks.healing.shard_scans`). Every change of the
+cluster-wide state in the control Raft group wakes the worker.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import DeviceId, GroupId, LogIndex
+from dwd.base.ids import DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.healing.core.needs import BlockNeeds, ClusterState, Urgency, cluster_state_of
 from dwd.blocks.healing.counts import BUCKETS_MAX, HealthCounts, Protection, WalkCounts, sum_walk_counts
@@ -30,7 +30,9 @@ from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
 from dwd.blocks.healing.inventory import Inventory, ShardInventory
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.presence_passes import PresencePasses
+from dwd.blocks.healing.returned_devices import ReturnedDevices
 from dwd.blocks.healing.row_scanner import PAGE_SECONDS, REST_SHARE, RowScanner, Walk
+from dwd.blocks.healing.shard_scans import ShardScans
 from dwd.blocks.placement.core.domains import compute_tolerance
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.policies import layout_domains
@@ -50,21 +52,6 @@ QUEUE_LOW = QUEUE_MAX // 4
 
 This length includes only the queued repairs that are at least as urgent as those that the scan adds.
 """
-
-
-@dataclass(slots=True, kw_only=True)
-class _Shard:
-    """The running passes of one shard, and its last finished count. Times are monotonic seconds."""
-
-    group: GroupId
-    count: Walk | None = None
-    marked: Walk | None = None
-    refill: Walk | None = None
-    presence: Walk | None = None
-    counted: Walk | None = None
-    counted_at: float = 0.0
-    marked_position: LogIndex | None = None
-    marked_rest_until: float = 0.0
 
 
 @frozen
@@ -109,26 +96,28 @@ class Walker:
         self._presence_passes = PresencePasses(
             presence=presence, passes=passes or Passes(clock), topology=topology, clock=clock
         )
-        self._shards: dict[GroupId, _Shard] = {}
+        self._shards: dict[GroupId, ShardScans] = {}
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
 
     def get_health_counts(self) -> HealthCounts:
-        """Returns the degraded and at-risk block totals from the last count of each shard that this node leads."""
+        """Returns the degraded and at-risk block totals of the shards that this node leads, as `sum_counts` does."""
         total = self.sum_counts()
         return HealthCounts(degraded=total.degraded, at_risk=total.at_risk)
 
     def sum_counts(self) -> WalkCounts:
         """Sums the latest counts of all shards that this node leads.
 
-        Single-copy blocks that await conversion count as at risk.
+        The figures are lower bounds while `list_uncounted_shards` returns any. Single-copy blocks that await conversion
+        count as at risk.
         """
-        walks = self._list_finished_counts()
-        total = sum_walk_counts(walk.counting for walk in walks)
-        for walk in walks:
-            stored = self._get_inventory(walk.group)
-            total.blocks += max(0, stored.schemes.total() - walk.counting.blocks)
-            total.at_risk += sum(blocks for (_, scheme, _), blocks in stored.underprotected.items() if scheme == "none")
-        return total
+        groups = self._catalogue.groups() if self._shards else ()  # a joining node has no shard map yet
+        return sum_walk_counts(self._compute_counts(self._shards[group]) for group in groups if group in self._shards)
+
+    def _compute_counts(self, shard: ShardScans) -> WalkCounts:
+        counts, stored = shard.compute_counts(self._read_cluster_state()), self._get_inventory(shard.group)
+        counts.blocks = max(counts.blocks, stored.schemes.total())
+        counts.at_risk += sum(blocks for (_, scheme, _), blocks in stored.underprotected.items() if scheme == "none")
+        return counts
 
     def summarize_protection(self) -> Protection:
         """Returns the failure tolerance of the blocks in this node's shards, from cached counts."""
@@ -137,17 +126,17 @@ class Walker:
             return total
         world, domains = self._read_cluster_state(), layout_domains(self._topology.layout())
         for group in self._catalogue.groups():
-            stored, walk = self._get_inventory(group), self._get_finished_count(group)
+            stored, walk = self._get_inventory(group), self._find_current_count(group, world)
             total.single_copy_blocks += stored.schemes[parse_scheme("none")]
             total.underprotected_blocks += stored.underprotected.total()
             total.unconverted_buckets |= stored.unconverted_buckets
             if walk is None:
                 continue
             is_work_done = walk.met_unmarked_work and not any(todo.blocks for todo in walk.counting.todo.values())
-            total.is_recounting |= walk.world != world or (
+            total.is_recounting |= not _is_settled(walk, world) or (
                 is_work_done and walk.position != self._catalogue.position(group)
             )
-            total.tolerances |= walk.counting.tolerances
+            total.tolerances |= self._shards[group].compute_counts(world).tolerances
             for scheme in stored.schemes:  # the blocks that the count skipped, or that were written since
                 nodes = (
                     scheme.parity
@@ -162,9 +151,11 @@ class Walker:
         world, now = self._read_cluster_state(), self._clock.monotonic()
         reports = []
         for group in self._catalogue.groups():
-            walk = self._get_finished_count(group)
+            walk = self._find_current_count(group, world)
             walk = walk if walk is not None and walk.world.down == world.down else None
-            if not world.down or (walk is not None and not walk.full and not walk.met_down_device):
+            if group in self._shards and self._shards[group].returned.list_suspects():
+                reports.append(Survival(group=group))
+            elif not world.down or (walk is not None and not walk.full and not walk.met_down_device):
                 reports.append(Survival(group=group, rows_tell=True))
             elif walk is not None and walk.full:
                 counts = walk.counting.survives
@@ -175,8 +166,11 @@ class Walker:
         return reports
 
     def list_uncounted_shards(self) -> tuple[GroupId, ...]:
-        """Returns the shards that this node leads and that have no finished count yet. `sum_counts` omits them."""
-        return tuple(group for group in self._catalogue.groups() if self._get_finished_count(group) is None)
+        """Returns the shards that this node leads and that have no count since the last loss or change of leader."""
+        if not self._shards:
+            return self._catalogue.groups()
+        world = self._read_cluster_state()
+        return tuple(group for group in self._catalogue.groups() if self._find_current_count(group, world) is None)
 
     def get_scan_progress(self) -> tuple[int, int]:
         """Returns the number of running passes over all rows, and the rows that they have seen."""
@@ -189,8 +183,12 @@ class Walker:
         shard, stored = self._shards.get(group), row.stored if isinstance(row, OwnedBlock) else row
         if shard is None or (needs := self.assess(stored)) is None:
             return
-        running = shard.count if shard.count is not None and shard.count.has_passed(stored.block) else None
-        for walk in filter(None, (shard.counted, running)):
+        if stored.lacks_target_redundancy:
+            shard.marked_rows = max(0, shard.marked_rows - 1)
+        for walk in shard.list_counting_walks():
+            is_ahead = (walk is shard.count or walk is shard.marked) and not walk.has_passed(stored.block)
+            if is_ahead or not (walk.full or stored.lacks_target_redundancy):
+                continue
             counted = self._scanner.include_conversion(row, needs, walk) if isinstance(row, OwnedBlock) else needs
             walk.counting.record_repair(stored, counted)
 
@@ -207,6 +205,8 @@ class Walker:
         """How long this worker may sleep while the cluster is idle. It is 0 if any count is out of date."""
         for shard in self._shards.values():
             is_counted = shard.counted is not None and shard.counted.position == self._catalogue.position(shard.group)
+            if shard.returned.list_suspects():
+                return 0.0
             if not is_counted or (self._inventory is not None and not self._inventory.is_current(shard.group)):
                 return 0.0
         return self._presence.seconds_to_retry()
@@ -221,6 +221,7 @@ class Walker:
         for shard in self._shards.values():
             if self._inventory is not None:
                 await self._inventory.refresh(shard.group)
+            await self._sample_returned_devices(shard, world)
             for step in (
                 self._advance_count,
                 self._advance_marked_scan,
@@ -228,17 +229,28 @@ class Walker:
                 self._advance_presence_scan,
             ):
                 busy |= await step(shard, world)
+            shard.marked_rows = (await self._read_counts(shard)).not_fully_redundant
         return Progress.BUSY if busy else Progress.IDLE
 
-    async def _advance_count(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _sample_returned_devices(self, shard: ShardScans, world: ClusterState) -> None:
+        """Checks a sample on the devices that came up. If one lacks fragments, the check of all rows starts again."""
+        due = self._presence.due(shard.group)
+        if not due or await self._is_small(shard):
+            return
+        most_used = max((await self._read_counts(shard)).epochs, key=lambda use: use.blocks, default=None)
+        if most_used is not None and await shard.returned.sample(due, most_used.epoch):
+            await self._presence_passes.restart(self._create_walk(shard, world))
+            shard.presence = None
+
+    async def _advance_count(self, shard: ShardScans, world: ClusterState) -> bool:
         """Scans one page of the counting pass, if that pass is due.
 
         Like the methods for the other passes, it returns whether the worker should continue at once.
         """
+        if shard.counted is not None:
+            shard.counted.always_down &= world.down  # a device that is back gets fragments that the count has not seen
         if shard.count is not None and shard.count.world != world:
-            # The outdated pass goes on as a refill, or a flapping node would keep repair from the last rows.
-            shard.count.asking = {}
-            shard.refill, shard.count = shard.refill or shard.count, None
+            await self._restart_or_continue_count(shard, shard.count, world)
         walk = shard.count = shard.count or await self._begin_count_if_due(shard, world)
         if walk is None:
             return False
@@ -246,17 +258,32 @@ class Walker:
         walk.candidates &= frozenset(self._get_inventory(shard.group).candidates)
         if await self._scanner.scan_page(walk, PAGE):
             return True
-        shard.count, shard.counted, shard.counted_at = None, walk, self._clock.monotonic()
+        shard.finish_count(walk, self._clock.monotonic())
+        shard.returned.record_checked(walk.asking)
         self._presence.asked(shard.group, walk.asking)
         if walk.full and self._inventory is not None:
             ruled_out = frozenset(candidate for candidate in walk.candidates if candidate[:2] not in walk.to_convert)
             await self._inventory.save_exemptions(shard.group, ruled_out)
         return False
 
-    async def _begin_count_if_due(self, shard: _Shard, world: ClusterState) -> Walk | None:
+    async def _restart_or_continue_count(self, shard: ShardScans, walk: Walk, world: ClusterState) -> None:
+        """Restarts a count that the cluster has changed under, unless the same change has restarted it before.
+
+        A flapping device could otherwise keep the shard from ever being counted.
+        """
+        is_needless = walk.full and not await self._needs_full_pass(shard, world)
+        if shard.record_interruption(walk, world) or is_needless:
+            # The outdated pass goes on as a refill, or a flapping node would keep repair from the last rows.
+            walk.asking = {}
+            shard.refill, shard.count = shard.refill or walk, None
+        else:
+            walk.follow(world)
+
+    async def _begin_count_if_due(self, shard: ShardScans, world: ClusterState) -> Walk | None:
         walk, last, due = self._create_walk(shard, world), shard.counted, self._presence.due(shard.group)
         walk.asking = due if due and await self._is_small(shard) else {}
-        is_valid = last is not None and last.world == world and walk.candidates <= last.candidates and not walk.asking
+        is_valid = last is not None and _is_settled(last, world) and walk.candidates <= last.candidates
+        is_valid = is_valid and not walk.asking
         if last is not None and is_valid and walk.position == last.position and walk.devices is last.devices:
             return None
         walk.full = bool(walk.asking) or await self._needs_full_pass(shard, world)
@@ -264,14 +291,14 @@ class Walker:
             return None
         return walk
 
-    def _is_too_soon_to_recount(self, shard: _Shard, last: Walk) -> bool:
+    def _is_too_soon_to_recount(self, shard: ShardScans, last: Walk) -> bool:
         if not last.full and not last.after:
             return False  # a single page of marked rows
         is_work_done = last.met_unmarked_work and shard.refill is None and self._queue.is_idle()
         rest = min(REST_SHARE * (shard.counted_at - last.began), REFRESH_SECONDS if is_work_done else DAY_SECONDS)
         return self._clock.monotonic() < shard.counted_at + rest
 
-    async def _needs_full_pass(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _needs_full_pass(self, shard: ShardScans, world: ClusterState) -> bool:
         """Returns whether rows that are not marked for repair may need work.
 
         They may if a device of the current layout (placement table) is down, if blocks await conversion, or if blocks
@@ -283,7 +310,7 @@ class Walker:
             return True
         return any(use.epoch < world.epoch and use.blocks for use in (await self._read_counts(shard)).epochs)
 
-    async def _advance_marked_scan(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _advance_marked_scan(self, shard: ShardScans, world: ClusterState) -> bool:
         count, position = shard.count or shard.counted, self._catalogue.position(shard.group)
         if shard.marked is None:
             if count is None or not count.full or position in {count.position, shard.marked_position}:
@@ -292,15 +319,15 @@ class Walker:
                 return False
             shard.marked = self._create_walk(shard, world, full=False)
         walk = shard.marked
-        walk.world = world
+        walk.follow(world)
         if await self._scanner.scan_page(walk, PAGE):
             return True
         now = self._clock.monotonic()
-        shard.marked, shard.marked_position = None, walk.position
+        shard.marked, shard.last_marked, shard.marked_position = None, walk, walk.position
         shard.marked_rest_until = now + (REST_SHARE * (now - walk.began) if walk.after else 0.0)
         return False
 
-    async def _advance_refill(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _advance_refill(self, shard: ShardScans, world: ClusterState) -> bool:
         """Scans one page to queue the blocks that did not fit into the repair queue earlier.
 
         Each pass handles one urgency, so a long rebuild reads each row only a few times.
@@ -322,20 +349,28 @@ class Walker:
             shard.refill = None
         return True
 
-    async def _advance_presence_scan(self, shard: _Shard, world: ClusterState) -> bool:
+    async def _advance_presence_scan(self, shard: ShardScans, world: ClusterState) -> bool:
         if shard.presence is None and self._presence.due(shard.group) and not await self._is_small(shard):
             shard.presence = await self._presence_passes.resume(self._create_walk(shard, world))
         if (walk := shard.presence) is None:
             return False
         walk.world = world
-        if await self._scanner.scan_page(walk, PAGE):
+        # A suspect device that missed some pages is asked again, or its flapping would keep it suspect for ever.
+        if suspects := shard.returned.list_suspects():
+            walk.asking.update(entry for entry in self._presence.due(shard.group).items() if entry[0] in suspects)
+        has_more = await self._scanner.scan_page(walk, PAGE)
+        shard.returned.record_misses(walk.misses)
+        if has_more:
             await self._presence_passes.advance(walk)
             return True
         shard.presence = None
         await self._presence_passes.finish(walk)
+        shard.returned.record_checked(walk.asking)
+        if shard.returned.list_suspects():
+            await self._presence_passes.restart(walk)
         return False
 
-    def _create_walk(self, shard: _Shard, world: ClusterState, *, full: bool = True) -> Walk:
+    def _create_walk(self, shard: ShardScans, world: ClusterState, *, full: bool = True) -> Walk:
         return Walk(
             group=shard.group,
             world=world,
@@ -347,21 +382,17 @@ class Walker:
             candidates=frozenset(self._get_inventory(shard.group).candidates),
         )
 
-    async def _is_small(self, shard: _Shard) -> bool:
+    async def _is_small(self, shard: ShardScans) -> bool:
         return (await self._read_counts(shard)).blocks <= SMALL_SHARD_ROWS
 
-    async def _read_counts(self, shard: _Shard) -> ShardCounts:
+    async def _read_counts(self, shard: ShardScans) -> ShardCounts:
         return await self._catalogue.counts(shard.group, deadline=self._clock.monotonic() + PAGE_SECONDS)
 
     def _get_inventory(self, group: GroupId) -> ShardInventory:
         return ShardInventory() if self._inventory is None else self._inventory.get(group)
 
-    def _get_finished_count(self, group: GroupId) -> Walk | None:
-        return self._shards[group].counted if group in self._shards else None
-
-    def _list_finished_counts(self) -> list[Walk]:
-        groups = self._catalogue.groups() if self._shards else ()  # a joining node has no shard map yet
-        return [walk for walk in map(self._get_finished_count, groups) if walk is not None]
+    def _find_current_count(self, group: GroupId, world: ClusterState) -> Walk | None:
+        return self._shards[group].find_current_count(world) if group in self._shards else None
 
     def _read_cluster_state(self) -> ClusterState:
         return cluster_state_of(
@@ -370,12 +401,18 @@ class Walker:
 
     def _retain_shards(self, groups: Sequence[GroupId]) -> None:
         """Drops the state of all shards except `groups`. Other nodes lead the rest, so their state would go stale."""
-        self._shards = {group: self._shards.get(group) or _Shard(group=group) for group in groups}
+        self._shards = {group: self._shards.get(group) or self._create_scans(group) for group in groups}
         self._presence.keep(groups)
         self._presence_passes.retain_groups(groups)
         self._queue.retain_groups(groups)
         if self._inventory is not None:
             self._inventory.retain_groups(groups)
+
+    def _create_scans(self, group: GroupId) -> ShardScans:
+        returned = ReturnedDevices(
+            group, catalogue=self._catalogue, topology=self._topology, presence=self._presence, clock=self._clock
+        )
+        return ShardScans(group=group, returned=returned)
 
     def _retry_deferred(self, world: ClusterState) -> None:
         """Retries deferred repairs as soon as a device returns or the layout changes."""
@@ -383,3 +420,8 @@ class Walker:
         if up - self._seen[0] or world.epoch != self._seen[1]:
             _ = self._queue.retry_deferred()
         self._seen = (up, world.epoch)
+
+
+def _is_settled(count: Walk, world: ClusterState) -> bool:
+    """Returns whether the count judged every row by `world`, and the cluster has been in that state ever since."""
+    return count.world == world and not count.is_mixed and count.always_down == world.down

@@ -16,8 +16,8 @@ from dwd.features.upgrade.core.preflight import Check
 from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
     NodeSnapshot,
+    explain_degraded_blocks,
     explain_not_caught_up,
-    explain_pending_repair,
     explain_quorum_loss,
     explain_unhealthy,
 )
@@ -179,7 +179,7 @@ class Rollout:
         """
         names = {node.name for node in wave}
         why = explain_unhealthy(snapshot, apart=gone) or (
-            explain_pending_repair(snapshot) if self._redundant and not gone else ""
+            explain_degraded_blocks(snapshot) if self._redundant and not gone else ""
         )
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
         if self._back or not why:

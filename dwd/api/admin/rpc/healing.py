@@ -6,7 +6,7 @@ Each node reports on the shards that it leads. The node that received the call s
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from string import hexdigits
 from typing import Any, TypeVar
 
@@ -14,6 +14,7 @@ from dwd.api.admin.context import PEER_SECONDS, AdminContext
 from dwd.api.admin.filters import make_filter_error, parse_bucket_filter
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.cluster_health import format_shard_list
+from dwd.api.admin.rpc.outdated_counts import LeaderReport, list_outdated_shards
 from dwd.api.admin.rpc.protection import report_local_protection, sum_protection
 from dwd.api.admin.rpc.redundancy import count_bucket_redundancy, encode_redundancy, local_redundancy, survival
 from dwd.api.admin.settings.changes import change, parse_edit
@@ -26,6 +27,7 @@ from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import DeferredRepair
 from dwd.blocks.healing.repair_log import LIMIT_MAX, Entry, RepairFilter, RepairState
 from dwd.blocks.placement.stored import count_single_copy_buckets
+from dwd.blocks.placement.topology import DeviceHealth
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
@@ -55,6 +57,8 @@ class HealingServicer(Servicer, heal_pb2_grpc.HealingServicer):
         redundancy = await count_bucket_redundancy(
             self._context, request.bucket, shards, silent=_list_unreachable(answers)
         )
+        if not redundancy.unknown and redundancy.blocks and _has_silent_devices(self._context, answers):
+            redundancy.unknown = f"no response from {', '.join(_list_unreachable(answers))}"
         return encode_redundancy(request.bucket, redundancy)
 
     async def ListRepairs(self, request: pb.ListRepairsRequest, context: Context) -> pb.ListRepairsReply:
@@ -173,7 +177,7 @@ def sum_heal_status(
     context: AdminContext, answers: Iterable[tuple[NodeRow, pb.HealStatusReply | None]]
 ) -> pb.HealStatusReply:
     """Sums the repair status of the nodes that responded."""
-    topology = context.meta.view.topology()
+    topology, answers = context.meta.view.topology(), list(answers)
     total = pb.HealStatusReply(
         answered_by=hex_id(context.node),
         objective_minutes=EXPOSURE_MINUTES.effective_value(topology),
@@ -201,8 +205,8 @@ def sum_heal_status(
             for name in _DEVICE_SUMMED:
                 setattr(device_total, name, getattr(device_total, name) + getattr(device, name))
         total.parked.extend(answer.parked)
-        total.uncounted_shards.extend(answer.uncounted_shards)
-    shards = context.meta.shards()
+    shards, total.degraded_min = context.meta.shards(), total.degraded
+    total.uncounted_shards.extend(_list_uncounted_shards(context, answers))
     total.unknown_shards.extend(_list_unreported_shards(shards, total.nodes))
     del total.parked[PARKED_SHOWN_MAX:]
     total.classes.extend(classes.values())
@@ -232,6 +236,25 @@ _SUMMED = (
     "failures",
 )
 _DEVICE_SUMMED = ("out_fragments", "out_bytes", "in_fragments", "in_bytes", "pace_bytes")
+
+
+def _list_uncounted_shards(
+    context: AdminContext, answers: Sequence[tuple[NodeRow, pb.HealStatusReply | None]]
+) -> list[int]:
+    replies = [answer for _, answer in answers if answer is not None]
+    reports = [
+        LeaderReport(shards=reply.nodes[0].shards, blocks=reply.blocks, degraded=reply.degraded, stored=reply.stored)
+        for reply in replies
+    ]
+    outdated = list_outdated_shards(reports, has_silent_devices=_has_silent_devices(context, answers))
+    return sorted(outdated.union(*(reply.uncounted_shards for reply in replies)))
+
+
+def _has_silent_devices(context: AdminContext, answers: Iterable[tuple[NodeRow, object | None]]) -> bool:
+    """Returns whether a node did not respond although its devices still count as up."""
+    silent = {row.node for row, answer in answers if answer is None}
+    views = context.topology.devices().values() if silent else ()
+    return any(view.node in silent and view.health is DeviceHealth.UP for view in views)
 
 
 def _list_unreported_shards(shards: Iterable[GroupId], nodes: Iterable[pb.HealNode]) -> list[GroupId]:

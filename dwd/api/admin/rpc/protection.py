@@ -30,6 +30,7 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
         recounting=protection.is_recounting or (layout is not None and _is_layout_change_pending(context, layout)),
         layout_epoch=0 if layout is None else layout.epoch,
         down_devices=[hex_id(v.device) for v in context.topology.devices().values() if v.health is not DeviceHealth.UP],
+        devices_changed_ms=max((view.changed_ms for view in context.topology.devices().values()), default=0),
     )
     if protection.tolerances:
         report.device_failures_tolerated = min(devices for devices, _ in protection.tolerances)

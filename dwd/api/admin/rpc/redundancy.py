@@ -85,7 +85,7 @@ async def count_bucket_redundancy(
             else:
                 _add_survival_counts(result, rows)
         elif survival.counts is None:
-            result.unknown = f"devices are down, and the blocks of shard {group} are being counted"
+            result.unknown = f"devices are down or lack data, and the blocks of shard {group} are being counted"
         else:
             result.survives.update(survival.counts)
             result.age_seconds = max(result.age_seconds, survival.age_seconds)

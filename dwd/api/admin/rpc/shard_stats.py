@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Collection, Iterable, Sequence
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.outdated_counts import LeaderReport, list_outdated_shards
 from dwd.base.errors import DwError
 from dwd.base.ids import GroupId, group_kind
 from dwd.meta.core.shard.queries import Holding
@@ -99,16 +100,36 @@ def add_stats(
     led = {figures.group: figures for figures in reported if figures.leads}
     reply.unknown_shards.extend(group for group in shards if group not in led)
     uncounted = {group for answer in answers for group in answer.uncounted_shards}
+    uncounted |= list_outdated_shards(
+        [_build_leader_report(answer) for answer in answers], has_silent_devices=_has_silent_devices(reply)
+    )
+    reply.redundancy.blocks_degraded_min = sum(answer.redundancy.blocks_degraded for answer in answers)
     reply.uncounted_shards.extend(sorted(uncounted & set(shards)))
     if buckets is not None:
         reply.usage.buckets = buckets
     if shards and not reply.unknown_shards:
         _fill_totals(reply.usage, reply.redundancy, led.values())
         if not reply.uncounted_shards:
-            reply.redundancy.blocks_degraded = sum(answer.redundancy.blocks_degraded for answer in answers)
+            reply.redundancy.blocks_degraded = reply.redundancy.blocks_degraded_min
             reply.redundancy.blocks_at_risk = sum(answer.redundancy.blocks_at_risk for answer in answers)
     else:
         _add_last_known_totals(reply, shards, reported)
+
+
+def _build_leader_report(answer: pb.NodeStatusReply) -> LeaderReport:
+    led = [figures for figures in _extract_shard_stats(answer) if figures.leads]
+    return LeaderReport(
+        shards=[figures.group for figures in led],
+        blocks=sum(figures.blocks for figures in led),
+        degraded=answer.redundancy.blocks_degraded,
+        stored=answer.redundancy.stored,
+    )
+
+
+def _has_silent_devices(reply: pb.ClusterStatusReply) -> bool:
+    """Returns whether a node with devices did not respond, and is not yet declared down."""
+    silent = {node.id for node in reply.nodes if node.state == "unreachable"}
+    return any(device.node in silent and device.state == "unreachable" for device in reply.devices)
 
 
 def _extract_shard_stats(answer: pb.NodeStatusReply) -> Iterable[pb.ShardFigures]:

@@ -117,7 +117,7 @@ BLOCKS_SHORT = gauge(
 )
 UNCOUNTED = gauge(
     "dwd.blocks.uncounted",
-    "Shards on this node whose blocks have not been counted because their leader is new or missing",
+    "Shards on this node whose blocks have not been counted since a device was lost or their leader changed",
     "{shard}",
     needed_by=Audience.ON_CALL,
 )

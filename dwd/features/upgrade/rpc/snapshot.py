@@ -68,6 +68,9 @@ def build_snapshot(
         },
         groups={group: led.get(group) for group in groups},
         short=sum(short[group] for group in shards) if all(group in short for group in shards) else None,
+        degraded=None
+        if any(reply.uncounted_shards for reply in told.values())
+        else sum(reply.redundancy.blocks_degraded for reply in told.values()),
     )
 
 

@@ -1032,6 +1032,7 @@ class Redundancy(_message.Message):
     SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
     MEANING_FIELD_NUMBER: _builtins.int
+    BLOCKS_DEGRADED_MIN_FIELD_NUMBER: _builtins.int
     blocks: _builtins.int
     """The total number of blocks. Like the other optional fields, it is absent if unknown."""
     blocks_degraded: _builtins.int
@@ -1045,6 +1046,8 @@ class Redundancy(_message.Message):
     """The number of buckets whose profile has no redundancy."""
     meaning: _builtins.str
     """The setting `heal.fully_redundant`. With `repaired`, single copies count as fully redundant."""
+    blocks_degraded_min: _builtins.int
+    """A lower bound of `blocks_degraded`, which is also given while that is unknown."""
     @_builtins.property
     def stored(self) -> Global___StoredProtection:
         """Absent if unknown."""
@@ -1060,10 +1063,11 @@ class Redundancy(_message.Message):
         single_copy_buckets: _builtins.int = ...,
         stored: Global___StoredProtection | None = ...,
         meaning: _builtins.str = ...,
+        blocks_degraded_min: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "stored", b"stored"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "meaning", b"meaning", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_blocks", b"_blocks", "_blocks_at_risk", b"_blocks_at_risk", "_blocks_degraded", b"_blocks_degraded", "_fully_redundant", b"_fully_redundant", "_gc_pending", b"_gc_pending", "blocks", b"blocks", "blocks_at_risk", b"blocks_at_risk", "blocks_degraded", b"blocks_degraded", "blocks_degraded_min", b"blocks_degraded_min", "fully_redundant", b"fully_redundant", "gc_pending", b"gc_pending", "meaning", b"meaning", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__blocks: _TypeAlias = _typing.Literal["blocks"]  # noqa: Y015
     _WhichOneofArgType__blocks: _TypeAlias = _typing.Literal["_blocks", b"_blocks"]  # noqa: Y015
@@ -1102,6 +1106,7 @@ class StoredProtection(_message.Message):
     RECOUNTING_FIELD_NUMBER: _builtins.int
     LAYOUT_EPOCH_FIELD_NUMBER: _builtins.int
     DOWN_DEVICES_FIELD_NUMBER: _builtins.int
+    DEVICES_CHANGED_MS_FIELD_NUMBER: _builtins.int
     single_copy_blocks: _builtins.int
     """The number of blocks that were stored with only one copy."""
     underprotected_blocks: _builtins.int
@@ -1114,6 +1119,8 @@ class StoredProtection(_message.Message):
     """True if devices changed or a rebuild ended since the blocks were counted."""
     layout_epoch: _builtins.int
     """The layout with which the blocks were compared."""
+    devices_changed_ms: _builtins.int
+    """In one node's report: the time of the last change of a device or node that it knows of, in Unix milliseconds."""
     @_builtins.property
     def unconverted_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 20 buckets that store single copies, although their profile has redundancy."""
@@ -1133,17 +1140,22 @@ class StoredProtection(_message.Message):
         recounting: _builtins.bool = ...,
         layout_epoch: _builtins.int = ...,
         down_devices: _abc.Iterable[_builtins.str] | None = ...,
+        devices_changed_ms: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__device_failures_tolerated: _TypeAlias = _typing.Literal["device_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__device_failures_tolerated: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated"]  # noqa: Y015
+    _WhichOneofReturnType__devices_changed_ms: _TypeAlias = _typing.Literal["devices_changed_ms"]  # noqa: Y015
+    _WhichOneofArgType__devices_changed_ms: _TypeAlias = _typing.Literal["_devices_changed_ms", b"_devices_changed_ms"]  # noqa: Y015
     _WhichOneofReturnType__node_failures_tolerated: _TypeAlias = _typing.Literal["node_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__node_failures_tolerated: _TypeAlias = _typing.Literal["_node_failures_tolerated", b"_node_failures_tolerated"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__device_failures_tolerated) -> _WhichOneofReturnType__device_failures_tolerated | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__devices_changed_ms) -> _WhichOneofReturnType__devices_changed_ms | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__node_failures_tolerated) -> _WhichOneofReturnType__node_failures_tolerated | None: ...
 
@@ -1270,7 +1282,7 @@ class NodeStatusReply(_message.Message):
     def shards(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShardFigures]: ...
     @_builtins.property
     def uncounted_shards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """Shards that this node leads and whose first block scan has not finished."""
+        """Shards that this node leads and has not counted since a loss or election."""
 
     @_builtins.property
     def storage(self) -> Global___NodeStorage: ...

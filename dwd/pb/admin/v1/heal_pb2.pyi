@@ -73,6 +73,7 @@ class HealStatusReply(_message.Message):
     MOVES_HELD_FIELD_NUMBER: _builtins.int
     SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
+    DEGRADED_MIN_FIELD_NUMBER: _builtins.int
     answered_by: _builtins.str
     blocks: _builtins.int
     """The number of blocks found by the latest scans of all shards. Like the other optional fields, it is absent if a
@@ -112,6 +113,8 @@ class HealStatusReply(_message.Message):
     """True if rebalancing is paused to protect an error budget."""
     single_copy_buckets: _builtins.int
     """The number of buckets whose profile has no redundancy."""
+    degraded_min: _builtins.int
+    """A lower bound of `degraded`, which is also given while that is unknown."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealNode]: ...
     @_builtins.property
@@ -172,10 +175,11 @@ class HealStatusReply(_message.Message):
         moves_held: _builtins.bool = ...,
         single_copy_buckets: _builtins.int = ...,
         stored: _admin_pb2.StoredProtection | None = ...,
+        degraded_min: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "degraded_min", b"degraded_min", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__at_risk: _TypeAlias = _typing.Literal["at_risk"]  # noqa: Y015
     _WhichOneofArgType__at_risk: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk"]  # noqa: Y015

@@ -149,3 +149,27 @@ def test_device_is_called_what_is_worst_about_it(facts: dict[str, Any], state: s
     found, reason = describe_device_state(report)
     assert found == state
     assert words in reason
+
+
+def test_counts_of_a_leader_that_has_not_learned_of_a_failure_are_a_lower_bound() -> None:
+    behind, informed = answer(told(1)), answer(told(2), degraded=7)
+    behind.redundancy.stored.devices_changed_ms, informed.redundancy.stored.devices_changed_ms = 1, 2
+    reply = summed(behind, informed)
+    assert list(reply.uncounted_shards) == [1]
+    assert not reply.redundancy.HasField("blocks_degraded")
+    assert reply.redundancy.blocks_degraded_min == 7
+
+
+def test_count_of_zero_from_release_1_3_is_unknown_while_it_counts_again() -> None:
+    old = answer(told(1), told(2))
+    old.redundancy.stored.recounting = True
+    assert list(summed(old).uncounted_shards) == [1, 2]
+
+
+@pytest.mark.parametrize(("state", "uncounted"), [("unreachable", [1, 2]), ("down", [])])
+def test_counts_are_unknown_until_a_silent_node_is_declared_down(state: str, uncounted: list[int]) -> None:
+    reply = pb.ClusterStatusReply(
+        nodes=[pb.NodeInfo(id="3", state=state)], devices=[pb.DeviceInfo(node="3", state="unreachable")]
+    )
+    add_stats(reply, [1, 2], [answer(told(1), told(2))], buckets=1)
+    assert list(reply.uncounted_shards) == uncounted

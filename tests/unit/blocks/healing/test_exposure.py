@@ -94,7 +94,8 @@ async def test_rows_are_walked_page_by_page(region: Region, monkeypatch: pytest.
     region.add(8)
     region.down(6)
     assert await region.worker.work() is Progress.BUSY
-    assert region.worker.get_health_counts() == HealthCounts(), "half a count is not shown"
+    assert region.worker.get_health_counts() == HealthCounts(degraded=3)
+    assert region.worker.list_uncounted_shards(), "half a count is only a lower bound"
     assert (await region.counted()).degraded == 8
 
 

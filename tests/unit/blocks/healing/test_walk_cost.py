@@ -1,11 +1,12 @@
-"""How many block rows the walker reads in a large shard."""
+"""How many block rows the walker reads in a large shard, and what it reports meanwhile."""
 
+import asyncio
 from dataclasses import replace
-from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from dwd.base.blocks import StoredBlock
+from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import heal_queue, walker
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
@@ -30,6 +31,7 @@ class Shard(MemoryCatalogue):
         self.cluster.relayout()
         for number in range(ROWS):
             self.add(StoredBlock(block=bytes([number]) * 16, profile="replica-3", length=1, crc32c=0, layout_epoch=1))
+        self.absent = {}
         self.restart()
 
     def monotonic(self):
@@ -40,13 +42,20 @@ class Shard(MemoryCatalogue):
 
     async def block_page(self, group, **query):
         page = await super().block_page(group, **query)
-        self.rows_read += len(page.blocks)
-        self.seconds += 10
+        if query["limit"] == PAGE:  # not a sample
+            self.rows_read += len(page.blocks)
+            self.seconds += 10
         return page
+
+    async def ask(self, asked, **_):
+        return {
+            device: {(block, index) for block in blocks for index in range(3)} - self.absent.get(device, set())
+            for device, blocks in asked.items()
+        }
 
     def restart(self):
         common = {"catalogue": self, "topology": NodeTopology(self.cluster, 1), "clock": self}
-        presence = Presence(**common, recount=Mock(ask=AsyncMock(return_value={})))
+        presence = Presence(**common, recount=self)
         passes, self.queue = Passes(self, PassDirectory(files=OsFiles(), path=self.path)), heal_queue.HealQueue(self)
         self.walker = walker.Walker(**common, queue=self.queue, presence=presence, dead_after_ms=1, passes=passes)
 
@@ -115,3 +124,70 @@ async def test_dropped_block_is_queued_again(shard):
     assert len(shard.queue) == 1
     shard.walker.record_repair(1, row=row)
     assert shard.walker.get_health_counts().degraded == 0
+
+
+def list_blocks_on(shard, device):
+    topology = NodeTopology(shard.cluster, 1)
+    return [row for row in shard.rows.values() if device in locate_fragments(topology, row).values()]
+
+
+@pytest.mark.parametrize("health", [DeviceHealth.DOWN, DeviceHealth.LOST])
+async def test_count_from_before_a_loss_is_unknown_at_once_and_then_a_lower_bound(shard, health):
+    await shard.walk()
+    shard.cluster.set_health(4, health)
+    assert shard.walker.list_uncounted_shards() == (1,)
+    assert not shard.walker.summarize_protection().tolerances
+    await shard.walk(10)
+    assert shard.walker.list_uncounted_shards() == (1,)
+    assert 0 < shard.walker.sum_counts().degraded <= 10 * PAGE
+    await shard.walk()
+    assert not shard.walker.list_uncounted_shards()
+    assert shard.walker.sum_counts().degraded == len(list_blocks_on(shard, 4))
+
+
+async def test_flapping_device_does_not_keep_a_shard_from_being_counted(shard):
+    await shard.walk()
+    shard.cluster.set_health(4, DeviceHealth.LOST)
+    for _ in range(ROWS // PAGE // 5):
+        for health in (DeviceHealth.DOWN, DeviceHealth.UP):
+            shard.cluster.set_health(3, health)
+            await shard.walk(4)
+    assert not shard.walker.list_uncounted_shards()
+    assert shard.walker.sum_counts().degraded >= len(list_blocks_on(shard, 4))
+    shard.cluster.set_health(3, DeviceHealth.DOWN)
+    assert shard.walker.list_uncounted_shards(), "no count took that device as down for every row"
+
+
+async def test_damage_after_a_count_of_all_rows_shows_before_the_next_one(shard):
+    shard.cluster.views[5] = replace(shard.cluster.views[4], device=5, node=5)
+    shard.cluster.relayout()
+    shard.advance = lambda *_, **__: asyncio.sleep(0)
+    await shard.walk()
+    shard.add(replace(shard.rows[bytes(16)], missing=(0, 1, 2)))
+    await shard.walk(1)
+    counts = shard.walker.sum_counts()
+    assert (counts.degraded, counts.unreadable) == (1, 1)
+    assert (-1, -1) in shard.walker.summarize_protection().tolerances
+
+
+async def test_repairs_of_newer_blocks_do_not_cancel_out_counted_ones(shard):
+    shard.cluster.set_health(4, DeviceHealth.LOST)
+    await shard.walk()
+    for _ in range(ROWS):
+        shard.walker.record_repair(1, replace(shard.rows[bytes(16)], block=b"new" + bytes(13), missing=(0,)))
+    assert shard.walker.sum_counts().degraded == len(list_blocks_on(shard, 4))
+
+
+@pytest.mark.parametrize("is_empty", [False, True])
+async def test_returning_device_leaves_the_shard_uncounted_only_if_it_lacks_fragments(shard, is_empty):
+    await shard.walk()
+    held = len(list_blocks_on(shard, 4))
+    shard.absent[4] = {(block, index) for block in shard.rows for index in range(3) if is_empty}
+    shard.cluster.views[4] = replace(shard.cluster.views[4], changed_ms=shard.unix_ms())
+    await shard.walk(1)
+    assert bool(shard.walker.list_uncounted_shards()) == is_empty
+    assert bool(shard.walker.sum_counts().degraded) == is_empty
+    assert shard.walker.get_failure_tolerance("b")[0].rows_tell != is_empty
+    await shard.walk()
+    assert not shard.walker.list_uncounted_shards()
+    assert shard.walker.sum_counts().degraded == (held if is_empty else 0)

@@ -1,0 +1,96 @@
+"""Finds out at once whether a device came back with less data than the metadata of a large shard expects.
+
+The scan that checks every fragment takes hours there (`dwd.blocks.healing.presence_passes`), and a restart must not
+leave the block counts unknown for that long. A sample of each returning device's blocks is therefore checked first. A
+device that fails it is *suspect*: the shard's counts are only lower bounds until the scan has checked all of it.
+
+Hazard: a sample misses a device that lacks only a few of its fragments. The scan finds those later.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+
+from dwd.base.clock import Clock
+from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch
+from dwd.base.limits import CALL_SECONDS
+from dwd.blocks.healing.presence import Presence
+from dwd.blocks.placement.core.layout import PLACEMENT_BITS, Layout
+from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.meta.catalogue import BlockCatalogue
+from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.core.shard.rows import OwnedBlock
+
+DEVICES_AT_ONCE = 16
+SAMPLED_PARTITIONS = 8
+"""The number of partitions from which one device's sample is taken."""
+SAMPLED_ROWS = 32
+"""The most rows that a sample takes from one partition."""
+SCAN_MISSES_MIN = 8
+"""The number of fragments that the scan must miss on a device to make it suspect. Fewer are isolated faults."""
+
+
+class ReturnedDevices:
+    """Samples the devices that are due for a check, and tracks the suspect ones, for one shard."""
+
+    def __init__(
+        self, group: GroupId, *, catalogue: BlockCatalogue, topology: Topology, presence: Presence, clock: Clock
+    ) -> None:
+        self._group, self._catalogue, self._topology = group, catalogue, topology
+        self._presence, self._clock = presence, clock
+        self._sampled: dict[DeviceId, int] = {}
+        """The devices that have been sampled, and when each had come up."""
+        self._suspects: set[DeviceId] = set()
+
+    def list_suspects(self) -> set[DeviceId]:
+        """Returns the suspect devices that are up. The counts already include all fragments of the others."""
+        views = self._topology.devices()
+        return {device for device in self._suspects if device in views and views[device].health is DeviceHealth.UP}
+
+    async def sample(self, due: Mapping[DeviceId, int], epoch: LayoutEpoch) -> bool:
+        """Samples the devices that came up since their last sample, newest first. Returns whether one became suspect.
+
+        `epoch` names the layout that most of the shard's blocks use. Raises whatever the catalogue raises.
+        """
+        waiting = sorted(due.items() - self._sampled.items(), key=lambda entry: -entry[1])
+        asking, layout = dict(waiting[:DEVICES_AT_ONCE]), self._topology.layout_of(epoch)
+        if not asking or layout is None:
+            return False
+        rows: dict[BlockId, OwnedBlock] = {}
+        for partition in sorted({partition for device in asking for partition in _choose_partitions(layout, device)}):
+            rows.update((owned.stored.block, owned) for owned in await self._read_rows(layout, partition))
+        page = list(rows.values())
+        changed = await self._presence.check(self._group, page, asking)
+        self._sampled.update(asking)  # `check` has removed the devices that did not respond
+        suspects = set(self._presence.count_misses(page, changed)) - self._suspects
+        self._suspects |= suspects
+        return bool(suspects)
+
+    def record_misses(self, misses: Counter[DeviceId]) -> None:
+        """Records the fragments that the running scan has missed so far."""
+        self._suspects.update(device for device, count in misses.items() if count >= SCAN_MISSES_MIN)
+
+    def record_checked(self, devices: Iterable[DeviceId]) -> None:
+        """Records that a scan has checked all of the shard's fragments on these devices."""
+        self._suspects.difference_update(devices)
+
+    async def _read_rows(self, layout: Layout, partition: int) -> Sequence[OwnedBlock]:
+        places = (1 << PLACEMENT_BITS) // layout.partitions
+        page = await self._catalogue.block_page(
+            self._group,
+            first=partition * places,
+            last=(partition + 1) * places - 1,
+            after=FROM_THE_START,
+            limit=SAMPLED_ROWS,
+            deadline=self._clock.monotonic() + CALL_SECONDS,
+        )
+        return page.blocks
+
+
+def _choose_partitions(layout: Layout, device: DeviceId) -> list[int]:
+    """Returns evenly spread partitions in which the device comes first, so that it has a fragment of every block."""
+    number = next((number for number, placed in enumerate(layout.devices) if placed.device == device), None)
+    partitions = [partition for partition, first in enumerate(layout.slots[:: layout.width]) if first == number]
+    step = max(1, len(partitions) // SAMPLED_PARTITIONS)
+    return partitions[::-step][:SAMPLED_PARTITIONS]

@@ -1,0 +1,76 @@
+"""Holds the scans of one shard, and decides what their counts still say about the cluster as it is now.
+
+Invariant: a finished count is *current* only if it took every device that is down now as down, for every row. A current
+count may overstate the damage, but it never understates it. Without one, the figures are lower bounds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator
+from dataclasses import dataclass, field
+
+from dwd.base.ids import GroupId, LogIndex
+from dwd.blocks.healing.core.needs import ClusterState
+from dwd.blocks.healing.counts import WalkCounts
+from dwd.blocks.healing.returned_devices import ReturnedDevices
+from dwd.blocks.healing.row_scanner import Walk
+
+
+@dataclass(slots=True, kw_only=True)
+class ShardScans:
+    """The running passes of one shard, and its last finished count. Times are monotonic seconds."""
+
+    group: GroupId
+    returned: ReturnedDevices
+    count: Walk | None = None
+    marked: Walk | None = None
+    refill: Walk | None = None
+    presence: Walk | None = None
+    counted: Walk | None = None
+    counted_at: float = 0.0
+    last_marked: Walk | None = None
+    """The last finished pass over the marked rows, unless a count that began later has finished."""
+    marked_rows: int = 0
+    """The number of rows that are marked for repair, from the shard's stored counter."""
+    marked_position: LogIndex | None = None
+    marked_rest_until: float = 0.0
+    interruptions: set[Hashable] = field(default_factory=set)
+    """The changes that have restarted the count since one last finished. Each restarts it only once."""
+
+    def find_current_count(self, world: ClusterState) -> Walk | None:
+        """Returns the last finished count, or None if blocks may have lost fragments that it does not include."""
+        if self.counted is None or not world.down <= self.counted.always_down or self.returned.list_suspects():
+            return None
+        return self.counted
+
+    def compute_counts(self, world: ClusterState) -> WalkCounts:
+        """Returns the current count, raised to what the other passes and the stored counter have shown."""
+        current, counts = self.find_current_count(world), WalkCounts(degraded=self.marked_rows)
+        for walk in self.list_counting_walks():
+            if walk is current or walk.ever_down <= world.down:
+                counts.raise_to(walk.counting)
+        return counts
+
+    def list_counting_walks(self) -> Iterator[Walk]:
+        return filter(None, (self.counted, self.last_marked, self.count, self.marked))
+
+    def record_interruption(self, walk: Walk, world: ClusterState) -> bool:
+        """Records how the cluster has changed under a running count, and returns whether any change is a new one."""
+        before = walk.world
+        changes: set[Hashable] = {
+            *(("down", device) for device in before.down ^ world.down),
+            *(("dead", device) for device in (before.dead ^ world.dead) | (before.spared ^ world.spared)),
+            *(("leaving", device) for device in before.leaving ^ world.leaving),
+            *(("layout",) if before.epoch != world.epoch else ()),
+        }
+        is_new = not changes <= self.interruptions
+        self.interruptions |= changes
+        return is_new
+
+    def finish_count(self, walk: Walk, now: float) -> None:
+        self.count, self.counted, self.counted_at = None, walk, now
+        self.interruptions.clear()
+        if not walk.full:
+            self.marked = self.last_marked = None
+        elif self.last_marked is not None and self.last_marked.began <= walk.began:
+            self.last_marked = None
