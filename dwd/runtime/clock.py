@@ -19,6 +19,11 @@ class SystemClock:
         return time.time_ns() // 1_000_000
 
 
+def read_boot_seconds() -> float:
+    """Returns the time since the machine booted, including the time for which it was suspended."""
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
 class SystemRng:
     """Implements `dwd.base.clock.Rng` with the kernel's secure generator. It is safe across threads and forks."""
 

@@ -54,11 +54,12 @@ def explain(
     objective: Annotated[str, typer.Argument(help="Objective name from `dwctl slo list`.")],
     month: MonthOption = "",
 ) -> None:
-    """Show what consumed an error budget: nodes, buckets, error codes and related events."""
+    """Show what consumed an error budget: outages, nodes, buckets, error codes and related events."""
     request = client.slos_pb.ExplainObjectiveRequest(name=objective, month=month)
     explanation = client.ask(client.slos.ExplainObjective, request)
     consumers, episodes = _build_consumers_table(explanation), _build_episodes_table(explanation)
-    tables = [consumers] if sink.as_json else [section for section in (consumers, episodes) if section.rows]
+    outages = _build_outages_table(explanation)
+    tables = [consumers] if sink.as_json else [section for section in (outages, consumers, episodes) if section.rows]
     sink.page(
         [*_format_explanation(explanation), *_describe_maintenance(explanation)], tables, as_document(explanation)
     )
@@ -168,6 +169,9 @@ def _format_explanation(reply: pb.ObjectiveExplanation) -> Iterator[str]:
     if slo.HasField("attained"):
         counts = _format_bad_count(slo.bad, slo.total, unit)
         yield f"{slo.state}: {_format_percent(slo.attained, 3)} {period}, with {counts}"
+    elif slo.HasField("budget_left"):
+        yield f"{slo.state}: no requests {period}"
+    if slo.HasField("budget_left"):
         minutes = f"{slo.minutes_left:.2f} of {slo.budget_minutes:.2f} minutes, " * slo.HasField("minutes_left")
         yield f"budget left: {minutes}{_format_percent(slo.budget_left, 1)}"
     else:
@@ -187,6 +191,14 @@ def _build_consumers_table(reply: pb.ObjectiveExplanation) -> Table:
         for consumer in consumers
     )
     return table("consumers", columns, rows)
+
+
+def _build_outages_table(reply: pb.ObjectiveExplanation) -> Table:
+    rows = (
+        (format_utc(outage.from_unix_ms), format_duration((outage.to_unix_ms - outage.from_unix_ms) / 1000))
+        for outage in reply.outages
+    )
+    return table("outages", ("outage", Column(name="duration", is_number=True)), rows)
 
 
 def _build_episodes_table(reply: pb.ObjectiveExplanation) -> Table:

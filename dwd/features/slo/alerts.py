@@ -13,7 +13,9 @@ from dwd.runtime.observability.query import Combine
 
 _LEFT = build_gauge_signal("dwd.slo.budget.left", "objective", unit=Unit.SHARE, combine=Combine.MIN, of_leader=True)
 _EXPLAIN = "dwctl slo explain {objective}"
-_DIAGNOSIS = "Check which nodes, buckets and errors consumed the budget, and which events occurred at that time."
+_DIAGNOSIS = (
+    "Check which outages, nodes, buckets and errors consumed the budget, and which events occurred at that time."
+)
 _RUNBOOK = "docs/how-to/slos.md#explain-an-error-budget"
 
 

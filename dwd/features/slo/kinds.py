@@ -17,6 +17,6 @@ KINDS = (
         name="error_budgets",
         title="Error budgets and SLO reports",
         tables=dict.fromkeys(("tallies", "tally_causes", "tally_streams"), HISTORY),
-        records=dict.fromkeys(("slo.report", "slo.maintenance"), HISTORY),
+        records=dict.fromkeys(("slo.report", "slo.maintenance", "slo.outages"), HISTORY),
     ),
 )

@@ -15,8 +15,9 @@ from dwd.base.slo.objectives import Objective
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
 from dwd.features.slo.collector import QUIET_SECONDS
+from dwd.features.slo.core.budgets import BudgetStatus
 from dwd.features.slo.core.periods import Period, add_months, calendar_month, month_at, parse_month
-from dwd.features.slo.core.report import NO_DATA, Report, verdict_of
+from dwd.features.slo.core.report import NO_DATA, Report, lacks_downtime, verdict_of
 from dwd.features.slo.reader import SloReader
 from dwd.meta import events
 from dwd.meta.client import MetaClient
@@ -137,23 +138,30 @@ class ReportWorker:
 
     async def _build_first_edition(self, month: str) -> Report | None:
         objectives, period = self._reader.catalogue.read_local(), await self._months.period(month)
-        if all(verdict_of(status) == NO_DATA for status in await self._reader.read_statuses(objectives, period)):
+        statuses = await self._reader.read_statuses(objectives, period)
+        if any(map(lacks_downtime, statuses)) or all(verdict_of(status) == NO_DATA for status in statuses):
             return None
         return replace(await self._months.build_report(objectives, period), edition=1)
 
     async def _rebuild_with_late_counts(self, old: Report) -> Report | None:
         """Rebuilds a stored report to include counts that arrived late. Returns None if there is nothing to add.
 
-        The report is sent again only if a count of bad events or a verdict changed.
+        The report is sent again only if a count of bad events, the downtime or a verdict changed.
         """
         objectives = [status.objective for status in old.standings]
         pairs = list(zip(old.standings, await self._reader.read_statuses(objectives, old.period), strict=True))
         gains = [now.counts.total - then.counts.total for then, now in pairs]
-        if min(gains) < 0 or not any(gains):  # less means that control has forgotten counts
+        same = all(_summarize(then) == _summarize(now) for then, now in pairs)
+        if min(gains) < 0 or (same and not any(gains)):  # less means that control has forgotten counts
             return None
-        same = all((then.counts.bad, verdict_of(then)) == (now.counts.bad, verdict_of(now)) for then, now in pairs)
+        if any(lacks_downtime(now) for _, now in pairs):
+            return None
         rebuilt = await self._months.build_report(objectives, old.period)
         return replace(rebuilt, edition=old.edition + (not same), sent=old.sent and same)
+
+
+def _summarize(status: BudgetStatus) -> tuple[int, int, str]:
+    return status.counts.bad, status.downtime.seconds if status.downtime else 0, verdict_of(status)
 
 
 def build_report_workers(context: FeatureContext) -> tuple[ReportWorker]:

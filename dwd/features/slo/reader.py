@@ -6,7 +6,7 @@ A read needs no quorum and contacts no other node, so it also works during an ou
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import field, replace
 from typing import TypeVar
 
 from dwd.base.clock import Clock
@@ -14,11 +14,14 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.slo.objectives import Indicator, Objective, Unit
+from dwd.features.alerting.engine.core.silences import ENDED_KEPT_MS
+from dwd.features.slo.alert_bridge import read_maintenance_exclusions
 from dwd.features.slo.catalogue import Catalogue
 from dwd.features.slo.collector import QUIET_SECONDS
-from dwd.features.slo.core.budgets import BudgetStatus, budget_query_spans, budget_status
+from dwd.features.slo.core.budgets import BudgetStatus, budget_query_spans, budget_status, charge_downtime
 from dwd.features.slo.core.burns import Burn
 from dwd.features.slo.core.burns import spans_before_and_after as spans_around
+from dwd.features.slo.core.downtime import sum_downtime
 from dwd.features.slo.core.explanation import (
     CONSUMERS_MAX,
     EVENT_SECONDS,
@@ -29,6 +32,7 @@ from dwd.features.slo.core.explanation import (
 )
 from dwd.features.slo.core.periods import ROLLING, Exclusion, Period, rolling_period
 from dwd.features.slo.core.slo_settings import TIME_ZONE
+from dwd.features.slo.outage_recorder import open_outage_log
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import ListEvents, Severity
 from dwd.meta.core.control.slo_counters.commands import QUARTER, ListTallies, SumTallies, TallySpan
@@ -50,6 +54,8 @@ class MaintenanceLog:
     """
 
     windows: dict[str, Exclusion]
+    planned: dict[str, Exclusion] = field(default_factory=dict)
+    """The windows that have not begun. The cluster may be off from before one begins until alerting drops it."""
 
 
 class SloReader:
@@ -61,6 +67,7 @@ class SloReader:
     def __init__(self, meta: MetaClient, clock: Clock) -> None:
         self._meta, self._clock = meta, clock
         self._log = Records("slo.maintenance", MaintenanceLog, meta=meta, clock=clock)
+        self._outages = open_outage_log(meta, clock)
         self.catalogue = Catalogue(meta, clock)
 
     @property
@@ -92,9 +99,30 @@ class SloReader:
             SumTallies(series=tuple(slo.series for slo in objectives), spans=budget_query_spans(period, now))
         )
         pairs = zip(objectives, answer.series, strict=True)
-        return tuple(
-            [await self._add_unmeasured_time(budget_status(slo, sums, period, now), period) for slo, sums in pairs]
-        )
+        statuses = [
+            await self._add_downtime(budget_status(slo, sums, period, now), sums.since, period, now)
+            for slo, sums in pairs
+        ]
+        return tuple([await self._add_unmeasured_time(status, period) for status in statuses])
+
+    async def _add_downtime(self, status: BudgetStatus, since: int, period: Period, now: int) -> BudgetStatus:
+        """Charges downtime to an availability objective. `since` is the time of its first request, or 0.
+
+        A bucket's objective pays only from that request on, because the bucket may not have existed earlier.
+        """
+        objective = status.objective
+        if objective.indicator is not Indicator.AVAILABILITY or (objective.bucket and not since):
+            return status
+        log = next((record.value for record in self._outages.read_local(self._meta.view)), None)
+        if log is None:
+            return status
+        covered = replace(period, start=max(period.start, since)) if objective.bucket else period
+        downtime = sum_downtime(log, self.list_maintenance_windows(period), covered, now, counted_since=since)
+        if downtime is None:
+            return status
+        spans = downtime.list_quarters()
+        during = (await self.read(SumTallies(series=(objective.series,), spans=spans))).series[0].sums if spans else ()
+        return charge_downtime(status, downtime, during, since=since, period=period, now=now)
 
     async def _add_unmeasured_time(self, status: BudgetStatus, period: Period) -> BudgetStatus:
         """Returns the status with `unmeasured_seconds` set.
@@ -115,22 +143,29 @@ class SloReader:
         return replace(result, episodes=tuple([await self._attach_event(episode) for episode in result.episodes]))
 
     def list_maintenance_windows(self, period: Period) -> tuple[Exclusion, ...]:
+        log = self._read_maintenance_log()
+        windows = log.planned | log.windows | read_maintenance_exclusions(self._meta.view)  # the log lags a little
         return tuple(
             span
-            for span in self._read_maintenance_windows().values()
-            if span.start < period.end and period.start < span.end
+            for span in windows.values()
+            if span.start <= self.now and span.start < period.end and period.start < span.end
         )
 
     async def log_maintenance(self, windows: dict[str, Exclusion]) -> None:
-        """Records the maintenance windows that have begun, and writes only after a change. Raises proposal errors."""
-        known, begun = (
-            self._read_maintenance_windows(),
-            {name: span for name, span in windows.items() if span.start <= self.now},
+        """Records the maintenance windows, and writes only after a change. Raises proposal errors.
+
+        Alerting keeps a window for a day after its end. A planned window that is missing earlier was canceled.
+        """
+        old, now = self._read_maintenance_log(), self.now
+        missed = {name: span for name, span in old.planned.items() if span.end + ENDED_KEPT_MS // 1000 <= now}
+        begun = old.windows | missed | {name: span for name, span in windows.items() if span.start <= now}
+        planned = {name: span for name, span in windows.items() if span.start > now}
+        new = MaintenanceLog(
+            windows=dict(sorted(begun.items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]),
+            planned=dict(sorted(planned.items(), key=lambda item: item[1].start)[:EXCLUSIONS_MAX]),
         )
-        if any(known.get(name) != span for name, span in begun.items()):
-            latest = sorted((known | begun).items(), key=lambda item: item[1].end)[-EXCLUSIONS_MAX:]
-            if dict(latest) != known:
-                await self._log.put(_RECORD_NAME, MaintenanceLog(windows=dict(latest)))
+        if new != old:
+            await self._log.put(_RECORD_NAME, new)
 
     async def read(self, query: Query[A]) -> A:
         return await self._meta.read_nearby(CONTROL_GROUP, query, deadline=self._clock.monotonic() + CALL_SECONDS)
@@ -143,8 +178,8 @@ class SloReader:
         """
         return min(self.now, period.end - 1) if period.name == ROLLING else self.now
 
-    def _read_maintenance_windows(self) -> dict[str, Exclusion]:
-        return next((record.value.windows for record in self._log.read_local(self._meta.view)), {})
+    def _read_maintenance_log(self) -> MaintenanceLog:
+        return next((record.value for record in self._log.read_local(self._meta.view)), MaintenanceLog(windows={}))
 
     async def _attach_event(self, episode: Episode) -> Episode:
         since_ms = (episode.start - EVENT_SECONDS) * 1000

@@ -15,10 +15,17 @@ from dwd.base.units import counted, floor_percent, format_duration, join_first_f
 from dwd.features.alerting.channels.core.notification import Action, Attachment, Notification
 from dwd.features.alerting.core.rule import Severity
 from dwd.features.alerting.engine.core.outbox import REPORT_BYTES_MAX
-from dwd.features.slo.core.budgets import BudgetStatus, describe_below_target, describe_unmeasured
+from dwd.features.slo.core.budgets import (
+    BudgetStatus,
+    describe_below_target,
+    describe_unmeasured,
+    find_downtime,
+    list_downtime_notes,
+)
 from dwd.features.slo.core.explanation import Consumer, Explanation
 from dwd.features.slo.core.periods import Period
 from dwd.features.slo.core.report import MET, MISSED, NO_DATA, Report, verdict_of
+from dwd.features.slo.core.spans import unite
 
 
 def render_report(report: Report, form: str) -> bytes:
@@ -65,6 +72,7 @@ def summary(report: Report) -> str:
             if missed
             else "none exceeded the error budget."
         )
+        + "".join(f" {note}" for note in list_downtime_notes(standings, period))
         + f" {describe_below_target(standings)}".rstrip()
         + f" {describe_unmeasured(standings)}".rstrip()
     )
@@ -74,9 +82,11 @@ def format_message_text(report: Report) -> str:
     """Returns the summary and a line for each objective that has data, as the text of a message."""
     lines = [summary(report), ""]
     for status in report.standings:
-        if status.attained is not None:
+        if status.budget_left is not None:
             name, target, attained, left, _ = _format_figures(status)
-            lines.append(f"{name}: {verdict_of(status)}, {attained} against {target}, budget left {left}")
+            lines.append(
+                f"{name}: {verdict_of(status)}, {attained or 'no requests'} against {target}, budget left {left}"
+            )
     return "\n".join(lines)
 
 
@@ -90,6 +100,7 @@ def lay_out_slo_report(report: Report) -> Sheet:
             [(*_format_figures(entry), report.format_verdict(verdict_of(entry))) for entry in standings],
             [Bar(1 - max(0.0, _get_budget_left(entry)), verdict_of(entry)) for entry in standings],
         ),
+        _render_outages(report),
         Section(
             "Budget consumption",
             (20, 22, 26, 32),
@@ -139,11 +150,15 @@ def _get_budget_left(standing: BudgetStatus) -> float:
 def _format_figures(standing: BudgetStatus) -> tuple[str, ...]:
     objective, seconds = standing.objective, standing.seconds_left
     target = f"{objective.target * 100:.8g} %"
-    if standing.attained is None:
+    if standing.budget_left is None:
         return objective.name, target, "", "", ""
     left = f"{_get_budget_left(standing) * 100:.0f} %" if seconds is None else f"{seconds / 60:,.1f} min"
-    bad = _format_bad(standing, standing.counts.bad, standing.counts.total)
-    return objective.name, target, _format_attained(standing.counts.bad, standing.counts.total), left, bad
+    counts, downtime = standing.counts, standing.downtime
+    bad = [_format_bad(standing, counts.bad, counts.total)] if counts.total else []
+    if downtime and downtime.seconds:
+        bad.append(f"{format_duration(downtime.seconds)} down")
+    attained = _format_attained(counts.bad, counts.total) if counts.total else ""
+    return objective.name, target, attained, left, ", ".join(bad)
 
 
 def _format_attained(bad: int, total: int) -> str:
@@ -178,6 +193,15 @@ def _format_episodes(report: Report) -> Iterator[tuple[str, ...]]:
             began, lasted = _format_time(report.period, episode.start), format_duration(episode.end - episode.start)
             event = f"{episode.event}: {episode.event_text}" if episode.event else "none found"
             yield explanation.standing.objective.name, began, lasted, f"{explanation.share(episode.bad):.0%}", event
+
+
+def _render_outages(report: Report) -> Section:
+    downtime, period = find_downtime(report.standings), report.period
+    rows = [
+        (_format_time(period, start), _format_time(period, end), format_duration(end - start))
+        for start, end in unite(downtime.outages if downtime else ())
+    ]
+    return Section("Downtime", (20, 20, 60), ("from", "to", "duration"), rows)
 
 
 def _render_days(report: Report) -> Section:

@@ -29,6 +29,8 @@ SLO = table(
     ("burn_1h", NUMBER, "The burn rate over an hour."),
     ("burn_6h", NUMBER, "The burn rate over 6 hours."),
     ("burn_3d", NUMBER, "The burn rate over 3 days."),
+    ("downtime_seconds", NUMBER, "For availability: the time in which no node served, outside maintenance."),
+    ("uptime", NUMBER, "For availability: the fraction of the measured time that was not downtime."),
 )
 
 
@@ -49,6 +51,8 @@ def _to_row(status: BudgetStatus) -> Row:
         "total": status.counts.total,
         "bad": status.counts.bad,
         "budget_left": status.budget_left,
+        "downtime_seconds": status.downtime.seconds if status.downtime else None,
+        "uptime": status.downtime.uptime if status.downtime else None,
         **{f"burn_{window}": rate for window, rate in status.burn.items()},
     }
 

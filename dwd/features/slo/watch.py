@@ -40,6 +40,13 @@ _LEFT = gauge(
 _TIME = gauge("dwd.slo.budget.time", "Remaining error budget, as time", "s", labels=_LABELS, needed_by=Audience.OWNERS)
 _ATTAINED = gauge("dwd.slo.attained", "Fraction of good events over 30 days", labels=_LABELS, needed_by=Audience.OWNERS)
 _TARGET = gauge("dwd.slo.target", "Target fraction of good events", labels=_LABELS, needed_by=Audience.OWNERS)
+_DOWNTIME = gauge(
+    "dwd.slo.downtime",
+    "Time in the last 30 days in which no node served, outside maintenance",
+    "s",
+    labels=_LABELS,
+    needed_by=Audience.OWNERS,
+)
 _UNSENT = gauge(
     "dwd.slo.unsent.age",
     "Age of the oldest SLO counts not yet sent to the control group",
@@ -51,6 +58,7 @@ _FIGURES: dict[Gauge, Callable[[BudgetStatus], float | None]] = {
     _TIME: lambda status: status.seconds_left,
     _ATTAINED: lambda status: status.attained,
     _TARGET: lambda status: status.objective.target,
+    _DOWNTIME: lambda status: status.downtime.seconds if status.downtime else None,
 }
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from pathlib import Path
 
 from dwd.api.s3.server import S3Server
 from dwd.base.ids import CONTROL_GROUP
@@ -11,10 +12,18 @@ from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
 from dwd.features.slo.alert_bridge import read_maintenance_exclusions
 from dwd.features.slo.collector import Collector, Sender
+from dwd.features.slo.core.uptime import Moment
+from dwd.features.slo.outage_recorder import OutageRecorder
 from dwd.features.slo.samplers import Samplers
 from dwd.features.slo.spool import Spool
+from dwd.features.slo.uptime_sampler import UptimeSampler
 from dwd.features.slo.watch import BudgetWatch
+from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.jobs.runner import JobRunner
+from dwd.runtime.clock import read_boot_seconds
+from dwd.runtime.resources import read_kernel_file
+
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 
 
 async def start(context: FeatureContext) -> None:
@@ -48,9 +57,34 @@ async def start(context: FeatureContext) -> None:
     context.get(JobRunner).admission = Admission(meta, clock).blocker_of_job
     context.stack.push_async_callback(collector.close)
     context.stack.enter_context(watch.export_gauges(spool))
-    for worker in (sender, collector, watch):
+    for worker in (sender, collector, watch, await _start_measuring_downtime(context)):
         workers.add(worker)
         context.stack.push_async_callback(workers.remove, worker.name)
+
+
+async def _start_measuring_downtime(context: FeatureContext) -> OutageRecorder:
+    """Starts sampling this node's readiness, and returns the worker that records outages."""
+    boot = read_kernel_file(BOOT_ID).strip() or context.rng.token_bytes(16).hex()
+
+    def is_quiet() -> bool:
+        return context.workers.quiet.period is not None
+
+    def read_moment() -> Moment:
+        return Moment(unix_seconds=context.host.unix_ms() // 1000, boot=boot, boot_seconds=read_boot_seconds())
+
+    sampler = UptimeSampler(
+        context.files,
+        context.paths.uptime,
+        read_moment=read_moment,
+        # The addresses are known once the listeners are open. Until then, some checks are missing.
+        is_ready=lambda: NodeAddresses in context.components and context.health.check_readiness().passed,
+        is_leader=partial(context.meta.leads, CONTROL_GROUP),
+    )
+    await sampler.load()
+    context.stack.push_async_callback(sampler.close)
+    context.stack.callback(context.tasks.spawn(sampler.sample_forever(), name="uptime samples").cancel)
+    context.stack.callback(context.tasks.spawn(sampler.save_forever(is_quiet), name="uptime file").cancel)
+    return OutageRecorder(meta=context.meta, clock=context.clock, uptime=lambda: sampler.uptime, is_quiet=is_quiet)
 
 
 def _update_rebalance_pause(context: FeatureContext, low: bool) -> None:

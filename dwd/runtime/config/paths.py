@@ -33,6 +33,7 @@ data_dir/      node.json           the cluster and node that own this data, and 
                last-scan.json      this node's last scan for vulnerabilities (dwd.features.vulnerabilities.watch)
                passes/             the progress of background scans (dwd.runtime.passes)
                slo/                SLO counts not yet sent to the control group (dwd.features.slo.spool)
+               uptime.json         when this node served (dwd.features.slo.uptime_sampler)
                audit/              events that are not yet in the audit log (dwd.features.audit.recording.spool)
                scratch/            temporary files of backups, drills and migration rehearsals
                sql/                spill files of queries that exceed their memory (dwd.features.sql.engine)
@@ -95,6 +96,10 @@ class Paths:
     @property
     def slo(self) -> Path:
         return self.data / "slo"
+
+    @property
+    def uptime(self) -> Path:
+        return self.data / "uptime.json"
 
     @property
     def audit(self) -> Path:

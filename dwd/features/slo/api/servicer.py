@@ -14,10 +14,19 @@ from dwd.base.slo.objectives import Objective, Unit
 from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
-from dwd.features.slo.core.budgets import WINDOWS, BudgetStatus, describe_below_target, describe_unmeasured
+from dwd.features.slo.core.budgets import (
+    WINDOWS,
+    BudgetStatus,
+    describe_below_target,
+    describe_unmeasured,
+    find_downtime,
+    list_downtime_notes,
+)
+from dwd.features.slo.core.downtime import Downtime
 from dwd.features.slo.core.explanation import Consumer, Explanation
 from dwd.features.slo.core.openslo import read_objectives
 from dwd.features.slo.core.periods import Exclusion, Period
+from dwd.features.slo.core.spans import unite
 from dwd.features.slo.months import MonthlyReports
 from dwd.features.slo.reader import SloReader
 from dwd.features.slo.rendering import render_report
@@ -64,12 +73,15 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
                 notes.append(f"Rebalancing and risky jobs are waiting for {blocker}.")
         if remark := describe_below_target(standings):
             notes.append(remark)
-        gaps = [gap] if (gap := describe_unmeasured(standings)) else []
+        gaps = list_downtime_notes(standings, period)
+        if gap := describe_unmeasured(standings):
+            gaps.append(gap)
         return pb.SloStatus(
             period=period_message(period),
             objectives=[status_message(status, running=running) for status in standings],
             maintenance=encode_exclusions(maintenance),
             notes=notes + gaps if running else gaps,
+            outages=_encode_outages(find_downtime(standings)),
         )
 
     async def ExplainObjective(self, request: pb.ExplainObjectiveRequest, context: Context) -> pb.ObjectiveExplanation:
@@ -88,6 +100,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         message = explanation_message(explanation, period, running=running)
         message.maintenance.extend(encode_exclusions(maintenance))
         message.notes.extend(self._describe_missing_data() if running else ())
+        message.notes.extend(list_downtime_notes([explanation.standing], period))
         if remark := describe_below_target([explanation.standing]):
             message.notes.append(remark)
         return message
@@ -109,7 +122,7 @@ class SlosServicer(slos_pb2_grpc.SlosServicer):
         if not self._context.host.leader_node(CONTROL_GROUP):
             yield (
                 "The latest counts are missing because this node sees no control group leader. The nodes buffer "
-                "them until a leader is elected."
+                "them until a leader is elected. If no node serves, that downtime is also added then."
             )
         if down:
             yield f"The latest counts of these nodes are missing until they are back up: {join_first_few(down)}."
@@ -138,6 +151,7 @@ def objective_message(objective: Objective) -> pb.Objective:
 
 def status_message(standing: BudgetStatus, *, running: bool) -> pb.ObjectiveStanding:
     counts, budget, left = standing.counts, standing.budget_seconds, standing.seconds_left
+    downtime = standing.downtime
     windows = WINDOWS if running and standing.objective.unit is not Unit.DRILLS else ()
     return pb.ObjectiveStanding(
         objective=objective_message(standing.objective),
@@ -151,7 +165,16 @@ def status_message(standing: BudgetStatus, *, running: bool) -> pb.ObjectiveStan
         budget_minutes=None if budget is None else round(budget / 60, 4),
         minutes_left=None if left is None else round(left / 60, 4),
         burn=[pb.BurnRate(window=window, rate=standing.burn.get(window)) for window in windows],
+        downtime_seconds=downtime.seconds if downtime else None,
+        excluded_downtime_seconds=downtime.excluded_seconds if downtime else None,
+        downtime_unknown_seconds=downtime.unknown_seconds if downtime else None,
+        uptime=downtime.uptime if downtime else None,
     )
+
+
+def _encode_outages(downtime: Downtime | None) -> list[pb.SloOutage]:
+    spans = unite(downtime.outages if downtime else ())
+    return [pb.SloOutage(from_unix_ms=start * 1000, to_unix_ms=end * 1000) for start, end in spans]
 
 
 def period_message(period: Period) -> pb.SloPeriod:
@@ -192,4 +215,5 @@ def explanation_message(found: Explanation, period: Period, *, running: bool) ->
         codes=encode_consumers(found.codes),
         episodes=episodes,
         days=[pb.SloDay(from_unix_ms=day.start * 1000, total=day.total, bad=day.bad) for day in found.days],
+        outages=_encode_outages(found.standing.downtime),
     )

@@ -6,20 +6,25 @@ failure rate multiplied by the time over which requests were counted.
 This keeps one early failure from using up a 30-day budget. A new cluster has few requests, so its failure rate can be
 high, but that rate is multiplied by only a short time.
 
+An availability objective also pays for downtime, second for second. Requests that fail during an outage must not be
+paid for twice, so the quarter hours of an outage cost the larger of the two amounts.
+
 Source: The Site Reliability Workbook, chapter 5, "Multiwindow, multi-burn-rate alerts".
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from dataclasses import field
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import field, replace
 from enum import StrEnum
 from typing import NamedTuple
 
 from dwd.base.frozen import frozen
 from dwd.base.slo.objectives import Objective, Unit
 from dwd.base.units import DAY_SECONDS, format_duration, join_first_few
+from dwd.features.slo.core.downtime import Downtime, describe_downtime
 from dwd.features.slo.core.periods import Period
+from dwd.features.slo.core.spans import clip, count_seconds
 from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, SeriesSums, TallySpan, TallySum
 from dwd.meta.core.control.slo_counters.table import MINUTES_KEPT_SECONDS
 
@@ -71,6 +76,8 @@ class BudgetStatus:
     It is set only for the exposure objective, which tracks time with reduced redundancy. Every running node measures
     that objective, so a gap in its data means that no node reported.
     """
+    downtime: Downtime | None = None
+    """The time in which no node served. Only availability objectives have it, once the cluster measures it."""
 
     @property
     def attained(self) -> float | None:
@@ -115,9 +122,23 @@ def describe_below_target(standings: Iterable[BudgetStatus]) -> str:
 
 def describe_unmeasured(standings: Iterable[BudgetStatus]) -> str:
     """Describes how much time has no data. Returns "" if the gap is so short that a restart could explain it."""
-    seconds = max((status.unmeasured_seconds for status in standings), default=0)
+    statuses = tuple(standings)
+    seconds = max((status.unmeasured_seconds for status in statuses), default=0)
     why = "All nodes were down, or their counts were lost. The figures do not include any outage during that time."
+    if find_downtime(statuses) is not None:
+        why = "All nodes were down, or their counts were lost. Outages are measured separately, as downtime."
     return f"No data for {format_duration(seconds)} of this period. {why}" if seconds > 2 * MINUTE else ""
+
+
+def find_downtime(standings: Iterable[BudgetStatus]) -> Downtime | None:
+    """Returns the cluster's downtime, which is that of the objective that has been measured for the longest time."""
+    measured = (status.downtime for status in standings if status.downtime is not None)
+    return max(measured, key=lambda downtime: downtime.measured_seconds + downtime.unknown_seconds, default=None)
+
+
+def list_downtime_notes(standings: Iterable[BudgetStatus], period: Period) -> list[str]:
+    downtime = find_downtime(standings)
+    return [] if downtime is None else list(describe_downtime(downtime, period))
 
 
 def budget_query_spans(period: Period, now: int) -> tuple[TallySpan, ...]:
@@ -147,6 +168,31 @@ def budget_status(objective: Objective, found: SeriesSums, period: Period, now: 
     budget = objective.error_budget * (measured if period.end <= now else period.end - period.start)
     left = round(1 - share * measured / budget, 9)
     return BudgetStatus(objective=objective, counts=counts, budget_left=left, budget_seconds=budget, burn=burn)
+
+
+def charge_downtime(
+    status: BudgetStatus, downtime: Downtime, during: Sequence[TallySum], *, since: int, period: Period, now: int
+) -> BudgetStatus:
+    """Returns the status of an availability objective, with the downtime taken from its budget.
+
+    `during` holds the request counts of `downtime.list_quarters()`. `since` is the time of the first request, or 0.
+    """
+    if not downtime.outages:
+        return replace(status, downtime=downtime)
+    allowed, counts = status.objective.error_budget, status.counts
+    counted_seconds = max(1, min(now, period.end) - max(period.start, since)) if counts.total else 0
+    seconds_per_failure = counted_seconds / max(1, counts.total)
+    consumed = counts.bad * seconds_per_failure
+    for quarters, requests in zip(downtime.list_quarters(), during, strict=True):
+        down = count_seconds(clip(downtime.outages, quarters.start, quarters.end))
+        consumed += max(0.0, down - requests.bad * seconds_per_failure)
+    is_over, burn = period.end <= now, dict(status.burn)
+    budget = allowed * (max(counted_seconds, downtime.measured_seconds) if is_over else period.end - period.start)
+    for name, seconds in () if is_over else WINDOWS.items():
+        if down := count_seconds(clip(downtime.outages, now - seconds, now)):
+            burn[name] = max(burn.get(name, 0.0), down / seconds / allowed)
+    left = round(1 - consumed / budget, 9)
+    return replace(status, downtime=downtime, budget_left=left, budget_seconds=budget, burn=burn)
 
 
 def _build_window(seconds: int, now: int) -> TallySpan:

@@ -34,7 +34,10 @@ class Report:
     @property
     def verdict(self) -> str:
         verdicts = set(map(verdict_of, self.standings))
-        return self.format_verdict(MISSED if MISSED in verdicts else MET if MET in verdicts else NO_DATA)
+        if MISSED in verdicts:
+            return MISSED
+        is_unconfirmed = any(map(lacks_downtime, self.standings))
+        return self.format_verdict(MET if MET in verdicts and not is_unconfirmed else NO_DATA)
 
     @property
     def is_month_unfinished(self) -> bool:
@@ -50,4 +53,11 @@ class Report:
 
 
 def verdict_of(standing: BudgetStatus) -> str:
-    return NO_DATA if standing.budget_left is None else MET if standing.budget_left >= 0 else MISSED
+    if standing.budget_left is None:
+        return NO_DATA
+    return MISSED if standing.budget_left < 0 else NO_DATA if lacks_downtime(standing) else MET
+
+
+def lacks_downtime(standing: BudgetStatus) -> bool:
+    """Returns whether downtime may still be added to the status."""
+    return standing.downtime is not None and standing.downtime.is_incomplete

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/slos.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xa9\x01\n\tObjective\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tindicator\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x15\n\rrequest_class\x18\x04 \x01(\t\x12\x0e\n\x06target\x18\x05 \x01(\x01\x12\x15\n\rbound_seconds\x18\x06 \x01(\x01\x12\x0e\n\x06source\x18\x07 \x01(\t\x12\x0f\n\x07promise\x18\x08 \x01(\t\x12\x0c\n\x04unit\x18\t \x01(\t\"\x17\n\x15ListObjectivesRequest\"B\n\x13ListObjectivesReply\x12+\n\nobjectives\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\":\n\x16\x41pplyObjectivesRequest\x12\x0f\n\x07openslo\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"\x92\x01\n\x14\x41pplyObjectivesReply\x12&\n\x05\x61\x64\x64\x65\x64\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07\x63hanged\x18\x02 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07removed\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\"6\n\x08\x42urnRate\x12\x0e\n\x06window\x18\x01 \x01(\t\x12\x11\n\x04rate\x18\x02 \x01(\x01H\x00\x88\x01\x01\x42\x07\n\x05_rate\"\xe8\x02\n\x11ObjectiveStanding\x12*\n\tobjective\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.Objective\x12\r\n\x05state\x18\x02 \x01(\t\x12\r\n\x05total\x18\x03 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x04 \x01(\x01\x12\x16\n\x0e\x65xcluded_total\x18\x05 \x01(\x01\x12\x14\n\x0c\x65xcluded_bad\x18\x06 \x01(\x01\x12\x15\n\x08\x61ttained\x18\x07 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0b\x62udget_left\x18\x08 \x01(\x01H\x01\x88\x01\x01\x12\x1b\n\x0e\x62udget_minutes\x18\t \x01(\x01H\x02\x88\x01\x01\x12\x19\n\x0cminutes_left\x18\n \x01(\x01H\x03\x88\x01\x01\x12$\n\x04\x62urn\x18\x0b \x03(\x0b\x32\x16.dwd.admin.v1.BurnRateB\x0b\n\t_attainedB\x0e\n\x0c_budget_leftB\x11\n\x0f_budget_minutesB\x0f\n\r_minutes_left\"Q\n\tSloPeriod\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\x12\x0c\n\x04zone\x18\x04 \x01(\t\"E\n\x0c\x45xcludedSpan\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03why\x18\x03 \x01(\t\"$\n\x13GetSloStatusRequest\x12\r\n\x05month\x18\x01 \x01(\t\"\xa9\x01\n\tSloStatus\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x33\n\nobjectives\x18\x02 \x03(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12/\n\x0bmaintenance\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\x04 \x03(\t\"6\n\x17\x45xplainObjectiveRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05month\x18\x02 \x01(\t\":\n\x0e\x42udgetConsumer\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x62\x61\x64\x18\x02 \x01(\x01\x12\r\n\x05share\x18\x03 \x01(\x01\"x\n\rBudgetEpisode\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\x12\r\n\x05share\x18\x04 \x01(\x01\x12\r\n\x05\x65vent\x18\x05 \x01(\t\x12\x12\n\nevent_text\x18\x06 \x01(\t\":\n\x06SloDay\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\r\n\x05total\x18\x02 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\"\x8e\x03\n\x14ObjectiveExplanation\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x31\n\x08standing\x18\x02 \x01(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12+\n\x05nodes\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x07\x62uckets\x18\x04 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12+\n\x05\x63odes\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x08\x65pisodes\x18\x06 \x03(\x0b\x32\x1b.dwd.admin.v1.BudgetEpisode\x12\"\n\x04\x64\x61ys\x18\x07 \x03(\x0b\x32\x14.dwd.admin.v1.SloDay\x12/\n\x0bmaintenance\x18\x08 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\t \x03(\t\"\x17\n\x15ListSloReportsRequest\"%\n\x13ListSloReportsReply\x12\x0e\n\x06months\x18\x01 \x03(\t\"4\n\x13GetSloReportRequest\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\">\n\rSloReportFile\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\x32\xdb\x05\n\x04Slos\x12x\n\x0eListObjectives\x12#.dwd.admin.v1.ListObjectivesRequest\x1a!.dwd.admin.v1.ListObjectivesReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/slo/objectives\x12~\n\x0f\x41pplyObjectives\x12$.dwd.admin.v1.ApplyObjectivesRequest\x1a\".dwd.admin.v1.ApplyObjectivesReply\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/slo/objectives:\x01*\x12\x66\n\x0cGetSloStatus\x12!.dwd.admin.v1.GetSloStatusRequest\x1a\x17.dwd.admin.v1.SloStatus\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/slo/status\x12\x84\x01\n\x10\x45xplainObjective\x12%.dwd.admin.v1.ExplainObjectiveRequest\x1a\".dwd.admin.v1.ObjectiveExplanation\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/slo/objectives/{name}\x12u\n\x0eListSloReports\x12#.dwd.admin.v1.ListSloReportsRequest\x1a!.dwd.admin.v1.ListSloReportsReply\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/slo/reports\x12s\n\x0cGetSloReport\x12!.dwd.admin.v1.GetSloReportRequest\x1a\x1b.dwd.admin.v1.SloReportFile\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/slo/reports/{month}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x17\x64wd/admin/v1/slos.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"\xa9\x01\n\tObjective\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tindicator\x18\x02 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x03 \x01(\t\x12\x15\n\rrequest_class\x18\x04 \x01(\t\x12\x0e\n\x06target\x18\x05 \x01(\x01\x12\x15\n\rbound_seconds\x18\x06 \x01(\x01\x12\x0e\n\x06source\x18\x07 \x01(\t\x12\x0f\n\x07promise\x18\x08 \x01(\t\x12\x0c\n\x04unit\x18\t \x01(\t\"\x17\n\x15ListObjectivesRequest\"B\n\x13ListObjectivesReply\x12+\n\nobjectives\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\":\n\x16\x41pplyObjectivesRequest\x12\x0f\n\x07openslo\x18\x01 \x01(\t\x12\x0f\n\x07\x64ry_run\x18\x02 \x01(\x08\"\x92\x01\n\x14\x41pplyObjectivesReply\x12&\n\x05\x61\x64\x64\x65\x64\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07\x63hanged\x18\x02 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\x12(\n\x07removed\x18\x03 \x03(\x0b\x32\x17.dwd.admin.v1.Objective\"6\n\x08\x42urnRate\x12\x0e\n\x06window\x18\x01 \x01(\t\x12\x11\n\x04rate\x18\x02 \x01(\x01H\x00\x88\x01\x01\x42\x07\n\x05_rate\"\xc6\x04\n\x11ObjectiveStanding\x12*\n\tobjective\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.Objective\x12\r\n\x05state\x18\x02 \x01(\t\x12\r\n\x05total\x18\x03 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x04 \x01(\x01\x12\x16\n\x0e\x65xcluded_total\x18\x05 \x01(\x01\x12\x14\n\x0c\x65xcluded_bad\x18\x06 \x01(\x01\x12\x15\n\x08\x61ttained\x18\x07 \x01(\x01H\x00\x88\x01\x01\x12\x18\n\x0b\x62udget_left\x18\x08 \x01(\x01H\x01\x88\x01\x01\x12\x1b\n\x0e\x62udget_minutes\x18\t \x01(\x01H\x02\x88\x01\x01\x12\x19\n\x0cminutes_left\x18\n \x01(\x01H\x03\x88\x01\x01\x12$\n\x04\x62urn\x18\x0b \x03(\x0b\x32\x16.dwd.admin.v1.BurnRate\x12\x1d\n\x10\x64owntime_seconds\x18\x0c \x01(\x01H\x04\x88\x01\x01\x12&\n\x19\x65xcluded_downtime_seconds\x18\r \x01(\x01H\x05\x88\x01\x01\x12%\n\x18\x64owntime_unknown_seconds\x18\x0e \x01(\x01H\x06\x88\x01\x01\x12\x13\n\x06uptime\x18\x0f \x01(\x01H\x07\x88\x01\x01\x42\x0b\n\t_attainedB\x0e\n\x0c_budget_leftB\x11\n\x0f_budget_minutesB\x0f\n\r_minutes_leftB\x13\n\x11_downtime_secondsB\x1c\n\x1a_excluded_downtime_secondsB\x1b\n\x19_downtime_unknown_secondsB\t\n\x07_uptime\"5\n\tSloOutage\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\"Q\n\tSloPeriod\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x02 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x03 \x01(\x03\x12\x0c\n\x04zone\x18\x04 \x01(\t\"E\n\x0c\x45xcludedSpan\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03why\x18\x03 \x01(\t\"$\n\x13GetSloStatusRequest\x12\r\n\x05month\x18\x01 \x01(\t\"\xd3\x01\n\tSloStatus\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x33\n\nobjectives\x18\x02 \x03(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12/\n\x0bmaintenance\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\x04 \x03(\t\x12(\n\x07outages\x18\x05 \x03(\x0b\x32\x17.dwd.admin.v1.SloOutage\"6\n\x17\x45xplainObjectiveRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05month\x18\x02 \x01(\t\":\n\x0e\x42udgetConsumer\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x0b\n\x03\x62\x61\x64\x18\x02 \x01(\x01\x12\r\n\x05share\x18\x03 \x01(\x01\"x\n\rBudgetEpisode\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\x12\n\nto_unix_ms\x18\x02 \x01(\x03\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\x12\r\n\x05share\x18\x04 \x01(\x01\x12\r\n\x05\x65vent\x18\x05 \x01(\t\x12\x12\n\nevent_text\x18\x06 \x01(\t\":\n\x06SloDay\x12\x14\n\x0c\x66rom_unix_ms\x18\x01 \x01(\x03\x12\r\n\x05total\x18\x02 \x01(\x01\x12\x0b\n\x03\x62\x61\x64\x18\x03 \x01(\x01\"\xb8\x03\n\x14ObjectiveExplanation\x12\'\n\x06period\x18\x01 \x01(\x0b\x32\x17.dwd.admin.v1.SloPeriod\x12\x31\n\x08standing\x18\x02 \x01(\x0b\x32\x1f.dwd.admin.v1.ObjectiveStanding\x12+\n\x05nodes\x18\x03 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x07\x62uckets\x18\x04 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12+\n\x05\x63odes\x18\x05 \x03(\x0b\x32\x1c.dwd.admin.v1.BudgetConsumer\x12-\n\x08\x65pisodes\x18\x06 \x03(\x0b\x32\x1b.dwd.admin.v1.BudgetEpisode\x12\"\n\x04\x64\x61ys\x18\x07 \x03(\x0b\x32\x14.dwd.admin.v1.SloDay\x12/\n\x0bmaintenance\x18\x08 \x03(\x0b\x32\x1a.dwd.admin.v1.ExcludedSpan\x12\r\n\x05notes\x18\t \x03(\t\x12(\n\x07outages\x18\n \x03(\x0b\x32\x17.dwd.admin.v1.SloOutage\"\x17\n\x15ListSloReportsRequest\"%\n\x13ListSloReportsReply\x12\x0e\n\x06months\x18\x01 \x03(\t\"4\n\x13GetSloReportRequest\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0e\n\x06\x66ormat\x18\x02 \x01(\t\">\n\rSloReportFile\x12\r\n\x05month\x18\x01 \x01(\t\x12\x0f\n\x07\x63ontent\x18\x02 \x01(\x0c\x12\r\n\x05\x66inal\x18\x03 \x01(\x08\x32\xdb\x05\n\x04Slos\x12x\n\x0eListObjectives\x12#.dwd.admin.v1.ListObjectivesRequest\x1a!.dwd.admin.v1.ListObjectivesReply\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/slo/objectives\x12~\n\x0f\x41pplyObjectives\x12$.dwd.admin.v1.ApplyObjectivesRequest\x1a\".dwd.admin.v1.ApplyObjectivesReply\"!\x82\xd3\xe4\x93\x02\x1b\x1a\x16/api/v1/slo/objectives:\x01*\x12\x66\n\x0cGetSloStatus\x12!.dwd.admin.v1.GetSloStatusRequest\x1a\x17.dwd.admin.v1.SloStatus\"\x1a\x82\xd3\xe4\x93\x02\x14\x12\x12/api/v1/slo/status\x12\x84\x01\n\x10\x45xplainObjective\x12%.dwd.admin.v1.ExplainObjectiveRequest\x1a\".dwd.admin.v1.ObjectiveExplanation\"%\x82\xd3\xe4\x93\x02\x1f\x12\x1d/api/v1/slo/objectives/{name}\x12u\n\x0eListSloReports\x12#.dwd.admin.v1.ListSloReportsRequest\x1a!.dwd.admin.v1.ListSloReportsReply\"\x1b\x82\xd3\xe4\x93\x02\x15\x12\x13/api/v1/slo/reports\x12s\n\x0cGetSloReport\x12!.dwd.admin.v1.GetSloReportRequest\x1a\x1b.dwd.admin.v1.SloReportFile\"#\x82\xd3\xe4\x93\x02\x1d\x12\x1b/api/v1/slo/reports/{month}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -57,33 +57,35 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_BURNRATE']._serialized_start=545
   _globals['_BURNRATE']._serialized_end=599
   _globals['_OBJECTIVESTANDING']._serialized_start=602
-  _globals['_OBJECTIVESTANDING']._serialized_end=962
-  _globals['_SLOPERIOD']._serialized_start=964
-  _globals['_SLOPERIOD']._serialized_end=1045
-  _globals['_EXCLUDEDSPAN']._serialized_start=1047
-  _globals['_EXCLUDEDSPAN']._serialized_end=1116
-  _globals['_GETSLOSTATUSREQUEST']._serialized_start=1118
-  _globals['_GETSLOSTATUSREQUEST']._serialized_end=1154
-  _globals['_SLOSTATUS']._serialized_start=1157
-  _globals['_SLOSTATUS']._serialized_end=1326
-  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_start=1328
-  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_end=1382
-  _globals['_BUDGETCONSUMER']._serialized_start=1384
-  _globals['_BUDGETCONSUMER']._serialized_end=1442
-  _globals['_BUDGETEPISODE']._serialized_start=1444
-  _globals['_BUDGETEPISODE']._serialized_end=1564
-  _globals['_SLODAY']._serialized_start=1566
-  _globals['_SLODAY']._serialized_end=1624
-  _globals['_OBJECTIVEEXPLANATION']._serialized_start=1627
-  _globals['_OBJECTIVEEXPLANATION']._serialized_end=2025
-  _globals['_LISTSLOREPORTSREQUEST']._serialized_start=2027
-  _globals['_LISTSLOREPORTSREQUEST']._serialized_end=2050
-  _globals['_LISTSLOREPORTSREPLY']._serialized_start=2052
-  _globals['_LISTSLOREPORTSREPLY']._serialized_end=2089
-  _globals['_GETSLOREPORTREQUEST']._serialized_start=2091
-  _globals['_GETSLOREPORTREQUEST']._serialized_end=2143
-  _globals['_SLOREPORTFILE']._serialized_start=2145
-  _globals['_SLOREPORTFILE']._serialized_end=2207
-  _globals['_SLOS']._serialized_start=2210
-  _globals['_SLOS']._serialized_end=2941
+  _globals['_OBJECTIVESTANDING']._serialized_end=1184
+  _globals['_SLOOUTAGE']._serialized_start=1186
+  _globals['_SLOOUTAGE']._serialized_end=1239
+  _globals['_SLOPERIOD']._serialized_start=1241
+  _globals['_SLOPERIOD']._serialized_end=1322
+  _globals['_EXCLUDEDSPAN']._serialized_start=1324
+  _globals['_EXCLUDEDSPAN']._serialized_end=1393
+  _globals['_GETSLOSTATUSREQUEST']._serialized_start=1395
+  _globals['_GETSLOSTATUSREQUEST']._serialized_end=1431
+  _globals['_SLOSTATUS']._serialized_start=1434
+  _globals['_SLOSTATUS']._serialized_end=1645
+  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_start=1647
+  _globals['_EXPLAINOBJECTIVEREQUEST']._serialized_end=1701
+  _globals['_BUDGETCONSUMER']._serialized_start=1703
+  _globals['_BUDGETCONSUMER']._serialized_end=1761
+  _globals['_BUDGETEPISODE']._serialized_start=1763
+  _globals['_BUDGETEPISODE']._serialized_end=1883
+  _globals['_SLODAY']._serialized_start=1885
+  _globals['_SLODAY']._serialized_end=1943
+  _globals['_OBJECTIVEEXPLANATION']._serialized_start=1946
+  _globals['_OBJECTIVEEXPLANATION']._serialized_end=2386
+  _globals['_LISTSLOREPORTSREQUEST']._serialized_start=2388
+  _globals['_LISTSLOREPORTSREQUEST']._serialized_end=2411
+  _globals['_LISTSLOREPORTSREPLY']._serialized_start=2413
+  _globals['_LISTSLOREPORTSREPLY']._serialized_end=2450
+  _globals['_GETSLOREPORTREQUEST']._serialized_start=2452
+  _globals['_GETSLOREPORTREQUEST']._serialized_end=2504
+  _globals['_SLOREPORTFILE']._serialized_start=2506
+  _globals['_SLOREPORTFILE']._serialized_end=2568
+  _globals['_SLOS']._serialized_start=2571
+  _globals['_SLOS']._serialized_end=3302
 # @@protoc_insertion_point(module_scope)

@@ -202,6 +202,10 @@ class ObjectiveStanding(_message.Message):
     BUDGET_MINUTES_FIELD_NUMBER: _builtins.int
     MINUTES_LEFT_FIELD_NUMBER: _builtins.int
     BURN_FIELD_NUMBER: _builtins.int
+    DOWNTIME_SECONDS_FIELD_NUMBER: _builtins.int
+    EXCLUDED_DOWNTIME_SECONDS_FIELD_NUMBER: _builtins.int
+    DOWNTIME_UNKNOWN_SECONDS_FIELD_NUMBER: _builtins.int
+    UPTIME_FIELD_NUMBER: _builtins.int
     state: _builtins.str
     """One of "no data", "ok", "burning", "low" (less than 10% left) or "exhausted"."""
     total: _builtins.float
@@ -217,6 +221,16 @@ class ObjectiveStanding(_message.Message):
     budget_minutes: _builtins.float
     """The total error budget, in minutes. Absent for drills, whose budget is not measured in time."""
     minutes_left: _builtins.float
+    downtime_seconds: _builtins.float
+    """The time in which no node served, outside maintenance. It consumes the budget, but is not part of `bad` or
+    `attained`. Only availability objectives have this field and the next three, once the cluster measures downtime.
+    """
+    excluded_downtime_seconds: _builtins.float
+    """The downtime during maintenance."""
+    downtime_unknown_seconds: _builtins.float
+    """The time for which downtime is not known: before it was measured, and where the clock jumped."""
+    uptime: _builtins.float
+    """The fraction of the measured time that was not downtime."""
     @_builtins.property
     def objective(self) -> Global___Objective: ...
     @_builtins.property
@@ -237,10 +251,14 @@ class ObjectiveStanding(_message.Message):
         budget_minutes: _builtins.float | None = ...,
         minutes_left: _builtins.float | None = ...,
         burn: _abc.Iterable[Global___BurnRate] | None = ...,
+        downtime_seconds: _builtins.float | None = ...,
+        excluded_downtime_seconds: _builtins.float | None = ...,
+        downtime_unknown_seconds: _builtins.float | None = ...,
+        uptime: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_attained", b"_attained", "_budget_left", b"_budget_left", "_budget_minutes", b"_budget_minutes", "_minutes_left", b"_minutes_left", "attained", b"attained", "budget_left", b"budget_left", "budget_minutes", b"budget_minutes", "minutes_left", b"minutes_left", "objective", b"objective"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_attained", b"_attained", "_budget_left", b"_budget_left", "_budget_minutes", b"_budget_minutes", "_downtime_seconds", b"_downtime_seconds", "_downtime_unknown_seconds", b"_downtime_unknown_seconds", "_excluded_downtime_seconds", b"_excluded_downtime_seconds", "_minutes_left", b"_minutes_left", "_uptime", b"_uptime", "attained", b"attained", "budget_left", b"budget_left", "budget_minutes", b"budget_minutes", "downtime_seconds", b"downtime_seconds", "downtime_unknown_seconds", b"downtime_unknown_seconds", "excluded_downtime_seconds", b"excluded_downtime_seconds", "minutes_left", b"minutes_left", "objective", b"objective", "uptime", b"uptime"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_attained", b"_attained", "_budget_left", b"_budget_left", "_budget_minutes", b"_budget_minutes", "_minutes_left", b"_minutes_left", "attained", b"attained", "bad", b"bad", "budget_left", b"budget_left", "budget_minutes", b"budget_minutes", "burn", b"burn", "excluded_bad", b"excluded_bad", "excluded_total", b"excluded_total", "minutes_left", b"minutes_left", "objective", b"objective", "state", b"state", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_attained", b"_attained", "_budget_left", b"_budget_left", "_budget_minutes", b"_budget_minutes", "_downtime_seconds", b"_downtime_seconds", "_downtime_unknown_seconds", b"_downtime_unknown_seconds", "_excluded_downtime_seconds", b"_excluded_downtime_seconds", "_minutes_left", b"_minutes_left", "_uptime", b"_uptime", "attained", b"attained", "bad", b"bad", "budget_left", b"budget_left", "budget_minutes", b"budget_minutes", "burn", b"burn", "downtime_seconds", b"downtime_seconds", "downtime_unknown_seconds", b"downtime_unknown_seconds", "excluded_bad", b"excluded_bad", "excluded_downtime_seconds", b"excluded_downtime_seconds", "excluded_total", b"excluded_total", "minutes_left", b"minutes_left", "objective", b"objective", "state", b"state", "total", b"total", "uptime", b"uptime"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__attained: _TypeAlias = _typing.Literal["attained"]  # noqa: Y015
     _WhichOneofArgType__attained: _TypeAlias = _typing.Literal["_attained", b"_attained"]  # noqa: Y015
@@ -248,8 +266,16 @@ class ObjectiveStanding(_message.Message):
     _WhichOneofArgType__budget_left: _TypeAlias = _typing.Literal["_budget_left", b"_budget_left"]  # noqa: Y015
     _WhichOneofReturnType__budget_minutes: _TypeAlias = _typing.Literal["budget_minutes"]  # noqa: Y015
     _WhichOneofArgType__budget_minutes: _TypeAlias = _typing.Literal["_budget_minutes", b"_budget_minutes"]  # noqa: Y015
+    _WhichOneofReturnType__downtime_seconds: _TypeAlias = _typing.Literal["downtime_seconds"]  # noqa: Y015
+    _WhichOneofArgType__downtime_seconds: _TypeAlias = _typing.Literal["_downtime_seconds", b"_downtime_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__downtime_unknown_seconds: _TypeAlias = _typing.Literal["downtime_unknown_seconds"]  # noqa: Y015
+    _WhichOneofArgType__downtime_unknown_seconds: _TypeAlias = _typing.Literal["_downtime_unknown_seconds", b"_downtime_unknown_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__excluded_downtime_seconds: _TypeAlias = _typing.Literal["excluded_downtime_seconds"]  # noqa: Y015
+    _WhichOneofArgType__excluded_downtime_seconds: _TypeAlias = _typing.Literal["_excluded_downtime_seconds", b"_excluded_downtime_seconds"]  # noqa: Y015
     _WhichOneofReturnType__minutes_left: _TypeAlias = _typing.Literal["minutes_left"]  # noqa: Y015
     _WhichOneofArgType__minutes_left: _TypeAlias = _typing.Literal["_minutes_left", b"_minutes_left"]  # noqa: Y015
+    _WhichOneofReturnType__uptime: _TypeAlias = _typing.Literal["uptime"]  # noqa: Y015
+    _WhichOneofArgType__uptime: _TypeAlias = _typing.Literal["_uptime", b"_uptime"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__attained) -> _WhichOneofReturnType__attained | None: ...
     @_typing.overload
@@ -257,9 +283,41 @@ class ObjectiveStanding(_message.Message):
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__budget_minutes) -> _WhichOneofReturnType__budget_minutes | None: ...
     @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__downtime_seconds) -> _WhichOneofReturnType__downtime_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__downtime_unknown_seconds) -> _WhichOneofReturnType__downtime_unknown_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__excluded_downtime_seconds) -> _WhichOneofReturnType__excluded_downtime_seconds | None: ...
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__minutes_left) -> _WhichOneofReturnType__minutes_left | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__uptime) -> _WhichOneofReturnType__uptime | None: ...
 
 Global___ObjectiveStanding: _TypeAlias = ObjectiveStanding  # noqa: Y015
+
+@_typing.final
+class SloOutage(_message.Message):
+    """A time in which no node served, outside maintenance."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FROM_UNIX_MS_FIELD_NUMBER: _builtins.int
+    TO_UNIX_MS_FIELD_NUMBER: _builtins.int
+    from_unix_ms: _builtins.int
+    to_unix_ms: _builtins.int
+    def __init__(
+        self,
+        *,
+        from_unix_ms: _builtins.int = ...,
+        to_unix_ms: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_unix_ms", b"from_unix_ms", "to_unix_ms", b"to_unix_ms"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SloOutage: _TypeAlias = SloOutage  # noqa: Y015
 
 @_typing.final
 class SloPeriod(_message.Message):
@@ -345,6 +403,7 @@ class SloStatus(_message.Message):
     OBJECTIVES_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    OUTAGES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def period(self) -> Global___SloPeriod: ...
     @_builtins.property
@@ -355,6 +414,10 @@ class SloStatus(_message.Message):
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Sentences about gaps in the data, and about jobs that are paused to protect an error budget."""
 
+    @_builtins.property
+    def outages(self) -> _containers.RepeatedCompositeFieldContainer[Global___SloOutage]:
+        """The outages, oldest first."""
+
     def __init__(
         self,
         *,
@@ -362,10 +425,11 @@ class SloStatus(_message.Message):
         objectives: _abc.Iterable[Global___ObjectiveStanding] | None = ...,
         maintenance: _abc.Iterable[Global___ExcludedSpan] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        outages: _abc.Iterable[Global___SloOutage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["period", b"period"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance", "notes", b"notes", "objectives", b"objectives", "period", b"period"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["maintenance", b"maintenance", "notes", b"notes", "objectives", b"objectives", "outages", b"outages", "period", b"period"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -498,6 +562,7 @@ class ObjectiveExplanation(_message.Message):
     DAYS_FIELD_NUMBER: _builtins.int
     MAINTENANCE_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
+    OUTAGES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def period(self) -> Global___SloPeriod: ...
     @_builtins.property
@@ -520,6 +585,10 @@ class ObjectiveExplanation(_message.Message):
     def maintenance(self) -> _containers.RepeatedCompositeFieldContainer[Global___ExcludedSpan]: ...
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def outages(self) -> _containers.RepeatedCompositeFieldContainer[Global___SloOutage]:
+        """The outages that consumed the budget, oldest first."""
+
     def __init__(
         self,
         *,
@@ -532,10 +601,11 @@ class ObjectiveExplanation(_message.Message):
         days: _abc.Iterable[Global___SloDay] | None = ...,
         maintenance: _abc.Iterable[Global___ExcludedSpan] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
+        outages: _abc.Iterable[Global___SloOutage] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["period", b"period", "standing", b"standing"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "codes", b"codes", "days", b"days", "episodes", b"episodes", "maintenance", b"maintenance", "nodes", b"nodes", "notes", b"notes", "period", b"period", "standing", b"standing"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "codes", b"codes", "days", b"days", "episodes", b"episodes", "maintenance", b"maintenance", "nodes", b"nodes", "notes", b"notes", "outages", b"outages", "period", b"period", "standing", b"standing"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -73,6 +73,8 @@ class ContinuityChecks:
             concerned = not scope.bucket or objective.bucket in {"", scope.bucket}
             if concerned and objective.indicator is Indicator.AVAILABILITY and (slo.budget_left or 0) < 0:
                 why = f"objective {objective.name} was missed over the last 30 days"
+                if slo.downtime and slo.downtime.seconds:
+                    why += ", in which there was downtime"
                 return violation(why, f"see `dwctl slo explain {objective.name}`")
         return None
 

@@ -1,0 +1,134 @@
+"""Downtime on real daemons: a total outage consumes the error budget, and a rolling restart does not."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwctl.dev import processes
+from dwctl.dev.layout import DevFolder
+from dwd.base.units import format_instant
+from dwd.features.slo.core.outages import CONFIRM_SECONDS
+from dwd.runtime.clock import SystemClock
+from tests.integration.faulty import Faulty
+from tests.integration.test_slo import DOCUMENT, apply, standing
+from tests.support import child_processes
+from tests.support.daemons.harness import Cluster, running, until
+
+pytestmark = [pytest.mark.integration, pytest.mark.campaign]
+CLOCK = SystemClock()
+OUTAGE_SECONDS = 20
+EARLY_SECONDS, LATE_SECONDS = 32, 12
+"""A killed node may have saved its history that long ago. A node without a quorum stays ready for some seconds."""
+STRICT = DOCUMENT % (
+    "availability",
+    "{ratioMetric: {raw: {metricSource: {type: dwd, spec: {indicator: availability}}}}}",
+    "{target: 0.999999}",
+)
+"""Its budget is 2.6 seconds."""
+
+
+@pytest.fixture(autouse=True)
+def _child_processes(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in child_processes.daemon_environment().items():
+        monkeypatch.setenv(name, value)
+
+
+@pytest.fixture
+def lone(tmp_path: Path) -> Iterator[Faulty]:
+    running.append(made := Faulty(tmp_path / "lone", 1))
+    try:
+        yield await_measuring(made.up())
+    finally:
+        made.down()
+        running.remove(made)
+
+
+def await_measuring(cluster: Any) -> Any:
+    cluster.wait_healthy()
+    until("downtime is measured", lambda: standing(cluster, "availability").get("uptime") == 1)
+    return cluster
+
+
+def let_pass(seconds: float) -> None:
+    """The length of a fault is the test's input."""
+    end = CLOCK.monotonic() + seconds
+    until("the time has passed", lambda: CLOCK.monotonic() >= end, seconds=seconds + 5)
+
+
+def cause_outage(cluster: Cluster, number: signal.Signals, names: list[str], cure: Callable[[], None]) -> float:
+    """Returns how long it took until the cluster was healthy again."""
+    began = CLOCK.monotonic()
+    for name in names:
+        processes.signal_node(DevFolder(root=cluster.root), name, number)
+    let_pass(OUTAGE_SECONDS)
+    cure()
+    cluster.wait_healthy()
+    return CLOCK.monotonic() - began
+
+
+def await_outage(cluster: Cluster, count: int, longest: float) -> None:
+    def find_outages() -> Any:
+        outages = cluster.dwctl("slo", "status").good().json["outages"]
+        assert len(outages) == count, outages
+        return outages
+
+    last = until("the outage is reported", find_outages)[-1]
+    seconds = (int(last["to_unix_ms"]) - int(last["from_unix_ms"])) / 1000
+    assert OUTAGE_SECONDS - LATE_SECONDS <= seconds <= longest + EARLY_SECONDS
+
+
+def check_availability(cluster: Cluster) -> Any:
+    checks = cluster.dwctl("compliance", "test", "soc2").json["checks"]
+    return next(check for check in checks if check["check"] == "continuity.availability")
+
+
+def test_only_total_outages_of_three_nodes_count(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
+    cluster = await_measuring(make_cluster(3))
+    apply(cluster, STRICT, tmp_path)
+    for name in cluster.names:
+        cluster.act("stop" if name == "n1" else "kill", name)
+        cluster.act("start", name)
+        cluster.wait_healthy()
+    leader = cluster.leader("control")
+    cause_outage(cluster, signal.SIGSTOP, [leader], lambda: cluster.act("resume", leader))
+    let_pass(CONFIRM_SECONDS + 5)
+    assert standing(cluster, "availability")["downtime_seconds"] == 0
+
+    everybody, majority = cluster.names, cluster.names[1:]
+    await_outage(cluster, 1, cause_outage(cluster, signal.SIGKILL, everybody, lambda: cluster.start_all(everybody)))
+    assert standing(cluster, "availability")["state"] == "exhausted"
+    report = cluster.dwctl("slo", "report", "--month", "this").good().json["markdown"]
+    assert "No node served for" in report
+    assert "exceeded the error budget: availability" in report
+    cluster.dwctl("alert", "rules", "set", "SloFastBurn", "--for", "0s").good()
+    until("the burn alert fires", lambda: "availability is burning fast" in cluster.dwctl("alert", "list").good().out)
+
+    await_outage(cluster, 2, cause_outage(cluster, signal.SIGKILL, majority, lambda: cluster.start_all(majority)))
+
+    cluster.dwctl("compliance", "enable", "soc2", "--yes").good()
+    check = check_availability(cluster)
+    assert (check["state"], "there was downtime" in check["why"]) == ("violated", True)
+
+
+def test_single_node_counts_freezes_and_stops_but_not_maintenance_or_clock_jumps(lone: Faulty) -> None:
+    await_outage(lone, 1, cause_outage(lone, signal.SIGSTOP, ["n1"], lambda: lone.act("resume", "n1")))
+    await_outage(lone, 2, cause_outage(lone, signal.SIGTERM, ["n1"], lambda: lone.begin("n1")))
+    charged = standing(lone, "availability")["downtime_seconds"]
+
+    yesterday = CLOCK.unix_ms() - 86_400_000
+    lone.dwctl("alert", "silence", "add", "--maintenance", "--from", format_instant(yesterday), "--for", "48h").good()
+    lone.act("stop", "n1")
+    let_pass(OUTAGE_SECONDS)
+    lone.begin("n1")
+    lone.wait_healthy()
+    until("it is excluded", lambda: standing(lone, "availability")["excluded_downtime_seconds"] >= OUTAGE_SECONDS)
+    assert standing(lone, "availability")["downtime_seconds"] == pytest.approx(charged, abs=3)
+
+    lone.obey(clock_ms={lone.status()["nodes"][0]["id"]: 72 * 3_600_000})
+    until("the jump is noted", lambda: "clock jumped forward" in str(lone.dwctl("slo", "status").good().json["notes"]))
+    assert standing(lone, "availability")["downtime_seconds"] == pytest.approx(charged, abs=3)
