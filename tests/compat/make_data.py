@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.base.releases import Release
-from tests.compat import contents, contents_1_2
+from tests.compat import contents, contents_1_2, contents_1_3
 from tests.compat.regions import DEVICES, FACTS, REPOSITORY, REPOSITORY_KEY, Region
 from tests.support.daemons.harness import dwd, until
 
@@ -25,6 +25,7 @@ def make_data(source: Path, root: Path) -> None:
     """Fills `root`. The first region is killed, so that its last writes are only in its logs."""
     release = Release.parse(dwd("--version", source=source).good().out.split()[-1])
     is_first_release, has_iam = release == Release(0, 1, 0), release >= Release(1, 2, 0)
+    has_copy = release >= Release(1, 3, 0)
     regions = [Region(root / name, source=source) for name in (("eu",) if is_first_release else ("eu", "us"))]
     first = regions[0]
     for region in regions:
@@ -33,6 +34,8 @@ def make_data(source: Path, root: Path) -> None:
             region.edit("[blocks]\n", f"[{_postgres_section(source)}]\nidle_minutes = 5\n[blocks]\n")
         if has_iam:
             region.serve_websites(contents_1_2.WEBSITE_DOMAIN)
+        if has_copy:
+            contents_1_3.enable_metadata_copy(region)
         region.dwd("init", "--cluster-name", region.name, "--shards", "2").good()
     facts: dict[str, Any] = {"places": {one.name: one.places() for one in regions}, "key": first.s3_settings()}
     s3 = first.client(facts["key"])
@@ -52,11 +55,16 @@ def make_data(source: Path, root: Path) -> None:
             contents_1_2.store_website(s3)
             facts["imported_versions"] = contents_1_2.import_versions(first, s3)
             facts["buckets"] += contents_1_2.BUCKETS
+        if has_copy:
+            contents_1_3.store_runbook(first)
+            facts["runbook"] = contents_1_3.RUNBOOK
         if not is_first_release:
             facts["buckets"].append(contents.VERSIONED)
             facts |= _use_later_features(first, regions[1], facts["key"], facts["buckets"])
         s3.put_object(Bucket="copies", Key="last", Body=contents.body("last", contents.LARGE_BYTES))
         facts["objects"] = contents.describe(s3, facts["buckets"])
+        if has_copy:
+            contents_1_3.await_metadata_copy(first)
         daemons[0].end(signal.SIGKILL)
     for region in regions:
         (region.root / "dwd.log").unlink()

@@ -33,9 +33,11 @@ def six_folders(run: Program, folder: Path) -> None:
 
 
 USES = {use.__name__: use for use in (key_value, six_folders)}
+LOCAL_EXAMPLES = [path for path in kept_examples() if not path.name.startswith("region_failover")]
+"""That one needs two regions, so tests/integration/test_failover_example.py runs it."""
 
 
-@pytest.mark.parametrize("example", kept_examples(), ids=lambda path: f"{path.parent.name}-{path.name}")
+@pytest.mark.parametrize("example", LOCAL_EXAMPLES, ids=lambda path: f"{path.parent.name}-{path.name}")
 def test_released_example_runs(example: Path, tmp_path: Path) -> None:
     def run(*arguments: str) -> str:
         command = [sys.executable, str(example), *arguments]

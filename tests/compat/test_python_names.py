@@ -24,25 +24,7 @@ TIE_BREAKS = {
     f"{TRANSLATION}.translator:translated does not take checks_quotients",
 }
 """With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
-EXTENDED_METHODS = {
-    # dwd passes the new argument only to overrides that take it (`dwd.base.former_keywords`).
-    "AccessControl.set_policy",
-    "Device.get",
-    "LocalHistory.sample",
-    "Presence.asked",
-    "Volumes.find_and_read",
-    "Volumes.read",
-    # dwd passes it only for a request with a condition, which no client of 1.2 sends.
-    "Objects.delete_version",
-    "Objects.set_document",
-    # dwd passes it only to objects that it has built itself.
-    "Hibernation.tick",
-    "LineNormalizer.normalize_blocks",
-    "Listeners.open",
-    "SingleSignOn.enable",
-    # It is a former name of a parameter.
-    "WriteFaults.record",
-}
+EXTENDED_METHODS: set[str] = set()
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """
 LIMIT, OTHER = 1, 2

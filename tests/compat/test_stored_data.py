@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import compileall
 import hashlib
+import json
 import lzma
 import re
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -15,7 +17,7 @@ import pytest
 from dwctl.dev.layout import free_ports
 from dwd.base.releases import THIS_SERIES, Release
 from perf.upgrade import wheels
-from tests.compat import contents, contents_1_2
+from tests.compat import contents, contents_1_2, contents_1_3
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 from tests.support.daemons.clients import SIZES, client_at, content, verify
@@ -52,8 +54,22 @@ def test_backup_of_a_release_is_restored_into_a_new_cluster(release: str, tmp_pa
     require_restorable(release, tmp_path, None)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES[RELEASES.index("1.3.0") :])
+def test_metadata_is_restored_from_the_copy_that_a_release_left_on_its_devices(release: str, tmp_path: Path) -> None:
+    facts = unpack(release, tmp_path)
+    regions = relocated(tmp_path, facts)
+    first = regions[0]
+    for path in set(first.data.iterdir()) - {first.data / "devices"}:
+        shutil.rmtree(path) if path.is_dir() else path.unlink()
+    assert json.loads(first.dwd("restore-metadata", "--json").good().out)["restored"] == ["data_dir"]
+    with running(regions, expired=True):
+        assert require_objects(first, facts, facts["objects"]) == {}
+        contents_1_3.require_runbook(first)
+
+
 @pytest.mark.campaign
-@pytest.mark.parametrize(("release", "quotient"), [("1.1.0", 3.5), ("1.2.0", 3)])
+@pytest.mark.parametrize(("release", "quotient"), [("1.1.0", 3.5), ("1.2.0", 3), ("1.3.0", 3)])
 def test_upgraded_cluster_keeps_its_sql_dialect(release: str, quotient: float, tmp_path: Path) -> None:
     facts = unpack(release, tmp_path)
     regions = relocated(tmp_path, facts)
@@ -153,6 +169,8 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
         assert region.dwctl("cluster", "verify", "--pages").good().json["fragments_found"] > 0
         if "imported_versions" in facts:
             contents_1_2.require_all(region, facts)
+    if "runbook" in facts:
+        contents_1_3.require_runbook(first)
     if "audit" in facts:
         require_locks(s3)
         require_audit_log(first, facts)
@@ -171,6 +189,8 @@ def require_restorable(release: str, root: Path, source: Path | None) -> None:
         require_locks(region.client(facts["key"]))
         if "imported_versions" in facts:
             contents_1_2.require_all(region, facts)
+        if "runbook" in facts:
+            contents_1_3.require_runbook(region)
 
 
 def restore_jobs(region: Region) -> list[str]:
