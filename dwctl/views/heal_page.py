@@ -70,8 +70,13 @@ def summary_lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]
         f"healed since start: {counted(found.healed_blocks, 'block')}, {format_bytes(found.written_bytes)} written, "
         f"{format_bytes(found.read_bytes)} read, {found.failures} failures; pace: {pace}"
     )
-    if waiting := found.waiting + found.stranded:
+    if waiting := found.waiting - found.waiting_for_space + found.stranded:
         yield f"waiting for devices: {counted(waiting, 'block')}"
+    if found.waiting_for_space:
+        yield (
+            f"waiting for a node or space: {counted(found.waiting_for_space, 'block')}; rebuilding them now would "
+            "survive no further node failure, so clients keep the space. Bring the node back, or add capacity"
+        )
     if found.stored.underprotected_blocks:
         yield f"awaiting a stronger profile: {counted(found.stored.underprotected_blocks, 'block')}"
     if found.moves_held:

@@ -8,7 +8,8 @@ Without a substitute, the write raises NoPlacement, and `dwd.blocks.store` retri
 the device is merely slow, this happens only after it has taken several times as long as the others.
 
 `WriteRules.short` allows an under-replicated block. Fragments that only unreachable devices could store are then
-omitted, and the row marks them as missing. A full device counts as reachable, so it allows no such omission.
+omitted, and the row marks them as missing. A full device counts as reachable, so it allows no such omission. While a
+node is down, a copy is also omitted if it would add no protection and take the clients' space.
 
 Invariants: no device has two fragments of one block. Every acknowledged block survives one more loss. Fragments that a
 failed or hedged write may have left behind are recorded in `Leftovers`.
@@ -34,11 +35,12 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.in_flight import InFlight
 from dwd.blocks.latency import Latencies
 from dwd.blocks.leftovers import Leftovers
+from dwd.blocks.placement.client_space import SpaceRules, has_low_space
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.losses import domains_by_device, survives_domain_loss
-from dwd.blocks.placement.core.profiles import Profile
+from dwd.blocks.placement.core.profiles import Kind, Profile
 from dwd.blocks.placement.core.substitutes import choose_substitute, mask_repeated_devices, survives_one_more_loss
-from dwd.blocks.placement.topology import DeviceHealth, Topology, goal_domains
+from dwd.blocks.placement.topology import DeviceHealth, FreeSpace, Topology, goal_domains
 from dwd.blocks.write_faults import NoPlacement, WriteFault, WriteFaults
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import metrics
@@ -327,9 +329,19 @@ class _BlockWrite:
             dict.fromkeys(chain(order, sorted(devices))),
             {device: view.node for device, view in devices.items()},
             self.terms.willing,
-            avoid=frozenset(chain(self._refusers, avoid, self._tried.get(index, ()))),
+            avoid=frozenset(chain(self._refusers, avoid, self._tried.get(index, ()), self._list_crowded(index))),
             domains=goal_domains(self.writer.topology, self.terms.goal),
         )
+
+    def _list_crowded(self, index: int) -> list[DeviceId]:
+        """Returns the devices whose space is worth more than a copy that stands in for a node that is down."""
+        devices, profile = self.writer.topology.devices(), self.encoded.profile
+        if profile.kind is not Kind.COPIES or not has_low_space(devices):
+            return []
+        held = [device for other, device in enumerate(self._places) if other != index and device is not None]
+        rule = SpaceRules.of(devices).for_block(held, profile, [self._intended[index]])
+        may_omit = rule.limit is FreeSpace.LOW and rule.survives_node_failure
+        return list(filter(rule.withholds, devices)) if may_omit else []
 
     def _list_hedge_devices(self, besides: int) -> list[DeviceId]:
         """Returns the devices of hedged writes in flight. They count as in use, because either write may win."""

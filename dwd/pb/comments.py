@@ -721,6 +721,7 @@ COMMENTS = {
     'dwd.admin.v1.HealStatusReply.unknown_shards': 'Shards for which no leader responded.',
     'dwd.admin.v1.HealStatusReply.violated': 'True if a block has been exposed for longer than the objective allows.',
     'dwd.admin.v1.HealStatusReply.waiting': 'The number of degraded blocks that cannot be repaired until devices return.',
+    'dwd.admin.v1.HealStatusReply.waiting_for_space': "The blocks among `waiting` whose repair would survive no further node failure, and would take the clients' space.",
     'dwd.admin.v1.Healing': 'Any node can serve these calls. With `local`, it reports only on itself. Otherwise it reports on all nodes that respond in time.',
     'dwd.admin.v1.Healing.BucketHolding': 'Returns how many blocks of a bucket currently have the fault tolerance of its profile. Errors: NotFound (no such bucket).',
     'dwd.admin.v1.Healing.RetryRepairs': 'Retries deferred repairs immediately. Errors: NotFound (the block has no deferred repair).',

@@ -23,9 +23,10 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing.auto_profiles import AutoProfiles, Conversion
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.healing.repair_result import Outcome, RepairResult
+from dwd.blocks.placement.client_space import FREE_SHARES
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
-from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.placement.topology import DeviceHealth, FreeSpace, Topology
 from dwd.blocks.store import ErasureBlockStore, encode_block, estimate_block_memory
 from dwd.blocks.write_faults import NO_PLACEMENT
 from dwd.blocks.writer import Encoded
@@ -47,7 +48,7 @@ DRAWS_MAX = 256
 A block's id determines its devices, so ids are drawn until all of those devices accept data.
 """
 SPACE_CHECK_SECONDS = 5.0
-FREE_SHARE_MIN = 0.1
+FREE_SHARE_MIN = FREE_SHARES[FreeSpace.SCARCE]
 """The share of free space below which a device counts as nearly full. That space is left to clients."""
 
 

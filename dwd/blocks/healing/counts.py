@@ -81,6 +81,8 @@ class WalkCounts:
     at_risk: int = 0
     unreadable: int = 0
     waiting: int = 0
+    waiting_for_space: int = 0
+    """The blocks among `waiting` whose repair would add no protection, and would take the space that clients need."""
     stranded: int = 0
     degraded_unmarked: int = 0
     """The degraded blocks whose rows are not marked for repair. They lack only fragments on devices that are down."""
@@ -122,6 +124,7 @@ class WalkCounts:
         self.stranded += verdict.stranded
         if verdict.cause is None:
             self.waiting += verdict.degraded
+            self.waiting_for_space += verdict.waits_for_space
             return
         self._adjust_pending(row, verdict, 1)
 
@@ -143,6 +146,7 @@ class WalkCounts:
         self.at_risk += other.at_risk
         self.unreadable += other.unreadable
         self.waiting += other.waiting
+        self.waiting_for_space += other.waiting_for_space
         self.stranded += other.stranded
         for totals, additions in (
             (self.outgoing, other.outgoing),
@@ -163,6 +167,7 @@ class WalkCounts:
         self.at_risk = max(self.at_risk, other.at_risk)
         self.unreadable = max(self.unreadable, other.unreadable)
         self.waiting = max(self.waiting, other.waiting)
+        self.waiting_for_space = max(self.waiting_for_space, other.waiting_for_space)
         self.stranded = max(self.stranded, other.stranded)
         _raise_amounts(self.todo, other.todo)
         _raise_amounts(self.outgoing, other.outgoing)

@@ -45,6 +45,8 @@ from dwd.blocks.healing.rebuild_messages import (
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult
 from dwd.blocks.healing.repair_result import Outcome, RepairResult
+from dwd.blocks.healing.space_budget import SpaceBudget
+from dwd.blocks.placement.client_space import SpaceRules
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import choose_substitute
@@ -82,6 +84,7 @@ class _Batch:
 
     group: GroupId
     layout: Layout
+    space: SpaceRules
     urgent: bool
     began: Stamp
     deadline: float
@@ -103,6 +106,10 @@ class _Work:
     """The fragments that could not be read from their recorded locations."""
     here: bool = False
     """True if the target node failed to rebuild the fragments, so this node rebuilds and sends them."""
+    crowded: dict[int, set[DeviceId]] = field(default_factory=dict)
+    """For each lost fragment that adds no protection, the devices that keep their space for clients instead."""
+    is_over_budget: bool = False
+    """True if one of those devices has not reported a shortage, so that the block is worth another try soon."""
 
     @property
     def row(self) -> StoredBlock:
@@ -137,7 +144,9 @@ class Repairer:
         clock: Clock,
         dead_after_ms: int = DEAD_AFTER_MS,
         converter: Converter | None = None,
+        budget: SpaceBudget | None = None,
     ) -> None:
+        self._budget = budget
         self._topology, self._fragments, self._converter = topology, fragments, converter
         self._rebuilder, self._others, self._reencoder = rebuilder, others, anew
         self._catalogue, self._clock, self._dead_after_ms = catalogue, clock, dead_after_ms
@@ -169,7 +178,8 @@ class Repairer:
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
         state = state.without_maintenance_exemption() if urgent else state
-        batch = _Batch(group=group, layout=layout, urgent=urgent, began=stamp_from_unix_ms(now_ms), deadline=deadline)
+        space, began = SpaceRules.of(self._topology.devices()), stamp_from_unix_ms(now_ms)
+        batch = _Batch(group=group, layout=layout, space=space, urgent=urgent, began=began, deadline=deadline)
         results, works = [RepairResult() for _ in blocks], []
         for owned, result in zip(blocks, results, strict=True):
             try:
@@ -193,6 +203,8 @@ class Repairer:
         orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
         for work in works:
             plan = self._plan_placement(work)
+            while await self._exclude_crowded_devices(work, plan, batch.space):
+                plan = self._plan_placement(work)
             make = tuple(
                 FragmentAt(index=i, device=d) for i, d in plan.list_writes() if (i, d) not in work.account.written
             )
@@ -205,6 +217,29 @@ class Repairer:
                 ready.append((work, plan))
         steps = [self._rebuild_on_node(batch, node, ordered) for (node, _), ordered in orders.items()]
         await run_all([*steps, self._commit(batch, ready)] if ready else steps)
+
+    async def _exclude_crowded_devices(self, work: _Work, plan: _Plan, space: SpaceRules) -> bool:
+        """Excludes devices for the first lost fragment that would take the clients' space. Returns whether it did."""
+        scheme = parse_scheme(work.row.profile)
+        lost = {
+            index: device
+            for index, device in plan.list_writes()
+            if not self._is_present(index, work) and (index, device) not in work.account.written
+        }
+        placed = (device for index, device in enumerate(plan.final) if index not in lost)
+        held = [device for device in placed if device is not None and device not in work.world.down]
+        for index, device in lost.items():
+            rule = space.for_block(held, scheme, work.target)
+            if device in space.views and not rule.adds_protection(device):
+                is_withheld, size = rule.withholds(device), scheme.fragment_length(work.row.length)
+                if is_withheld or (self._budget and not await self._budget.try_take(device, size, rule.limit)):
+                    # A substitute for a device that is up would only be emptied onto that device again.
+                    excluded = space.views if device == work.target[index] else filter(rule.withholds, space.views)
+                    work.crowded.setdefault(index, set()).update(excluded, (device,))
+                    work.is_over_budget |= not is_withheld
+                    return True
+            held.append(device)
+        return False
 
     async def _rebuild_on_node(self, batch: _Batch, node: NodeId, ordered: Sequence[tuple[_Work, BlockOrder]]) -> None:
         """Asks a node to rebuild fragments, then calls `_commit_or_rebuild` again.
@@ -262,6 +297,8 @@ class Repairer:
                 updates.append(UpdateBlock(old=work.row, new=new, made=batch.began if work.account.written else NEVER))
             elif work.refusal is not None and not work.account.written:
                 work.account.fail(work.refusal)
+            elif work.crowded:
+                work.account.outcome = Outcome.WAITING if work.is_over_budget else Outcome.WITHHELD
             else:
                 degraded = new.lacks_target_redundancy or not work.world.dead.isdisjoint(work.places.values())
                 work.account.outcome = Outcome.WAITING if degraded else Outcome.WHOLE
@@ -272,7 +309,8 @@ class Repairer:
         for (work, _), update, error in zip(changed, updates, errors, strict=True):
             if error is None:
                 swapped.add(work.row.block)
-                work.account.outcome = Outcome.BETTER if update.new.lacks_target_redundancy else Outcome.WHOLE
+                is_partial = update.new.lacks_target_redundancy or bool(work.crowded)
+                work.account.outcome = Outcome.BETTER if is_partial else Outcome.WHOLE
             elif isinstance(error, NotFound):  # block ids are never reused, so the new fragments can be deleted
                 work.account.outcome = Outcome.GONE
                 for index, device in work.account.written:
@@ -302,7 +340,8 @@ class Repairer:
                 self._keep_in_place(index, work, final)
         for index in fragments:
             home = work.target[index]
-            if final[index] is None and home not in final and self._can_write(home, work):
+            is_open = home not in final and home not in work.crowded.get(index, ())
+            if final[index] is None and is_open and self._can_write(home, work):
                 final[index] = home
                 make.append(index)
         for index in fragments:
@@ -349,7 +388,13 @@ class Repairer:
         for index, place in enumerate(final):
             if place is None:
                 chosen = choose_substitute(
-                    index, final, order, nodes, lambda device: self._can_write(device, work), domains=domains
+                    index,
+                    final,
+                    order,
+                    nodes,
+                    lambda device: self._can_write(device, work),
+                    avoid=frozenset(work.crowded.get(index, ())),
+                    domains=domains,
                 )
                 if chosen is not None:
                     final[index] = chosen

@@ -16,6 +16,8 @@ class Outcome(Enum):
     """The block was partly repaired. A fragment is still unreachable, or on a substitute for its assigned device."""
     WAITING = "waiting"
     """Nothing can be done until devices come back, or the assignment of blocks to devices changes."""
+    WITHHELD = "withheld"
+    """The lacking fragments add no protection, and their devices have reported that clients need the space."""
     GONE = "gone"
     """The block was deleted or changed meanwhile."""
     LATER = "later"

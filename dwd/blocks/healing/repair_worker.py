@@ -196,6 +196,9 @@ class RepairWorker:
         _SECONDS.record(self._clock.monotonic() - began)
         self.healed.read_bytes += result.read_bytes
         self.healed.written_bytes += result.written_bytes
+        if result.outcome is Outcome.WITHHELD:  # the scan queues the block again when there is space
+            _ = self._queue.parked.pop(item.block, None)
+            return
         if result.outcome in {Outcome.WAITING, Outcome.BETTER}:
             deferred = self._queue.defer(item, "blocks.waiting", AWAY)
             if result.outcome is Outcome.WAITING:

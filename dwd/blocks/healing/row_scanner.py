@@ -225,8 +225,8 @@ class RowScanner:
         previous scan found the block one failure from unreadable at an earlier time, that time is used.
         """
         now = self.clock.unix_ms()
-        views = map(self.topology.devices().get, locate_fragments(self.topology, row).values())
+        views = list(map(self.topology.devices().get, locate_fragments(self.topology, row).values()))
         down_since = [view.down_since_ms for view in views if view and view.health is not DeviceHealth.UP]
-        walk.met_down_device |= bool(down_since)
+        walk.met_down_device |= bool(down_since) or None in views
         exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now
         return min(exposed_since, max(down_since, default=now), now)

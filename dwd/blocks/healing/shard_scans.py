@@ -9,11 +9,12 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 
-from dwd.base.ids import GroupId, LogIndex
+from dwd.base.ids import DeviceId, GroupId, LogIndex
 from dwd.blocks.healing.core.needs import ClusterState
 from dwd.blocks.healing.counts import WalkCounts
 from dwd.blocks.healing.returned_devices import ReturnedDevices
 from dwd.blocks.healing.row_scanner import Walk
+from dwd.blocks.placement.topology import FreeSpace
 
 
 @dataclass(slots=True, kw_only=True)
@@ -62,6 +63,7 @@ class ShardScans:
             *(("dead", device) for device in (before.dead ^ world.dead) | (before.spared ^ world.spared)),
             *(("leaving", device) for device in before.leaving ^ world.leaving),
             *(("layout",) if before.epoch != world.epoch else ()),
+            *(("space",) if _list_space_levels(before) != _list_space_levels(world) else ()),
         }
         is_new = not changes <= self.interruptions
         self.interruptions |= changes
@@ -74,3 +76,8 @@ class ShardScans:
             self.marked = self.last_marked = None
         elif self.last_marked is not None and self.last_marked.began <= walk.began:
             self.last_marked = None
+
+
+def _list_space_levels(world: ClusterState) -> dict[DeviceId, FreeSpace]:
+    views = world.space.views.values() if world.space else ()
+    return {view.device: view.free_space for view in views if view.free_space is not FreeSpace.AMPLE}

@@ -18,6 +18,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
@@ -98,6 +99,8 @@ class Walker:
         )
         self._shards: dict[GroupId, ShardScans] = {}
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
+        self._known: set[DeviceId] = set()
+        """Every device that has been seen, or that a layout in use names. Removing a node deletes its devices."""
 
     def get_health_counts(self) -> HealthCounts:
         """Returns the degraded and at-risk block totals of the shards that this node leads, as `sum_counts` does."""
@@ -111,10 +114,14 @@ class Walker:
         count as at risk.
         """
         groups = self._catalogue.groups() if self._shards else ()  # a joining node has no shard map yet
-        return sum_walk_counts(self._compute_counts(self._shards[group]) for group in groups if group in self._shards)
+        shards = [self._shards[group] for group in groups if group in self._shards]
+        if not shards:
+            return WalkCounts()
+        world = self._read_cluster_state()
+        return sum_walk_counts(self._compute_counts(shard, world) for shard in shards)
 
-    def _compute_counts(self, shard: ShardScans) -> WalkCounts:
-        counts, stored = shard.compute_counts(self._read_cluster_state()), self._get_inventory(shard.group)
+    def _compute_counts(self, shard: ShardScans, world: ClusterState) -> WalkCounts:
+        counts, stored = shard.compute_counts(world), self._get_inventory(shard.group)
         counts.blocks = max(counts.blocks, stored.schemes.total())
         counts.at_risk += sum(blocks for (_, scheme, _), blocks in stored.underprotected.items() if scheme == "none")
         return counts
@@ -172,6 +179,10 @@ class Walker:
         world = self._read_cluster_state()
         return tuple(group for group in self._catalogue.groups() if self._find_current_count(group, world) is None)
 
+    def list_suspect_devices(self) -> set[DeviceId]:
+        """Returns the devices that are up, but lack an unknown number of fragments of the shards led here."""
+        return {device for shard in self._shards.values() for device in shard.returned.list_suspects()}
+
     def get_scan_progress(self) -> tuple[int, int]:
         """Returns the number of running passes over all rows, and the rows that they have seen."""
         walks = (walk for shard in self._shards.values() for walk in (shard.count, shard.refill, shard.presence))
@@ -221,6 +232,9 @@ class Walker:
         for shard in self._shards.values():
             if self._inventory is not None:
                 await self._inventory.refresh(shard.group)
+            if shard.counted is None and shard.count is None:
+                await self._learn_devices_in_use(shard)
+                world = self._read_cluster_state()
             await self._sample_returned_devices(shard, world)
             for step in (
                 self._advance_count,
@@ -395,9 +409,17 @@ class Walker:
         return self._shards[group].find_current_count(world) if group in self._shards else None
 
     def _read_cluster_state(self) -> ClusterState:
-        return cluster_state_of(
-            self._topology.layout().epoch, self._topology.devices(), self._clock.unix_ms(), self._dead_after_ms
-        )
+        """Returns the state of the cluster, in which the devices of removed nodes are down and dead."""
+        devices = self._topology.devices()
+        state = cluster_state_of(self._topology.layout().epoch, devices, self._clock.unix_ms(), self._dead_after_ms)
+        self._known.update(devices)
+        removed = self._known.difference(devices)
+        return replace(state, down=state.down | removed, dead=state.dead | removed) if removed else state
+
+    async def _learn_devices_in_use(self, shard: ShardScans) -> None:
+        for use in (await self._read_counts(shard)).epochs:
+            if use.blocks and (layout := self._topology.layout_of(use.epoch)) is not None:
+                self._known.update(placed.device for placed in layout.devices)
 
     def _retain_shards(self, groups: Sequence[GroupId]) -> None:
         """Drops the state of all shards except `groups`. Other nodes lead the rest, so their state would go stale."""

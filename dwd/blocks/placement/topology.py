@@ -7,7 +7,7 @@ copy of the cluster-wide state. Tests use an in-memory fake.
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
-from enum import Enum
+from enum import Enum, IntEnum
 from typing import Protocol
 
 from dwd.base.frozen import frozen
@@ -24,6 +24,14 @@ class DeviceHealth(Enum):
     """The device failed or its node is unreachable. Its data may come back."""
     LOST = "lost"
     """Declared lost by an operator, or after being down for too long. Its data is rebuilt elsewhere."""
+
+
+class FreeSpace(IntEnum):
+    """How short of space a device is. The limits are in `dwd.blocks.placement.client_space`."""
+
+    AMPLE = 0
+    LOW = 1
+    SCARCE = 2
 
 
 @frozen
@@ -45,6 +53,7 @@ class DeviceView:
     """The end of its node's maintenance window. Until then, being down does not trigger a rebuild."""
     writable: bool = True
     """Whether the device accepts new fragments while it is up. False if it is draining or read-only."""
+    free_space: FreeSpace = FreeSpace.AMPLE
 
     @property
     def is_placeable(self) -> bool:

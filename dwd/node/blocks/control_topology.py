@@ -17,6 +17,7 @@ from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
 from dwd.meta.view import ControlView
+from dwd.node.blocks.free_space import read_free_space
 
 
 class ControlTopology:
@@ -93,6 +94,7 @@ def _build_device_view(topology: Topology, row: DeviceRow, spared_until_ms: int)
         down_since_ms=down_since,
         changed_ms=stamp_ms(max(row.state_since, node.liveness_since if node is not None else row.state_since)),
         spared_until_ms=spared_until_ms,
+        free_space=read_free_space(topology, row.device, row.node),
         writable=(
             not row.draining
             and row.state is not DeviceState.READ_ONLY

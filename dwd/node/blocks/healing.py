@@ -9,6 +9,7 @@ from functools import partial
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.context import HealContext
@@ -27,6 +28,7 @@ from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
 from dwd.blocks.healing.salvage import Salvager
+from dwd.blocks.healing.space_budget import DeviceSpace, SpaceBudget
 from dwd.blocks.healing.telemetry import register_healing_gauges
 from dwd.blocks.healing.walker import Walker
 from dwd.blocks.placement.topology import Topology
@@ -65,13 +67,14 @@ async def open_healing(
     )
     presence = _build_presence_checker(topology, store, router, catalogue, clock)
     walker = _build_walker(node_context, topology, catalogue, queue, presence, profiles)
+    fleet = GrpcFleet(topology.local_node, network.channels, meta.view)
     converter = Converter(
         profiles=profiles,
         store=store,
         topology=topology,
         fragments=router,
         catalogue=catalogue,
-        find_nearly_full=partial(_find_nearly_full, GrpcFleet(topology.local_node, network.channels, meta.view)),
+        find_nearly_full=partial(_find_nearly_full, fleet),
         clock=clock,
     )
     rebuilder = _build_rebuilder(node_context, network, storage, topology, store, router)
@@ -86,6 +89,7 @@ async def open_healing(
         clock=clock,
         dead_after_ms=int(settings.blocks.dead_after_seconds * 1000),
         converter=converter,
+        budget=SpaceBudget(fetch_spaces=partial(_fetch_spaces, fleet), topology=topology, clock=clock),
     )
     log = RepairLog(node_context.paths.heal_ledger, vfs=node_context.vfs)
     try:
@@ -163,9 +167,17 @@ def _build_rebuilder(
     )
 
 
+async def _fetch_spaces(fleet: GrpcFleet) -> dict[DeviceId, DeviceSpace]:
+    """Returns the space of the devices that respond. Nodes do not report their reserves, so the default is assumed."""
+    return {
+        device: DeviceSpace(free=max(0, space.free - DeviceOptions().sizes(space.total).clients), used=space.used)
+        for device, space in (await fleet.spaces()).items()
+    }
+
+
 async def _find_nearly_full(fleet: GrpcFleet) -> set[DeviceId]:
     """Returns the nearly full devices, ignoring the space that other programs use on a shared file system."""
-    spaces = await fleet.spaces()
+    spaces = await _fetch_spaces(fleet)
     return {device for device, space in spaces.items() if space.free < FREE_SHARE_MIN * (space.free + space.used)}
 
 

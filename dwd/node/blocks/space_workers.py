@@ -1,4 +1,4 @@
-"""Builds the workers that free the space of unneeded fragments and bundles (blocks that small objects share)."""
+"""Builds the workers that report free space, and free that of unneeded fragments and bundles (shared blocks)."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from dwd.blocks.remote_tiers import TierStore
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.client import MetaClient
+from dwd.node.blocks.free_space import FreeSpaceWorker
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.context import NodeContext
 from dwd.runtime.tasks import Tasks
@@ -45,6 +46,7 @@ def build_space_workers(
             tasks=tasks,
         ),
         BundleWorker(meta=meta, store=store, clock=clock, passes=context.passes),
+        FreeSpaceWorker(node=topology.local_node, local=local, meta=meta, clock=clock),
         LeftoverWorker(leftovers=store.leftovers, fragments=fragments, clock=clock, tasks=tasks),
         OrphanWorker(
             local=SweptHere(local),

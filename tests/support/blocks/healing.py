@@ -43,7 +43,7 @@ class LaterClock(SystemClock):
 class Heal:
     """Repair, collection and recount of node 1 over one catalogue."""
 
-    def __init__(self, cluster: MemoryCluster) -> None:
+    def __init__(self, cluster: MemoryCluster, budget=None) -> None:
         self.cluster, self.catalogue = cluster, MemoryCatalogue()
         self.store = cluster.stores[NODE]
         common = {
@@ -60,6 +60,7 @@ class Heal:
             others=self.rebuilds,
             anew=Reencoder(self.store),
             catalogue=self.catalogue,
+            budget=budget,
         )
         self.queue, self.ledger = HealQueue(cluster.clock), RepairLog(":memory:")
         self.presence = Presence(

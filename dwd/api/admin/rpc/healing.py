@@ -128,6 +128,7 @@ def get_local_heal_status(context: AdminContext) -> pb.HealStatusReply:
         degraded=counting.degraded,
         at_risk=counting.at_risk,
         waiting=counting.waiting,
+        waiting_for_space=counting.waiting_for_space,
         stranded=counting.stranded,
         exposed=len(counting.exposed),
         oldest_exposed_ms=min(counting.exposed.values(), default=0),
@@ -225,6 +226,7 @@ _SUMMED = (
     "degraded",
     "at_risk",
     "waiting",
+    "waiting_for_space",
     "stranded",
     "exposed",
     "rate_bytes",
@@ -276,6 +278,7 @@ def _clear_totals(total: pb.HealStatusReply) -> None:
     total.ClearField("degraded")
     total.ClearField("at_risk")
     total.ClearField("waiting")
+    total.ClearField("waiting_for_space")
     total.ClearField("stranded")
     total.ClearField("exposed")
 

@@ -1,4 +1,4 @@
-"""Decides which repair or move a block needs, from its metadata row, the newest layout and device health.
+"""Decides which repair or move a block needs, from its metadata row, the newest layout and device states.
 
 The decision uses no other input, so every shard leader gets the same result. This module uses these terms:
 * A *layout* is a version of the table that assigns blocks to devices. Its number is its *epoch*.
@@ -21,6 +21,7 @@ from enum import Enum, IntEnum
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId
+from dwd.blocks.placement.client_space import BlockSpaceRule, SpaceRules, has_low_space
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import count_on_fullest_node, mask_repeated_devices
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
@@ -62,6 +63,8 @@ class ClusterState:
     """Devices that are up but not writable. Their fragments are moved away."""
     spared: frozenset[DeviceId] = frozenset()
     """The devices that would count as dead if their nodes were not in maintenance."""
+    space: SpaceRules | None = None
+    """None while no device is short of space."""
 
     def without_maintenance_exemption(self) -> ClusterState:
         """Returns a copy in which devices that have been down too long count as dead, even during maintenance.
@@ -94,6 +97,8 @@ class BlockNeeds:
     """How many more nodes may be lost."""
     conversion_bytes: int = 0
     """The size of the new fragments, if the block is to be re-encoded."""
+    waits_for_space: bool = False
+    """True if nothing is done because the lacking fragments add no protection, and clients need the space."""
 
     @property
     def exposed(self) -> bool:
@@ -123,6 +128,7 @@ def cluster_state_of(
             for v in views
             if v.health is DeviceHealth.DOWN and v.down_since_ms + dead_after_ms <= now_ms < v.spared_until_ms
         ),
+        space=SpaceRules.of(devices) if has_low_space(devices) else None,
     )
 
 
@@ -161,20 +167,11 @@ def assess_block(
     world = world.without_maintenance_exemption() if margin == 0 and scheme.parity else world
     writable = {device for device in nodes if device not in world.down and device not in world.leaving}
     fragments = _Fragments(row=row, world=world, nodes=nodes, takers=writable, where=where)
-    cause: Cause | None = None
-    moves: list[tuple[int, DeviceId | None, DeviceId]] = []
-    for index, home in enumerate(mask_repeated_devices(target)):
-        current = where.get(index)
-        if current is not None and current == home and current not in world.dead and current in nodes:
-            continue
-        fragment_cause = fragments.find_repair_cause(index, current, home)
-        if fragment_cause is not None:
-            cause = fragment_cause if cause is None else min(cause, fragment_cause, key=_ORDER.index)
-            if home is not None:
-                moves.append((index, current, home))
+    lacks_fragments = len(available) < scheme.fragments
+    space = world.space.for_block(available.values(), scheme, target) if world.space and lacks_fragments else None
+    cause, moves, is_withheld = fragments.plan_moves(target, space)
     if cause is None and any(target[h.index] == h.device for h in row.handoffs if h.index < len(target)):
         cause = Cause.LOAN  # the newest layout assigns the fragment to its substitute, so only the row is outdated
-    lacks_fragments = len(available) < scheme.fragments
     exceeds_layout = len(set(target)) < len(target) and scheme.data > 1
     if exceeds_layout or (row.wanted and len(writable) >= parse_scheme(row.wanted).fragments):
         cause = Cause.WEAKER if cause is None else min(cause, Cause.WEAKER, key=_ORDER.index)
@@ -193,6 +190,7 @@ def assess_block(
         ),
         stranded=cause is None and not degraded and not world.leaving.isdisjoint(available.values()),
         survives_nodes=margin if domain is nodes else _count_tolerated_losses(available.values(), nodes, scheme.data),
+        waits_for_space=is_withheld and cause is None,
     )
 
 
@@ -202,7 +200,9 @@ def add_conversion(needs: BlockNeeds, size: int, *, is_required: bool) -> BlockN
     A conversion that only saves space gets the same priority as a rebalancing move.
     """
     cause = min(needs.cause or Cause.MOVE, Cause.WEAKER if is_required else Cause.MOVE, key=_ORDER.index)
-    return replace(needs, cause=cause, advance=False, stranded=False, moves=(), conversion_bytes=size)
+    return replace(
+        needs, cause=cause, advance=False, stranded=False, waits_for_space=False, moves=(), conversion_bytes=size
+    )
 
 
 _ORDER = tuple(Cause)
@@ -217,6 +217,31 @@ class _Fragments:
     nodes: Mapping[DeviceId, NodeId]
     takers: Set[DeviceId]
     where: Mapping[int, DeviceId]
+
+    def plan_moves(
+        self, target: Sequence[DeviceId], space: BlockSpaceRule | None
+    ) -> tuple[Cause | None, list[tuple[int, DeviceId | None, DeviceId]], bool]:
+        """Returns the most urgent cause, the fragments to write, and whether any other fragment waits for space."""
+        causes, moves, is_withheld = list[Cause](), list[tuple[int, DeviceId | None, DeviceId]](), False
+        for index, home in enumerate(mask_repeated_devices(target)):
+            current = self.where.get(index)
+            if current is not None and current == home and current not in self.world.dead and current in self.nodes:
+                continue
+            cause = self.find_repair_cause(index, current, home)
+            if space is not None and cause in {Cause.MISSING, Cause.DEAD} and self._lacks_space(home, space):
+                is_withheld = True
+            elif cause is not None:
+                causes.append(cause)
+                if home is not None:
+                    moves.append((index, current, home))
+        return min(causes, key=_ORDER.index, default=None), moves, is_withheld
+
+    def _lacks_space(self, home: DeviceId | None, space: BlockSpaceRule) -> bool:
+        """Returns whether a lost fragment waits for space: on its assigned device, or else on every substitute."""
+        if home is not None and home in self.takers:
+            return space.withholds(home)
+        holders = set(self.where.values())
+        return all(space.withholds(device) for device in self.takers if device not in holders)
 
     def find_repair_cause(self, index: int, now: DeviceId | None, home: DeviceId | None) -> Cause | None:
         """Returns why a misplaced or lost fragment needs repair, or None if nothing can be done yet.

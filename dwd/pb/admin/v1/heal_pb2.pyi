@@ -74,6 +74,7 @@ class HealStatusReply(_message.Message):
     SINGLE_COPY_BUCKETS_FIELD_NUMBER: _builtins.int
     STORED_FIELD_NUMBER: _builtins.int
     DEGRADED_MIN_FIELD_NUMBER: _builtins.int
+    WAITING_FOR_SPACE_FIELD_NUMBER: _builtins.int
     answered_by: _builtins.str
     blocks: _builtins.int
     """The number of blocks found by the latest scans of all shards. Like the other optional fields, it is absent if a
@@ -115,6 +116,8 @@ class HealStatusReply(_message.Message):
     """The number of buckets whose profile has no redundancy."""
     degraded_min: _builtins.int
     """A lower bound of `degraded`, which is also given while that is unknown."""
+    waiting_for_space: _builtins.int
+    """The blocks among `waiting` whose repair would survive no further node failure, and would take the clients' space."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___HealNode]: ...
     @_builtins.property
@@ -176,10 +179,11 @@ class HealStatusReply(_message.Message):
         single_copy_buckets: _builtins.int = ...,
         stored: _admin_pb2.StoredProtection | None = ...,
         degraded_min: _builtins.int = ...,
+        waiting_for_space: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "_waiting_for_space", b"_waiting_for_space", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting", "waiting_for_space", b"waiting_for_space"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "degraded_min", b"degraded_min", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "written_bytes", b"written_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "_waiting_for_space", b"_waiting_for_space", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "degraded_min", b"degraded_min", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "waiting_for_space", b"waiting_for_space", "written_bytes", b"written_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__at_risk: _TypeAlias = _typing.Literal["at_risk"]  # noqa: Y015
     _WhichOneofArgType__at_risk: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk"]  # noqa: Y015
@@ -197,6 +201,8 @@ class HealStatusReply(_message.Message):
     _WhichOneofArgType__todo_bytes: _TypeAlias = _typing.Literal["_todo_bytes", b"_todo_bytes"]  # noqa: Y015
     _WhichOneofReturnType__waiting: _TypeAlias = _typing.Literal["waiting"]  # noqa: Y015
     _WhichOneofArgType__waiting: _TypeAlias = _typing.Literal["_waiting", b"_waiting"]  # noqa: Y015
+    _WhichOneofReturnType__waiting_for_space: _TypeAlias = _typing.Literal["waiting_for_space"]  # noqa: Y015
+    _WhichOneofArgType__waiting_for_space: _TypeAlias = _typing.Literal["_waiting_for_space", b"_waiting_for_space"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__at_risk) -> _WhichOneofReturnType__at_risk | None: ...
     @_typing.overload
@@ -213,6 +219,8 @@ class HealStatusReply(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__todo_bytes) -> _WhichOneofReturnType__todo_bytes | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__waiting) -> _WhichOneofReturnType__waiting | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__waiting_for_space) -> _WhichOneofReturnType__waiting_for_space | None: ...
 
 Global___HealStatusReply: _TypeAlias = HealStatusReply  # noqa: Y015
 

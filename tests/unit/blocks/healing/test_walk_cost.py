@@ -187,7 +187,22 @@ async def test_returning_device_leaves_the_shard_uncounted_only_if_it_lacks_frag
     await shard.walk(1)
     assert bool(shard.walker.list_uncounted_shards()) == is_empty
     assert bool(shard.walker.sum_counts().degraded) == is_empty
+    assert shard.walker.list_suspect_devices() == ({4} if is_empty else set())
     assert shard.walker.get_failure_tolerance("b")[0].rows_tell != is_empty
     await shard.walk()
     assert not shard.walker.list_uncounted_shards()
     assert shard.walker.sum_counts().degraded == (held if is_empty else 0)
+
+
+@pytest.mark.parametrize("is_new_leader", [False, True])
+async def test_devices_of_a_removed_node_count_as_lost(shard, is_new_leader):
+    await shard.walk()
+    held = len(list_blocks_on(shard, 4))
+    del shard.cluster.views[4]
+    if is_new_leader:
+        shard.restart()
+    await shard.walk(1)
+    assert shard.walker.list_uncounted_shards() == (1,)
+    assert not shard.walker.get_failure_tolerance("b")[0].rows_tell
+    await shard.walk()
+    assert shard.walker.sum_counts().degraded == held
