@@ -1227,6 +1227,7 @@ COMMENTS = {
     'dwd.admin.v1.RaftGroup.membership': 'Either "auto" or "pinned" (set by an operator).',
     'dwd.admin.v1.RaftGroup.version': 'The active command version of the group. 0 if no replica reports it.',
     'dwd.admin.v1.RaftMember': "A member as seen by the group's leader. The field `own` contains the view of the member's own node.",
+    'dwd.admin.v1.RaftMember.in_sync': "True if the member is a learner that has every committed entry, and the group's only voter waits for it.",
     'dwd.admin.v1.RaftMember.lag_entries': "The number of entries by which the member is behind the leader's log.",
     'dwd.admin.v1.RaftMember.outgoing': 'True if the member is a voter in the outgoing configuration.',
     'dwd.admin.v1.RaftMember.own': 'The replica as its own node reports it. Absent if the node does not respond.',

@@ -87,6 +87,7 @@ class HostOptions:
             lease_reads=self.lease_reads,
             thrifty_appends=self.thrifty and group != CONTROL_GROUP,
             thrifty_reads=self.thrifty,
+            mirror_wait_ticks=self.election_ticks,
             relay_above=self.relay_above,
             relay_fan_out=self.relay_fan_out,
         )

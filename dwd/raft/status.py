@@ -56,6 +56,8 @@ class MemberStatus:
     """A snapshot that this replica is sending to the member."""
     relayed: bool = False
     """Whether this member gets the log from another member (a relay), not from the leader. Only the leader knows."""
+    in_sync: bool = False
+    """Whether this learner has every committed entry, and the sole voter waits for it. Only the leader knows."""
 
 
 @frozen

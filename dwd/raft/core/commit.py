@@ -1,14 +1,15 @@
 """Decides when an entry is committed.
 
 The leader counts replicas only for entries of its own term. Committing such an entry also commits all earlier ones. The
-leader counts itself only for entries that are durable on its own disk.
+leader counts itself only for entries that are durable on its own disk. A sole voter also waits for the learners that
+keep up (`mirror.py`).
 
 Source: Ongaro & Ousterhout 2014, 5.3, 5.4.2 and figure 8; thesis 10.2.1.
 """
 
 from __future__ import annotations
 
-from dwd.raft.core import configure, read, thrift, transfer
+from dwd.raft.core import configure, mirror, read, thrift, transfer
 from dwd.raft.core.log_view import total_bytes
 from dwd.raft.core.quorum import compute_quorum_index
 from dwd.raft.core.state import State
@@ -23,6 +24,7 @@ def advance_commit(state: State) -> None:
     agreed = compute_quorum_index(
         state.configurations.halves, lambda voter: state.log.stable if voter == own else progress[voter].match
     )
+    agreed = mirror.limit_commit(state, agreed)
     if agreed <= state.commit or state.log.term_of(agreed) != state.term:
         return
     previous_commit, first_commit_in_term = state.commit, state.commit < state.term_start

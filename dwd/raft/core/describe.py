@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from dwd.base.ids import LogIndex
-from dwd.raft.core import relay
+from dwd.raft.core import mirror, relay
 from dwd.raft.core.configure import is_caught_up
 from dwd.raft.core.held_index import compute_discardable_index
 from dwd.raft.core.state import State
@@ -23,6 +23,7 @@ def build_status(state: State) -> NodeStatus:
             answers=progress.is_responsive(state.options),
             caught_up=is_caught_up(state, replica),
             reluctant=progress.reluctant,
+            in_sync=state.role is Role.LEADER and mirror.is_in_sync(state, progress),
         )
         for replica, progress in state.progress.items()
     )

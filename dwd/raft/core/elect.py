@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, ReplicaId, Stamp, Term
-from dwd.raft.core import read, relay, thrift, unverified_tail
+from dwd.raft.core import mirror, read, relay, thrift, unverified_tail
 from dwd.raft.core.log_view import entry_bytes, total_bytes
 from dwd.raft.core.messages import VoteReply, VoteRequest
 from dwd.raft.core.options import STAGGER_MS
@@ -97,6 +97,7 @@ def report_unreachable(state: State, replica: ReplicaId) -> None:
     """
     progress = state.progress.get(replica)
     if progress is not None and progress.state is not ProgressState.SNAPSHOT:
+        progress.awaited = False
         progress.start_probing(progress.match + 1)
     if state.role is Role.LEADER:
         if replica in state.leader_reads.quickest:
@@ -250,5 +251,6 @@ def become_leader(state: State) -> None:
         index=next_index, term=state.term, kind=EntryKind.NOOP, stamp=Stamp(state.log.last_stamp + 1), payload=b""
     )
     state.append((noop,))
+    mirror.await_all(state)
     state.uncommitted_bytes += entry_bytes(noop)
     state.feed = True

@@ -44,6 +44,8 @@ class NodeOptions:
     """Confirms reads with the fewest voters needed (`thrift.py` and `read.py`)."""
     caught_up_entries: int = 64
     """How many entries a learner may lag behind the commit index and still be promoted (thesis 4.2.1)."""
+    mirror_wait_ticks: int = 0
+    """How long a sole voter waits for a learner to store an entry (`mirror.py`). With 0, it never waits."""
     relay_above: int = 50
     """The group size above which learners forward the log to each other through a tree (`relay.py`)."""
     relay_fan_out: int = 16

@@ -23,12 +23,15 @@ Ticks are counted instead of replies, because reads cause many replies per tick.
 class Progress:
     __slots__ = (
         "acked_round",
+        "awaited",
         "commit_sent",
+        "due",
         "fetching",
         "inflight",
         "inflight_bytes",
         "match",
         "next",
+        "overdue_ticks",
         "paused",
         "promised_round",
         "reading",
@@ -65,6 +68,12 @@ class Progress:
         """Whether appends to this peer may be delayed, because the last commit did not need it (`thrift.py`)."""
         self.reading = False
         """The peer requested a read in this heartbeat interval, so it needs entries promptly."""
+        self.awaited = False
+        """Whether a sole voter waits for this peer before it commits (`mirror.py`)."""
+        self.due = LogIndex(following - 1)
+        """The leader's last index at an earlier tick. A peer that keeps up has reached it by the next tick."""
+        self.overdue_ticks = 0
+        """How many ticks have found the peer short of `due`."""
 
     def is_responsive(self, options: NodeOptions) -> bool:
         """Returns whether the peer replied within the minimum election timeout.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
-from dwd.raft.core import transfer, witness
+from dwd.raft.core import mirror, transfer, witness
 from dwd.raft.core.commit import advance_commit
 from dwd.raft.core.messages import AppendReply
 from dwd.raft.core.progress import Progress
@@ -28,6 +28,8 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
     in_log = progress.match >= state.log.base.index
     if progress.state is ProgressState.PROBE or (progress.state is ProgressState.SNAPSHOT and in_log):
         progress.start_pipelining()
+    if leads:
+        mirror.record_ack(state, progress)
     if not (advanced and leads):
         return
     if progress.match > state.commit:

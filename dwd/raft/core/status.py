@@ -34,6 +34,8 @@ class PeerStatus:
     """The peer reported that it prefers not to lead."""
     relayed: bool = False
     """Whether the peer gets the log from a learner (a relay). If so, this status is what the relay reported."""
+    in_sync: bool = False
+    """Whether the peer is a mirror of the sole voter that has every committed entry (`mirror.py`)."""
 
 
 @frozen

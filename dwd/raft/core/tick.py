@@ -5,7 +5,8 @@ Source: Ongaro & Ousterhout 2014, 5.2; thesis 6.2 (a leader without a majority s
 
 from __future__ import annotations
 
-from dwd.raft.core import read, relay, thrift, transfer, witness
+from dwd.raft.core import mirror, read, relay, thrift, transfer, witness
+from dwd.raft.core.commit import advance_commit
 from dwd.raft.core.elect import become_follower, campaign, forget_leader, may_campaign
 from dwd.raft.core.quorum import holds_majority
 from dwd.raft.core.replicate import send_heartbeats
@@ -57,6 +58,11 @@ def _tick_leader(state: State, *, hindered: bool) -> None:
         timers.election = 0
         if not _has_quorum(state):
             become_follower(state, state.term, NO_REPLICA)
+            return
+    if mirror.has_mirrors(state):
+        mirror.tick(state)
+        advance_commit(state)
+        if state.role is not Role.LEADER:  # it has committed its own removal
             return
     transfer.tick(state)
     thrift.tick(state)

@@ -107,6 +107,7 @@ def _describe_members(
                 last_contact_seconds=last_contact(member.node),
                 sending=copies.get_progress(status.group, member.replica),
                 relayed=peer is not None and peer.relayed,
+                in_sync=peer is not None and peer.in_sync,
             )
         )
     return tuple(statuses)

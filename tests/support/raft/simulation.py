@@ -87,6 +87,7 @@ SMALL = NodeOptions(
     cache_bytes_max=300,
     apply_bytes_max=2000,
     caught_up_entries=2,
+    mirror_wait_ticks=3,
     uncommitted_bytes_max=4000,
 )
 """Bounds that are met all the time."""

@@ -228,6 +228,7 @@ def _add_members(replica: pb.RaftReplica, status: GroupStatus, missing: frozense
         progress = by_replica.get(member.replica)
         if leads and progress is not None:
             _add_progress(info, progress, status.last, own=member.replica == status.replica)
+            info.in_sync = progress.in_sync
         if leads and member.node in missing:
             info.state = "missing"
 

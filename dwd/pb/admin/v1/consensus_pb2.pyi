@@ -202,6 +202,7 @@ class RaftMember(_message.Message):
     SNAPSHOT_FIELD_NUMBER: _builtins.int
     OWN_FIELD_NUMBER: _builtins.int
     RELAYED_FIELD_NUMBER: _builtins.int
+    IN_SYNC_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     replica: _builtins.str
     role: _builtins.str
@@ -218,6 +219,8 @@ class RaftMember(_message.Message):
     last_contact_seconds: _builtins.float
     relayed: _builtins.bool
     """True if the member receives the log from another learner instead of the leader."""
+    in_sync: _builtins.bool
+    """True if the member is a learner that has every committed entry, and the group's only voter waits for it."""
     @_builtins.property
     def snapshot(self) -> Global___SnapshotTransfer:
         """The snapshot that is being sent to this member."""
@@ -242,10 +245,11 @@ class RaftMember(_message.Message):
         snapshot: Global___SnapshotTransfer | None = ...,
         own: Global___RaftReplica | None = ...,
         relayed: _builtins.bool = ...,
+        in_sync: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["own", b"own", "snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "lag_entries", b"lag_entries", "last_contact_seconds", b"last_contact_seconds", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "own", b"own", "priority", b"priority", "relayed", b"relayed", "replica", b"replica", "role", b"role", "snapshot", b"snapshot", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["caught_up", b"caught_up", "in_sync", b"in_sync", "lag_entries", b"lag_entries", "last_contact_seconds", b"last_contact_seconds", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "own", b"own", "priority", b"priority", "relayed", b"relayed", "replica", b"replica", "role", b"role", "snapshot", b"snapshot", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
