@@ -36,6 +36,7 @@ from dwd.meta.core.control.rows import Liveness, NodeStanding
 from dwd.meta.core.membership import find_pinned_members
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.ports import JobMeta
+from dwd.raft.core.types import MemberRole
 
 PIN, LEARN, CHANGE, REMOVE, UNPIN = STEPS = (
     "pin the new members",
@@ -67,7 +68,7 @@ class Details:
 _REACHED: Mapping[str, tuple[str, Callable[[ShardFacts, Details], bool]]] = {
     LEARN: ("a replica on {target}", lambda shard, move: shard.members.find_on_node(move.target) is not None),
     CHANGE: ("{target} to catch up", lambda shard, move: move.target in shard.voters),
-    REMOVE: ("removal of the replica on {source}", lambda shard, move: shard.members.find_on_node(move.source) is None),
+    REMOVE: ("removal of the replica on {source}", lambda shard, move: _has_source_left(shard, move)),  # noqa: PLW0108 - it is defined below
 }
 """Maps each waiting step to a description of what it waits for, and a predicate that ends the wait."""
 
@@ -205,12 +206,15 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
         pins.make_pin_from_members(shard.group, shard.members),
         find_pinned_members(topology, shard.group),
     )
-    settled = pinned.roles == present.roles if pinned else len(shard.voters) == len(present.roles)
+    is_mirrored = shard.voters == (source,) and target in present.roles
+    settled = pinned.roles == present.roles if pinned else is_mirrored or len(shard.voters) == len(present.roles)
     _require_no_resharding(topology, group)
     if shard.members.is_joint or not settled:
         hint = f"wait until `dwctl raft status {group}` shows no pending changes"
         raise Conflict("shard.members_changing", f"the members of shard {group} are changing", hint=hint)
     roles = {node: role for node, role in present.roles.items() if node != source} | {target: present.roles[source]}
+    if is_mirrored:  # the two change roles, so that the shard keeps both replicas
+        roles[source] = MemberRole.LEARNER
     new_pin = pins.Pin(group=group, roles=roles)
     up = frozenset(row.node for row in topology.nodes if row.liveness is Liveness.UP)
     leaving = list_absences(topology, AbsenceKind.FAILOVER)
@@ -243,6 +247,14 @@ def _build_plan(topology: Topology, shard: ShardFacts, source: NodeId, target: N
         ),
         details=to_json(details),
     )
+
+
+def _has_source_left(shard: ShardFacts, move: Details) -> bool:
+    """Returns whether the source has lost its replica, or only its vote if it stays as the target's mirror."""
+    pin = pins.decode_pin(move.group, move.during)
+    if pin is not None and move.source in pin.roles:
+        return move.source not in shard.voters and not shard.members.is_joint
+    return shard.members.find_on_node(move.source) is None
 
 
 def _require_no_resharding(topology: Topology, group: GroupId) -> None:

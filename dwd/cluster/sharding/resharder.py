@@ -8,7 +8,7 @@ wait for the job.
 
 Invariants:
 * Only replicas that were voters of the first parent when it closed create a child. Each does so once, and keeps its
-  replica id.
+  replica id. The learners of a sole voter, its mirrors, do the same as the voters.
 * A child enters the shard map only after its first commit, so a majority of its voters has its rows by then.
 * A parent is dropped only when its children are in the shard map, and the other voters have had time to create them.
 """
@@ -38,12 +38,13 @@ from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import EndResharding, NoteResharding, PublishResharding
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
+from dwd.meta.core.shard.resharding.apply import MIRROR_VERSION
 from dwd.meta.core.shard.resharding.commands import CallOff, CloseShard, GetShardStanding, ShardStanding
 from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.mirrors import Mirrors
 from dwd.raft.core.configuration_codec import decode_configuration
-from dwd.raft.core.types import ZERO_INDEX, SnapshotMeta
+from dwd.raft.core.types import ZERO_INDEX, MemberRole, SnapshotMeta
 from dwd.raft.ports import StateMachine
 from dwd.runtime.worker import Progress
 
@@ -124,7 +125,7 @@ class Resharder:
         """
         copying, errors = False, list[DwError]()
         for change in self._list_running():
-            if self._node in change.voters and not self._is_done(change):
+            if self._takes_part(change) and not self._is_done(change):
                 with _collect_errors(errors):
                     copying |= await self._advance_voter(change)
             if self._meta.leads(CONTROL_GROUP):
@@ -146,9 +147,17 @@ class Resharder:
 
     def _is_switching_to_children(self) -> bool:
         return any(
-            self._node in change.voters and _are_all_voters_ready(change) and not self._is_done(change)
+            self._takes_part(change) and _are_all_voters_ready(change) and not self._is_done(change)
             for change in self._list_running()
         )
+
+    def _takes_part(self, change: Resharding) -> bool:
+        """Returns whether this node should create the children, because it is a voter or a sole voter's mirror."""
+        if self._node in change.voters or self._node in change.ready:
+            return True
+        if len(change.voters) > 1 or not all(map(self._host.serves, change.parents)):
+            return False
+        return self._host.status(change.parents[0]).version >= MIRROR_VERSION
 
     def _is_done(self, change: Resharding) -> bool:
         return change.published and self._node in change.born
@@ -193,21 +202,22 @@ class Resharder:
         for parent in change.parents:
             if not await self._run_on_parent_copies(parent, lambda mirrors: mirrors.copy_next_pages(children)):
                 return True
-        if self._node not in change.ready and all(map(self._is_voter_of, change.parents)):
+        if self._node not in change.ready and all(self._has_role_in(change, parent) for parent in change.parents):
             await self._meta.control(
                 NoteResharding(resharding=change.id, node=self._node), deadline=self._make_deadline()
             )
         return False
 
-    def _is_voter_of(self, parent: GroupId) -> bool:
-        """Returns whether the local replica of `parent` is a voter.
+    def _has_role_in(self, change: Resharding, parent: GroupId) -> bool:
+        """Returns whether the local replica of `parent` is a voter, or on a mirror, whether it is a member.
 
         A new replica becomes a voter only once it has all the rows. This node reports that it is ready only after that.
         Otherwise the first parent of a merge could close, and stall requests, while the second is still being copied
         here.
         """
         status = self._host.status(parent)
-        return any(voter.replica == status.replica for voter in status.configuration.voters())
+        members = status.configuration.voters() if self._node in change.voters else status.configuration.members
+        return any(member.replica == status.replica for member in members)
 
     async def _create_children(self, one: Resharding, unborn: list[GroupId], first: ShardStanding) -> bool:
         """Creates the local replicas of the children. Returns whether they now run here."""
@@ -216,15 +226,18 @@ class Resharder:
                 await self._meta.shard(parent_group, CloseShard(resharding=one.id), deadline=self._make_deadline())
             if not (await self._read_state(one, parent_group)).closed_for:
                 return False
-        replica = self._host.status(one.parents[0]).replica
-        if decode_configuration(first.configuration).find(replica) is None:
+        member = decode_configuration(first.configuration).find_on_node(self._node)
+        if member is None:
+            return False
+        # A mirror has a new replica id if the parent was recovered from it. It has never voted under the old one.
+        if member.role is not MemberRole.LEARNER and member.replica != self._host.status(one.parents[0]).replica:
             return False
         self._meta.freshness.require()  # an old copy of control could found a replica again that was removed since
         for child in unborn:
             copies = [
                 await self._run_on_parent_copies(parent, partial(Mirrors.finish, child=child)) for parent in one.parents
             ]
-            await self._host.found(child, replica, partial(self._databases.make_child, copies, one, child))
+            await self._host.found(child, member.replica, partial(self._databases.make_child, copies, one, child))
             self._founded.add(child)
             _log.info("shard created", group=child, parents=one.parents)
         return True
@@ -240,7 +253,7 @@ class Resharder:
         """Ends a resharding that is complete, or whose job ended before any parent closed."""
         if change.published:
             waited = self._clock.monotonic() - self._published_at.setdefault(change.id, self._clock.monotonic())
-            over = set(change.born) >= set(change.voters) or waited >= self._stragglers_seconds
+            over = set(change.born) >= {*change.voters, *change.ready} or waited >= self._stragglers_seconds
         else:
             running = any(row.job == change.job for row in self._meta.view.live_jobs())
             over = not running and await abort_resharding(self._meta, change, deadline=self._make_deadline())

@@ -28,7 +28,7 @@ from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.core.shard.resharding import schema
-from dwd.meta.core.shard.resharding.apply import data_voters
+from dwd.meta.core.shard.resharding.apply import data_voters, list_mirrors
 from dwd.meta.core.shard.resharding.commands import CloseShard, GetShardStanding, ShardStanding
 from dwd.meta.core.versions import AUTOMATIC
 from dwd.meta.jobs.kinds import RunningJob
@@ -164,7 +164,9 @@ class Steps:
         If the parent has closed already, the change cannot be aborted and goes on.
         """
         away = _list_down_voters(topology, one.voters)
-        waiting = _describe_wait(topology, one.voters, one.ready, "copy the shard")
+        waiting = _describe_wait(
+            topology, (*one.voters, *await self._list_live_mirrors(one, topology)), one.ready, "copy the shard"
+        )
         if away or (waiting and self._clock.monotonic() > patience):
             if not await abort_resharding(self.meta, one, deadline=self.soon()):
                 return True
@@ -183,6 +185,20 @@ class Steps:
         with suppress(WrongShard):  # an earlier try has closed it
             await job.shard(one.parents[0], CloseShard(resharding=one.id, voters=one.voters))
         return True
+
+    async def _list_live_mirrors(self, change: Resharding, topology: Topology) -> set[NodeId]:
+        """Returns the nodes that are up and mirror every parent. They must be ready too before the parents close."""
+        if len(change.voters) > 1:
+            return set()
+        nodes = {row.node for row in topology.nodes if row.liveness is Liveness.UP}
+        for parent in change.parents:
+            try:
+                standing = await self._read_state(parent)
+            except WrongShard:  # it has been replaced already
+                return set()
+            mirrors = list_mirrors(decode_configuration(standing.configuration), standing.version)
+            nodes &= {mirror.node for mirror in mirrors}
+        return nodes
 
     async def _require_ready(self, parent: GroupId) -> ShardStanding:
         """Returns the shard's state. Raises Conflict if it cannot be split or merged yet."""

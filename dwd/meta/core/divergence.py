@@ -4,7 +4,8 @@ A replica's hash is ignored if the replica is in quarantine, or if a scan of its
 
 A hash counts as correct if more than half of the voters that store data recorded it. Voters that did not answer count
 toward the total, because they may have a different hash. If only two voters store data and they disagree, neither has a
-majority. An operator must then decide which one is right.
+majority. An operator must then decide which one is right. The same holds for a sole voter and its mirror, the only
+learner, unless a scan finds the mirror corrupt.
 """
 
 from __future__ import annotations
@@ -14,6 +15,9 @@ from collections.abc import Sequence
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, ReplicaId
+
+MIRRORED = 2
+"""The number of members of a group that has one voter and its mirror."""
 
 
 @frozen
@@ -74,6 +78,9 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
     counts = Counter(member.said.digest for member in voters if member.said is not None and member.sound)
     complete = all(m.said is not None and not m.is_behind for m in members)
     best, count = counts.most_common(1)[0] if counts else (b"", 0)
+    if len(voters) == 1 and len(members) == MIRRORED and _do_sound_members_differ(members):
+        disputed = f"the only voter and its mirror have different states at index {index}, and either may be correct"
+        return StateComparison(right=(), wrong=(), disputed=disputed, complete=complete)
     if 2 * count > len(voters):
         right = tuple(m.node for m in voters if m.sound and m.said is not None and m.said.digest == best)
         wrong = tuple(
@@ -88,6 +95,10 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
         finding = f"{len(counts)} different states at index {index}" if len(counts) > 1 else "corrupt rows"
         disputed = f"found {finding} among {len(voters)} data voters, and no majority agrees on the correct state"
     return StateComparison(right=(), wrong=(), disputed=disputed, complete=complete)
+
+
+def _do_sound_members_differ(members: Sequence[MemberReport]) -> bool:
+    return len({member.said.digest for member in members if member.said is not None and member.sound}) > 1
 
 
 def _describe_fault(report: StateReport, majority_digest: bytes, index: int) -> str:

@@ -10,6 +10,8 @@ The steps follow these rules:
 * A member that is merely down is not replaced, because it will return with its log. It is replaced (REPLACE_LOST) if
   its node reports the replica as missing or broken.
 * A leader transfers its leadership before it loses its vote.
+* In a cluster of two, the node that does not vote is a learner of every group, called its mirror. No working replica
+  is removed before the mirror has caught up.
 * A drained node is not a voter in any group, and has no shard replicas. Like every node, it still keeps a replica of
   the control group.
 """
@@ -124,7 +126,7 @@ def choose_members(
 
     A voter that is down stays a voter. Any other node that is down is chosen only as a last resort. Drained nodes lose
     their vote. With `everywhere`, all other nodes are learners, as in the control Raft group. With `witnesses`, only
-    three voters store data, and the rest are witnesses.
+    three voters store data, and the rest are witnesses. Of two active nodes, the one that does not vote is a learner.
     """
     known = {n.node: n for n in nodes if n.standing is NodeStanding.ACTIVE} or {n.node: n for n in nodes}
     voting = [m.node for m in present.voters() if m.node in known]
@@ -144,7 +146,8 @@ def choose_members(
         chosen.append(best)
         zones[known[best].domain.zone] += 1
         racks[known[best].domain] += 1
-    learners = tuple(sorted(n.node for n in nodes if n.node not in chosen)) if everywhere else ()
+    holders = [n.node for n in nodes] if everywhere else candidates if wanted == 1 else []
+    learners = tuple(sorted(n for n in holders if n not in chosen))
     dataless = _choose_witnesses([known[n] for n in chosen], holding, voting) if witnesses else ()
     return Desired(voters=tuple(sorted(n for n in chosen if n not in dataless)), learners=learners, witnesses=dataless)
 
@@ -199,12 +202,13 @@ def _choose_resharding_members(voters: tuple[NodeId, ...], present: Configuratio
     """Returns the target membership during a split or merge.
 
     All shards involved get the same `voters`, because a node can only create a child shard if it has a replica of every
-    parent. Other learners and witnesses keep their roles.
+    parent. Other learners and witnesses keep their roles. A voter that gives way to a sole voter becomes its mirror.
     """
     others = [member for member in present.members if member.node not in voters]
+    learning = {MemberRole.LEARNER, MemberRole.VOTER} if len(voters) == 1 else {MemberRole.LEARNER}
     return Desired(
         voters=voters,
-        learners=tuple(member.node for member in others if member.role is MemberRole.LEARNER),
+        learners=tuple(member.node for member in others if member.role in learning),
         witnesses=tuple(member.node for member in others if member.role is MemberRole.WITNESS),
     )
 
@@ -219,7 +223,7 @@ def next_step(wanted: Desired, seen: LeaderView) -> Step | None:
         or _plan_leader_transfer(wanted, members, seen)
         or _plan_voter_changes(wanted, members, seen)
         or _plan_additions(wanted, members, seen)
-        or _plan_learner_removal(wanted, members)
+        or _plan_learner_removal(wanted, members, seen)
     )
 
 
@@ -275,6 +279,8 @@ def _plan_voter_changes(wanted: Desired, members: Mapping[NodeId, Member], seen:
     if coming and voter_count < len(wanted.voting_nodes) and voter_count % 2 == 0 and len(awaited) > len(coming):
         coming, voter_count = [], voter_count - len(coming)
     going = _choose_leaving_voters(wanted, seen, voter_count - len(wanted.voting_nodes))
+    if _lacks_mirror(wanted, members, seen):
+        going = [n for n in going if wanted.role_of(n) is not None or not _is_working(n, seen)]
     if not (coming or going) or not _keeps_quorum(coming, going, seen):
         return None
     promoted = [StepChange(kind=ChangeKind.PROMOTE, node=n, replica=members[n].replica) for n in coming]
@@ -319,15 +325,29 @@ def _plan_additions(wanted: Desired, members: Mapping[NodeId, Member], seen: Lea
     return Step(changes=changes) if changes else None
 
 
-def _plan_learner_removal(wanted: Desired, members: Mapping[NodeId, Member]) -> Step | None:
+def _plan_learner_removal(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> Step | None:
     """Plans to remove unwanted learners. A learner that should be a witness is removed too, and rejoins as one."""
     roles = wanted.roles()
+    needed = seen.caught_up if _lacks_mirror(wanted, members, seen) else ()
     unwanted = [
         StepChange(kind=ChangeKind.REMOVE, node=node, replica=member.replica)
         for node, member in sorted(members.items())
         if member.role is MemberRole.LEARNER and roles.get(node) not in {MemberRole.VOTER, MemberRole.LEARNER}
+        if node not in needed
     ]
     return Step(changes=tuple(unwanted)) if unwanted else None
+
+
+def _lacks_mirror(wanted: Desired, members: Mapping[NodeId, Member], seen: LeaderView) -> bool:
+    """Returns whether a sole voter should have a mirror, but fewer than two of the desired members have the data."""
+    if len(wanted.voting_nodes) > 1 or not wanted.learners:
+        return False
+    holders = [
+        n
+        for n in (*wanted.voters, *wanted.learners)
+        if n not in seen.missing and (_has_role(members, n, MemberRole.VOTER) or n in seen.caught_up)
+    ]
+    return len(holders) <= 1
 
 
 def _has_role(members: Mapping[NodeId, Member], node: NodeId, role: MemberRole) -> bool:

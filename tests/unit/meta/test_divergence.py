@@ -66,3 +66,10 @@ def test_quarantined_replica_neither_counts_nor_is_judged_again() -> None:
     found = verdict(A, A, GONE)
     assert (found.wrong, found.complete) == ((), True)
     assert verdict(A, ROTTEN, GONE).disputed
+
+
+def test_mirror_is_not_overwritten_unless_its_own_scan_finds_it_corrupt() -> None:
+    found = verdict(A, learners=(B,))
+    assert (wrong(found), bool(found.disputed)) == ([], True)
+    assert wrong(verdict(ROTTEN, learners=(A,))) == []
+    assert wrong(verdict(A, learners=(ROTTEN,))) == [2]

@@ -290,3 +290,25 @@ def test_three_hold_the_data_throughout_when_a_shard_has_witnesses(zones: str) -
 
 def test_no_copy_is_given_up_for_a_witness_when_a_data_voter_is_down() -> None:
     assert settled([node(n) for n in FIVE], FIVE, witnesses=True, down=1) == FIVE
+
+
+def test_second_of_two_active_nodes_mirrors_every_shard() -> None:
+    assert choose_members([node(1), node(2)], configuration([2]), everywhere=False) == Desired(
+        voters=ids([2]), learners=ids([1])
+    )
+    leaving = replace(node(3), standing=NodeStanding.DRAINING)
+    wanted = choose_members([node(1), node(2), leaving], configuration([1, 2, 3]), everywhere=False)
+    assert wanted == Desired(voters=ids([1]), learners=ids([2]))
+
+
+def test_surviving_voter_keeps_its_replica_when_a_dead_third_node_leaves() -> None:
+    assert step([1, 2, 3], want=[1], listen=[2], down=[3]) == [("REMOVE", 3), ("DEMOTE", 2)]
+
+
+def test_working_replica_stays_until_the_mirror_has_caught_up() -> None:
+    assert step([1, 3], want=[1], listen=[2]) == ("ADD_LEARNER", 2)
+    assert step([1, 3], [2], want=[1], listen=[2]) is None
+    assert step([1, 3], [2], want=[1], listen=[2], caught_up=[2]) == ("REMOVE", 3)
+    assert step([1], [2, 3], want=[1], listen=[2], caught_up=[3]) is None
+    assert step([1], [2, 3], want=[1], listen=[2], caught_up=[2, 3]) == ("REMOVE", 3)
+    assert step([1], [2, 3], want=[1], listen=[2], down=[3]) == ("REMOVE", 3)

@@ -9,9 +9,12 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import references
 from dwd.meta.core.shard.resharding import bounds, commands, trim
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 from dwd.raft.core.configuration_codec import encode_configuration
-from dwd.raft.core.types import Configuration, MemberRole
+from dwd.raft.core.types import Configuration, Member, MemberRole
+
+MIRROR_VERSION = 21
+"""From this version on, the learners of a sole voter are initial members of the shards that replace its shard."""
 
 
 def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
@@ -42,9 +45,16 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
 def data_voters(configuration: Configuration) -> Configuration:
     """Returns the Raft voters that store data, which excludes witnesses.
 
-    They become the initial members of the shards that a split or merge creates.
+    They become the initial voters of the shards that a split or merge creates.
     """
     return Configuration(members=tuple(voter for voter in configuration.voters() if voter.role is MemberRole.VOTER))
+
+
+def list_mirrors(configuration: Configuration, version: int) -> tuple[Member, ...]:
+    """Returns the learners that create the new shards too, so that a sole voter is never alone with their rows."""
+    if version < MIRROR_VERSION or len(configuration.voters()) != 1:
+        return ()
+    return tuple(member for member in configuration.members if member.role is MemberRole.LEARNER)
 
 
 def _close(shard: Shard, command: commands.CloseShard, at: At) -> None:
@@ -55,4 +65,5 @@ def _close(shard: Shard, command: commands.CloseShard, at: At) -> None:
         bounds.require_trimmed(shard.tx)
         if at.configuration.is_joint or {voter.node for voter in voters.members} != set(command.voters):
             raise Busy("meta.voters_differ", "the voters of the shard are changing")
-    shard.close(command.resharding, encode_configuration(voters), at)
+    is_mirrored = has_version(shard.tx, MIRROR_VERSION) and list_mirrors(at.configuration, MIRROR_VERSION)
+    shard.close(command.resharding, encode_configuration(at.configuration if is_mirrored else voters), at)

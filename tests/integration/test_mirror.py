@@ -1,0 +1,102 @@
+"""Two nodes are a mirror: either can be lost for good, and the other has every acknowledged object."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from tests.integration.test_quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, writing
+from tests.support.daemons.clients import client_at, content
+from tests.support.daemons.harness import Cluster, until
+from tests.support.daemons.install import Node
+
+OBJECT_BYTES = 300_000
+KEYS = ("a", "k", "z")
+
+
+def connect(cluster: Cluster, name: str) -> Any:
+    s3 = cluster.document["s3"]
+    return client_at(s3, s3["endpoints"][cluster.names.index(name)])
+
+
+def fill(cluster: Cluster) -> None:
+    s3 = connect(cluster, "n1")
+    s3.create_bucket(Bucket=BUCKET)
+    for key in KEYS:
+        s3.put_object(Bucket=BUCKET, Key=key, Body=content(key, OBJECT_BYTES))
+
+
+def check_serves(cluster: Cluster, name: str, small_keys: tuple[str, ...] = ()) -> None:
+    """Checks that the node returns every object, and accepts one that is stored in the metadata."""
+    s3 = connect(cluster, name)
+    expected = {key: content(key, OBJECT_BYTES) for key in KEYS} | {key: key.encode() for key in small_keys}
+    until("a write is accepted", lambda: s3.put_object(Bucket=BUCKET, Key="new", Body=b"new"))
+    for key, body in expected.items():
+        assert until("it is read", lambda key=key: s3.get_object(Bucket=BUCKET, Key=key))["Body"].read() == body
+
+
+def wait_for_mirror(cluster: Cluster) -> None:
+    def is_mirrored(group: dict[str, Any]) -> bool:
+        return sorted((m["role"], m["in_sync"]) for m in group["members"]) == [("learner", True), ("voter", False)]
+
+    until("every group has a voter and a mirror in sync", lambda: all(map(is_mirrored, groups(cluster))))
+
+
+def plan_without_quorum(cluster: Cluster) -> dict[str, Any]:
+    return until("a plan is made", lambda: cluster.dwctl("cluster", "recover", "plan").good().json)
+
+
+@pytest.mark.campaign
+def test_mirror_has_every_acknowledged_write_when_the_voter_dies(make_cluster, tmp_path) -> None:
+    cluster = make_cluster(2)
+    fill(cluster)
+    wait_for_mirror(cluster)
+    with writing(cluster) as acknowledged:
+        until("writes are going on", lambda: len(acknowledged) >= RUNNING)
+        kill_at_once(cluster, ["n1"])
+    assert apply(cluster, plan_without_quorum(cluster)["hash"]).good().json["finished"]
+    check_serves(cluster, "n2", tuple(acknowledged))
+    cluster.dwctl("node", "remove", "n1", "--force", "--yes").good()
+    s3 = connect(cluster, "n2")
+    until("a block is written", lambda: s3.put_object(Bucket=BUCKET, Key="large", Body=bytes(OBJECT_BYTES)))
+    second = Node(tmp_path / "second", "second")
+    second.dwd("join", "-", stdin=cluster.dwctl("node", "join-token").good().json["token"] + "\n").good()
+    with second.daemon() as daemon:
+        second.wait_ready(daemon)
+        wait_for_mirror(cluster)
+    check_serves(cluster, "n2")
+    cluster.dwctl("node", "remove", "second", "--force", "--yes").good()
+    assert [len(group["members"]) for group in groups(cluster)] == [1, 1, 1]
+    check_serves(cluster, "n2")
+
+
+@pytest.mark.campaign
+def test_mirror_has_the_new_shards_as_soon_as_a_split_merge_or_move_ends(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(2)
+    fill(cluster)
+    wait_for_mirror(cluster)
+    cluster.dwctl("shard", "split", "1", "--at", f"{BUCKET}/m", "--yes").good()
+    cluster.dwctl("shard", "move", "3", "--from", "n1", "--to", "n2", "--force", "--yes").good()
+    wait_for_mirror(cluster)
+    cluster.dwctl("shard", "merge", "2", "--yes").good()
+    wait_for_mirror(cluster)
+    cluster.dwctl("shard", "split", "4", "--at", f"{BUCKET}/c", "--yes").good()
+    kill_at_once(cluster, ["n1"])
+    assert cluster.log("n2").count("shard created") == 5, "it built each shard itself, and needed no snapshot"
+    assert apply(cluster, plan_without_quorum(cluster)["hash"]).good().json["finished"]
+    check_serves(cluster, "n2")
+
+
+@pytest.mark.campaign
+def test_two_nodes_are_a_mirror_after_a_dead_third_is_removed(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(3)
+    fill(cluster)
+    cluster.act("kill", "n3")
+    cluster.dwctl("node", "remove", "n3", "--force", "--yes").good()
+    wait_for_mirror(cluster)
+    voter = cluster.leader()
+    kill_at_once(cluster, [voter])
+    apply(cluster, plan_without_quorum(cluster)["hash"]).good()
+    check_serves(cluster, "n1" if voter == "n2" else "n2")
