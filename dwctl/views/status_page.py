@@ -88,7 +88,10 @@ def blocks_line(found: admin_pb2.ClusterStatusReply) -> str:
         return f"redundancy: unknown{_format_last_known(found, was)}"
     total = counted(blocks.blocks, "block", commas=True)
     if not blocks.HasField("blocks_degraded"):
-        return f"{total}: redundancy is being counted, {blocks.gc_pending:,} awaiting GC"
+        at_least = (
+            f" (at least {blocks.blocks_degraded_min:,} not fully redundant)" if blocks.blocks_degraded_min else ""
+        )
+        return f"{total}: redundancy is being counted{at_least}, {blocks.gc_pending:,} awaiting GC"
     if single := describe_single_copies(blocks.single_copy_buckets, len(found.nodes), blocks.stored.single_copy_blocks):
         at_risk = f"{blocks.blocks_at_risk:,} one failure from unreadable, " if blocks.blocks_at_risk else ""
         counts = f"{blocks.blocks_degraded:,} degraded, {at_risk}{blocks.gc_pending:,} awaiting GC"

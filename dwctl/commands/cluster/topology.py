@@ -13,6 +13,7 @@ import typer
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwctl.tables import ID_CHARS, Column, format_utc, table
+from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.units import counted, format_bytes, format_duration
 
 if TYPE_CHECKING:
@@ -34,9 +35,10 @@ def tree(
         Column(name="health", is_state=True),
         Column(name="fill", rank=1, is_number=True),
         Column(name="size", rank=2, is_number=True),
-        Column(name="data if lost", is_state=True),
-        Column(name="quorum if lost", is_state=True),
+        Column(name="data if lost", rank=1, is_state=True),
+        Column(name="quorum if lost", rank=1, is_state=True),
         Column(name="notes", rank=3),
+        Column(name="outcome if lost", is_state=True),
     )
     labels = _render_tree_labels(reply.domains) if sink.on_terminal else _list_paths(reply.domains)
     rows = (
@@ -45,9 +47,10 @@ def tree(
             domain.health,
             f"{domain.used_bytes / domain.total_bytes:.0%}" if domain.total_bytes else "-",
             format_bytes(domain.total_bytes) if domain.total_bytes else "-",
-            _format_data_impact(domain.if_lost),
-            "-" if domain.level == "device" else _format_quorum_impact(domain.if_lost),
+            _format_data_impact(domain),
+            "-" if domain.level == "device" else _format_quorum_impact(domain),
             ", ".join(domain.notes) or "-",
+            describe_outcome(domain.verdict) if domain.HasField("verdict") else "-",
         )
         for label, domain in zip(labels, reply.domains, strict=True)
     )
@@ -127,16 +130,28 @@ def _format_node_notes(domains: Sequence[topology_pb2.FailureDomain]) -> Iterato
         yield f"{note}: {', '.join(domain.name for domain in nodes if note in domain.notes)}"
 
 
-def _format_data_impact(cost: topology_pb2.LossCost) -> str:
+def _format_data_impact(domain: topology_pb2.FailureDomain) -> str:
+    """Describes the spare fragments. The verdict decides, because it also knows shared disks and repaired blocks."""
+    cost, outcomes = domain.if_lost, _list_outcomes(domain, "fragments")
+    if outcomes:
+        return "unreadable" if "lost" in outcomes else "unknown"
     if not cost.HasField("fragments_spare"):
         return "-"
-    return "unreadable" if cost.unreadable else f"safe, {cost.fragments_spare} spare"
+    is_unreadable = cost.unreadable and not domain.HasField("verdict")
+    return "unreadable" if is_unreadable else f"safe, {max(0, cost.fragments_spare)} spare"
 
 
-def _format_quorum_impact(cost: topology_pb2.LossCost) -> str:
+def _format_quorum_impact(domain: topology_pb2.FailureDomain) -> str:
+    cost = domain.if_lost
     if not cost.HasField("votes_spare"):
         return "-"
-    return f"lost: {_format_stopped_groups(cost)}" if cost.groups_stopped else f"safe, {cost.votes_spare} spare"
+    if cost.groups_stopped:
+        return f"lost: {_format_stopped_groups(cost)}"
+    return "unknown" if _list_outcomes(domain, "metadata") else f"safe, {cost.votes_spare} spare"
+
+
+def _list_outcomes(domain: topology_pb2.FailureDomain, need: str) -> set[str]:
+    return {finding.outcome for finding in domain.verdict.findings if finding.need == need}
 
 
 def _format_stopped_groups(cost: topology_pb2.LossCost) -> str:

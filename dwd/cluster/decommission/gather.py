@@ -92,7 +92,7 @@ class Survey:
     async def collect_facts(self, node: NodeId) -> Facts:
         held = await self.remaining(node)
         groups, spaces = await asyncio.gather(self.read_stable_groups(), self.fleet.spaces())
-        layout = self.layout()
+        layout, policies = self.layout(), self.policies()
         return Facts(
             topology=self.meta.view.topology(),
             devices=tuple(self.topology.devices().values()),
@@ -102,7 +102,8 @@ class Survey:
             loads=await self._read_profile_usage(layout) if layout is not None else (),
             held_blocks=held.blocks,
             held_bytes=held.bytes,
-            goals={policy: bucket for policy, bucket in self.policies().items() if policy.goal is not Goal.NONE},
+            goals={policy: bucket for policy, bucket in policies.items() if policy.goal is not Goal.NONE},
+            policies=policies,
         )
 
     def policies(self) -> dict[Policy, str]:

@@ -76,6 +76,7 @@ class Assessor:
             nodes=reports.nodes,
             policies=survey.list_buckets_by_policy(),
             scanned=reports.scanned,
+            suspect_devices=reports.suspect_devices,
         )
 
     async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:

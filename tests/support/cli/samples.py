@@ -55,6 +55,8 @@ GIVEN: dict[str, Any] = {
     "JobInfo.state": "done",
     "StartJobReply.other_operator": "",
     "ClusterStatusReply.health": "healthy",
+    "LossVerdict.outcome": "recoverable",
+    "WorstLoss.level": "node",
     "NodeInfo.name": "n2",
     "NodeInfo.state": "up",
     "CompareRegionsReply.next": None,

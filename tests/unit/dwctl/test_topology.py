@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from dwctl.commands.cluster.topology import _format_node_notes, _render_tree_labels
+from dwd.api.console.pages.topology import describe_domain_loss
 from dwd.base.exits import Exit
 from dwd.pb.admin.v1 import admin_pb2, jobs_pb2, settings_pb2
 from dwd.pb.admin.v1 import topology_pb2 as pb
@@ -39,13 +41,45 @@ def test_the_tree_has_lines_on_a_terminal_and_paths_in_a_pipe(dwctl: Dwctl, node
     node.answers["ShowTree"] = pb.ShowTreeReply(domains=DOMAINS, now=FATAL, doubts=["1 shard did not tell"])
     ran = dwctl("topology", "tree")
     rows = [line.split("\t") for line in ran.out.splitlines()]
-    assert rows[1] == ["eu", "up", "25%", "4 B", "unreadable", "lost: 2 groups", "-"]
-    assert rows[3] == ["eu/z1/n1", "up", "-", "-", "safe, 1 spare", "safe, 0 spare", "maintenance"]
+    assert rows[1] == ["eu", "up", "25%", "4 B", "unreadable", "lost: 2 groups", "-", "-"]
+    assert rows[3] == ["eu/z1/n1", "up", "-", "-", "safe, 1 spare", "safe, 0 spare", "maintenance", "-"]
     assert rows[6][0] == "eu/-/n2"
     assert all(
         words in ran.err
         for words in ("rs-4-2 may already be unreadable", "without quorum: 2 groups", "1 shard did not tell")
     )
+
+
+def make_verdict(outcome: str, need: str = "fragments", **fields) -> admin_pb2.LossVerdict:
+    findings = [] if outcome == "serves" else [admin_pb2.LossFinding(outcome=outcome, need=need, text="why\x1b")]
+    return admin_pb2.LossVerdict(outcome=outcome, findings=findings, **fields)
+
+
+@pytest.mark.parametrize(
+    ("verdict", "cells"),
+    [
+        (make_verdict("lost"), ["unreadable", "safe, 0 spare", "-", "data is lost"]),
+        (make_verdict("unknown"), ["unknown", "safe, 0 spare", "-", "unknown"]),
+        (make_verdict("unknown", "metadata"), ["safe, 1 spare", "unknown", "-", "unknown"]),
+    ],
+)
+def test_tree_does_not_say_safe_against_the_verdict(dwctl: Dwctl, node: Node, verdict, cells) -> None:
+    domain = pb.FailureDomain(level="node", name="n1", health="up", if_lost=SAFE, verdict=verdict)
+    node.answers["ShowTree"] = pb.ShowTreeReply(domains=[domain])
+    assert dwctl("topology", "tree").out.splitlines()[1].split("\t")[4:] == cells
+    assert describe_domain_loss(domain).text == cells[-1]
+
+
+@pytest.mark.parametrize(
+    ("outcome", "code"), [("serves", 0), ("recoverable", 10), ("unknown", 11), ("lost", 12), ("of a later release", 11)]
+)
+def test_what_if_exits_with_the_code_of_the_outcome(dwctl: Dwctl, node: Node, outcome: str, code: int) -> None:
+    node.answers["WhatIf"] = pb.WhatIfReply(verdict=make_verdict(outcome, commands=["dwctl node remove n2 --force"]))
+    ran = dwctl("what-if", "--node", "n2")
+    assert ran.code == code
+    assert "  dwctl node remove n2 --force" in ran.out
+    assert "\x1b" not in ran.out
+    assert json.loads(dwctl("what-if", "--node", "n2", "--json").out)["verdict"]["outcome"] == outcome
 
 
 def test_goals_are_listed_with_reason_and_remedy(dwctl: Dwctl, node: Node) -> None:

@@ -307,6 +307,7 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
                 leader=leads,
                 match_index=member.match,
                 caught_up=member.caught_up,
+                in_sync=member.in_sync,
                 outgoing=member.member.replica in status.configuration.outgoing,
                 applied_index=status.applied if here else 0,
                 last_contact_seconds=min(member.last_contact_seconds, 1e9),

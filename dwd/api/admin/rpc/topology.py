@@ -19,6 +19,7 @@ from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.tree import LEVELS, build_domain_tree
+from dwd.cluster.survival.rpc.verdicts import encode_verdict
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.lookup import nodes_in_zone, resolve_node
 from dwd.meta.core.control.queries import GetBucket, GetTopology
@@ -117,6 +118,7 @@ def tree_reply(picture: SurvivalSnapshot, down_to: str) -> pb.ShowTreeReply:
             used_bytes=branch.used_bytes,
             total_bytes=branch.total_bytes,
             if_lost=_describe_loss_cost(branch.cost),
+            verdict=encode_verdict(branch.verdict),
         )
         for depth, branch in build_domain_tree(picture).walk()
         if branch.level in shown

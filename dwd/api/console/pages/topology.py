@@ -9,11 +9,14 @@ from typing import Any
 from dwd.api.console.options import ROOT
 from dwd.api.console.page import Page, Part, Section, Values, View
 from dwd.base.frozen import frozen
+from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.units import counted
 
 DEVICES_MAX = 300
 """The most devices that the topology map shows. If the cluster has more, the map shows nodes but no devices."""
 LEVELS = ("zone", "rack", "node", "device")
+_HARMS = {"recoverable": (2, "bad"), "unknown": (3, "warn"), "lost": (4, "bad")}
+"""The rank and tone of each outcome other than "serves"."""
 
 
 @frozen
@@ -23,6 +26,7 @@ class Loss:
     rank: int
     tone: str
     text: str
+    reason: str = ""
 
 
 @frozen
@@ -55,12 +59,23 @@ def describe_loss(cost: Any) -> Loss:
     return Loss(rank=0, tone="good", text=f"safe, {spare} to spare")
 
 
+def describe_domain_loss(domain: Any) -> Loss:
+    """Describes the outcome of losing the domain of a FailureDomain message, and the margin if it is harmless."""
+    verdict = domain.verdict
+    if verdict.outcome in _HARMS:
+        rank, tone = _HARMS[verdict.outcome]
+        return Loss(rank=rank, tone=tone, text=describe_outcome(verdict), reason=verdict.reason)
+    margin = describe_loss(domain.if_lost)
+    is_rebuilt = verdict.outcome == "serves" and margin.tone == "bad"  # the margin knows only the layouts
+    return Loss(rank=1, tone="warn", text="safe, no margin left") if is_rebuilt else margin
+
+
 def build_domain_tree(domains: Iterable[Any]) -> list[Domain]:
     """Links a depth-first list of failure domains into a tree. Returns all tree nodes, starting with the region."""
     all_domains: list[Domain] = []
     path: list[Domain] = []
     for domain in domains:
-        all_domains.append(Domain(report=domain, loss=describe_loss(domain.if_lost)))
+        all_domains.append(Domain(report=domain, loss=describe_domain_loss(domain)))
         del path[domain.depth :]
         if path:
             path[-1].inside.append(all_domains[-1])

@@ -42,7 +42,9 @@ class GroupFacts:
     configuration: Configuration
     working: frozenset[NodeId]
     lagging: frozenset[NodeId] = frozenset()
-    """The working members that have not caught up with the leader."""
+    """The working members that may lack acknowledged entries, other than those of the last moments."""
+    far_behind: frozenset[NodeId] = frozenset()
+    """The lagging members that could not help to commit for a long time, such as those that need a snapshot."""
 
     @property
     def name(self) -> str:
@@ -90,6 +92,8 @@ class Facts:
 
     A survival goal names the kind of failure domain, such as a zone, whose loss the bucket must survive.
     """
+    policies: Mapping[Policy, str] = field(default_factory=dict)
+    """The same for all policies in use, with or without a goal."""
 
     def name_of(self, node: NodeId) -> str:
         return node_name(self.topology, node)

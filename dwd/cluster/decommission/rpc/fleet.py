@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.ids import DeviceId, GroupId, NodeId, ReplicaId, parse_hex_id
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, parse_hex_id
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
 from dwd.cluster.survival.core.snapshot import NodeReports
-from dwd.cluster.survival.rpc.node_reports import SOUND, decode_node_reports, decode_spaces, is_caught_up
+from dwd.cluster.survival.rpc.node_reports import SOUND, decode_node_reports, decode_spaces, find_lagging
+from dwd.meta.core.audit.commands import FOUNDED_KIND
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.view import ControlView
 from dwd.net.rpc.calls import call
@@ -48,8 +49,10 @@ class GrpcFleet:
 
     async def reports(self) -> NodeReports:
         """Fetches what the survival model needs to know of each node that responds."""
-        shards = [shard.group for shard in self._view.topology().shard_map.ranges]
-        return decode_node_reports(await self._fetch_statuses(), shards)
+        groups = [CONTROL_GROUP, *(shard.group for shard in self._view.topology().shard_map.ranges)]
+        if self._view.has_records(FOUNDED_KIND):
+            groups.append(AUDIT_GROUP)
+        return decode_node_reports(await self._fetch_statuses(), groups)
 
     async def _fetch_statuses(self) -> dict[NodeId, admin_pb2.NodeStatusReply]:
         async def fetch_status(node: NodeId) -> admin_pb2.NodeStatusReply:
@@ -72,14 +75,14 @@ def _decode_group(message: consensus_pb2.RaftGroup) -> GroupFacts:
     )
     outgoing = tuple(member.replica for member, info in zip(members, message.members, strict=True) if info.outgoing)
     working = [member for member in message.members if member.state in SOUND]
+    configuration = Configuration(members=members, outgoing=outgoing)
+    reported = ((member, member.own.tail_doubt) for member in working)
+    lagging, far_behind = find_lagging(reported, message.commit_index, len(configuration.voters()))
     return GroupFacts(
         group=GroupId(message.group),
         leader=NodeId(parse_hex_id(message.leader)) if message.leader else NodeId(0),
-        configuration=Configuration(members=members, outgoing=outgoing),
+        configuration=configuration,
         working=frozenset(NodeId(parse_hex_id(member.node)) for member in working),
-        lagging=frozenset(
-            NodeId(parse_hex_id(member.node))
-            for member in working
-            if member.own.tail_doubt or not is_caught_up(member, message.commit_index)
-        ),
+        lagging=lagging,
+        far_behind=far_behind,
     )

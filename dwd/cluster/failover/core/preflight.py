@@ -18,17 +18,16 @@ from collections.abc import Collection, Iterator, Mapping
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId
-from dwd.base.policy import Goal, Policy
+from dwd.base.policy import Policy
+from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes, join_first_few
-from dwd.blocks.placement.core.choice import describe_shortfall, list_equivalent_profiles, profile_meets_goal
-from dwd.blocks.placement.core.domains import Domains, meets_goal
-from dwd.blocks.placement.core.profiles import Kind
-from dwd.blocks.placement.policies import choose_for_layout, device_domains
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.core.successors import eligible_nodes, list_leader_candidates
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.cluster.survival.core.write_check import predict_write
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.lookup import node_name
 
@@ -58,8 +57,7 @@ def run_preflight_checks(
     free_bytes = {
         view.device: picture.spaces[view.device].free for view in analysis.devices if view.device in picture.spaces
     }
-    domains = device_domains([view for view in analysis.devices if view.is_placeable and free_bytes.get(view.device)])
-    writes = list(_predict_writes(picture, policies, domains))
+    writes = list(_predict_writes(picture, policies, off))
     serving = len(LossAnalysis(picture, without=off.difference(going)).nodes)
     return Preflight(
         proofs=(
@@ -102,39 +100,22 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
 
 
 def _predict_writes(
-    snapshot: SurvivalSnapshot, policies: Mapping[Policy, str], domains: Domains
+    snapshot: SurvivalSnapshot, policies: Mapping[Policy, str], off: Collection[NodeId]
 ) -> Iterator[tuple[str, bool]]:
-    """Yields, for each bucket policy, a description of how new data would be stored, and whether writes would work.
-
-    `domains` are the remaining failure domains that have free space.
-    """
-    if snapshot.layout is None:
+    """Yields, for each bucket policy, a description of how new data would be stored, and whether writes would work."""
+    model = WhatIf(snapshot)
+    capacity = model.writes.find_capacity(model.hardware.list_devices(off))
+    if capacity is None:
         return
     for policy, bucket in sorted(policies.items(), key=lambda item: item[1]):
-        wanted = choose_for_layout(policy, snapshot.layout, snapshot.topology).profile
-        goal = Goal.NONE if policy.allow_fallback else policy.goal
-        profiles = (wanted, *list_equivalent_profiles(wanted))
-        usable = next(
-            (
-                profile
-                for profile in profiles
-                if not describe_shortfall(profile, domains) and profile_meets_goal(goal, profile, domains)
-            ),
-            None,
-        )
-        if usable is not None:
-            yield (
-                f"{wanted.scheme} is written {'normally' if usable is wanted else f'temporarily as {usable.scheme}'}",
-                True,
-            )
-        elif (
-            profiles[-1].kind is Kind.COPIES
-            and all(meets_goal(g, domains, data=1, parity=1) for g in (Goal.NODE, goal))
-            and domains.nodes > 1
-        ):
-            yield f"{wanted.scheme} is temporarily written with fewer copies", True
+        write = predict_write(policy, TIER.effective_value(snapshot.topology), capacity)
+        if write is None:
+            yield f"bucket {bucket} would be unwritable; free space is left only on: {capacity.writable}", False
+        elif write.omitted:
+            yield f"{write.wanted.scheme} is temporarily written with fewer copies", True
         else:
-            yield f"bucket {bucket} would be unwritable; free space is left only on: {domains}", False
+            how = "normally" if write.scheme == write.wanted else f"temporarily as {write.scheme.scheme}"
+            yield f"{write.wanted.scheme} is written {how}", True
 
 
 def _list_estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:

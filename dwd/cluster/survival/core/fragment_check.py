@@ -51,8 +51,9 @@ class FragmentCheck:
         if stock.silent:
             text = f"{counted(len(stock.silent), 'shard')} did not report stored data"
             yield Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=text)
+        doubtful = gone | self._snapshot.suspect_devices
         for scheme in stock.blocks:
-            if not self._is_proven_by_layouts(scheme, gone) and not self._is_proven_by_scan(scheme, gone):
+            if not self._is_proven_by_layouts(scheme, doubtful) and not self._is_proven_by_scan(scheme, doubtful):
                 yield self._describe_risk(scheme, gone)
 
     def _is_proven_by_layouts(self, scheme: Profile, gone: Set[DeviceId]) -> bool:
@@ -101,7 +102,9 @@ class FragmentCheck:
             blocks = f"blocks of {scheme.scheme}" if scheme.parity else "blocks with a single copy"
             unless = ", unless devices that are down come back" if self._down and len(gone) > len(self._down) else ""
             return Finding(outcome=Outcome.LOST, need=Need.FRAGMENTS, text=f"{blocks} would be unreadable{unless}")
-        if marked:
+        if suspects := self._snapshot.suspect_devices - gone:
+            text = f"{counted(len(suspects), 'device')} came back without some fragments, which are still being counted"
+        elif marked:
             blocks = counted(marked, "block", commas=True)
             text = f"repair is pending for {blocks} of {scheme.scheme} with missing or misplaced fragments"
         else:

@@ -12,16 +12,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from dwd.base.errors import SafetyRefused
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
+from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.topology import DeviceView
-from dwd.cluster.decommission.core.facts import GroupFacts
+from dwd.cluster.survival.core.forecast import build_desired_group
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
-from dwd.meta.core.membership import compute_target_members, find_pinned_members
-from dwd.raft.core.types import Configuration, Member, MemberRole
+from dwd.meta.core.membership import find_pinned_members
 
 _UNPINNED = GroupId(-1)
 """A placeholder group id. It stands for every Raft group whose members an operator has not pinned to nodes."""
@@ -32,11 +31,11 @@ def require_achievable(
 ) -> None:
     """Raises SafetyRefused unless every bucket could keep its goal for new objects."""
     all_up = replace(topology, nodes=tuple(replace(row, liveness=Liveness.UP) for row in topology.nodes))
-    usual = _build_desired_group(all_up, _UNPINNED)
+    usual = build_desired_group(all_up, _UNPINNED)
     groups = (
         replace(usual, group=group)
         if find_pinned_members(all_up, group) is None
-        else _build_desired_group(all_up, group)
+        else build_desired_group(all_up, group)
         for group in {CONTROL_GROUP, *(group for aim in aims for group in aim.shards)}
     )
     checker = GoalChecker(
@@ -56,12 +55,3 @@ def require_achievable(
             whose = f"bucket {aim.bucket}" if aim.bucket else "new buckets"
             message = f"{whose} could not survive the loss of a {aim.policy.goal}: {obstacle.reason}"
             raise SafetyRefused("survival.cannot_be_kept", message, hint=obstacle.remedy)
-
-
-def _build_desired_group(topology: Topology, group: GroupId) -> GroupFacts:
-    aim = compute_target_members(topology, group, Configuration(members=()))
-    members = tuple(
-        Member(node=node, replica=ReplicaId(place), role=MemberRole.VOTER if node in aim.voters else MemberRole.WITNESS)
-        for place, node in enumerate(aim.voting_nodes, 1)
-    )
-    return GroupFacts(group=group, leader=NodeId(0), configuration=Configuration(members=members), working=frozenset())

@@ -13,18 +13,22 @@ and the control group, which stores the cluster-wide state.
 from __future__ import annotations
 
 from collections.abc import Hashable, Mapping
-from dataclasses import field
+from dataclasses import field, replace
 from enum import StrEnum
+from functools import cached_property
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, GroupId
+from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.units import counted
 from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.cluster.decommission.core.facts import group_name
+from dwd.cluster.survival.core.fragment_check import FragmentCheck
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
+from dwd.cluster.survival.core.verdict import Outcome
+from dwd.cluster.survival.core.what_if import WhatIf
 
 
 class GoalState(StrEnum):
@@ -114,8 +118,31 @@ class GoalChecker:
                 return _build_risk_status(
                     reason, "wait until blocks have moved: `dwctl heal status`" if moving else down
                 )
+        if goal is Goal.DEVICE and (reason := self._describe_shared_disk_risk(aim)):
+            return _build_risk_status(reason, "give each device a disk of its own; see `dwctl doctor`")
         doubts = aim.stock.list_caveats()
         return _build_risk_status("; ".join(doubts), "see `dwctl heal status`") if doubts else None
+
+    def _describe_shared_disk_risk(self, aim: BucketGoal) -> str:
+        """Returns why the bucket's blocks would not survive the loss of a disk that has several devices, or ""."""
+        if not self._shared_disks:
+            return ""
+        fragments = FragmentCheck(replace(self._snapshot, stock=aim.stock), self._model.readable)
+        for devices in self._shared_disks:
+            if any(finding.outcome is Outcome.LOST for finding in fragments.check(devices)):
+                disk = self._model.hardware.format_disks(devices, ())
+                return f"{len(devices)} devices share {disk}, without which blocks would be unreadable"
+        return ""
+
+    @cached_property
+    def _model(self) -> WhatIf:
+        return WhatIf(self._snapshot)
+
+    @cached_property
+    def _shared_disks(self) -> list[frozenset[DeviceId]]:
+        """The sets of several devices that are lost together."""
+        together = (self._model.hardware.select_disks([device]).devices for device in sorted(self._model.readable))
+        return [devices for devices in dict.fromkeys(together) if len(devices) > 1]
 
     def _describe_quorum_risk(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
         goal = aim.policy.goal

@@ -4,6 +4,7 @@ All domains of a level, such as all racks, are evaluated together. That takes on
 pass over the layout's partitions per stripe width. The work therefore does not grow with the number of domains queried.
 Hazard: the analysis assumes that every block is stored where its layout says. Blocks with missing or misplaced
 fragments may survive less, and `BlockCounts.list_caveats` reports them.
+`what_if` decides the outcome of a loss.
 """
 
 from __future__ import annotations
@@ -22,7 +23,6 @@ from dwd.blocks.placement.topology import DeviceHealth
 from dwd.cluster.decommission.core.facts import GroupFacts
 from dwd.cluster.decommission.core.goals import node_domain
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.meta.core.control.rows import Liveness
 from dwd.raft.core.types import MemberRole
 
 
@@ -67,12 +67,11 @@ class LossAnalysis:
 
         Devices that did not respond are excluded, because the control group may learn of their failure late or never.
         """
-        self.nodes = {
-            n for n, row in self._rows.items() if (mended or row.liveness is Liveness.UP) and n not in without
-        }
+        self.nodes = set(self._rows if mended else picture.list_running_nodes()).difference(without)
         """The nodes that count as up in this analysis."""
         self._working = [
-            (group, (group.voters if mended else group.voters & group.working) & self.nodes) for group in picture.groups
+            (group, (group.voters if mended else group.voters & group.working - group.far_behind) & self.nodes)
+            for group in picture.groups
         ]
         self._spare = {group.group: _count_spare_votes(group, working) for group, working in self._working}
         self._least = min(self._spare.values(), default=None)

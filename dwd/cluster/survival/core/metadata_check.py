@@ -1,7 +1,7 @@
 """Decides whether every Raft group keeps a quorum without some nodes, and otherwise whether it can be recovered.
 
-Invariant: only a replica that its leader reports as caught up counts, for a quorum and for a recovery. Without a leader
-nobody can tell, so the outcome is UNKNOWN.
+Invariant: a recovery counts only on a replica that its leader reports as caught up, and a quorum only on voters that
+are not far behind. Without a leader nobody can tell, so the outcome is UNKNOWN.
 """
 
 from __future__ import annotations
@@ -30,6 +30,7 @@ class _Replicas:
     with_data: frozenset[NodeId]
     working: frozenset[NodeId]
     caught_up: frozenset[NodeId]
+    far_behind: frozenset[NodeId]
     has_leader: bool
     is_joint: bool
 
@@ -85,7 +86,7 @@ class MetadataCheck:
 
     def _judge_quorum(self, replicas: _Replicas, voters: Set[NodeId], quorum: int) -> _Fate | None:
         """Checks that the remaining `voters`, which are a majority, can elect a leader and commit."""
-        current = voters & replicas.caught_up
+        current = voters - replicas.far_behind
         if len(current) < quorum or current.isdisjoint(replicas.with_data):
             return self._describe_lag(voters - current)
         if current & replicas.with_data <= self._unable_to_lead:
@@ -105,7 +106,10 @@ class MetadataCheck:
             return _Fate(outcome=Outcome.LOST, text=f"would have no replica left, unless that on {names} comes back")
         if not survivors & replicas.working & replicas.caught_up:
             return self._describe_lag(survivors & replicas.working)
-        text = "would have no quorum until recovered, which can lose the writes of the last moments"
+        if len(replicas.voters) == 1:
+            text = "would stop until recovered from the mirror, which has every acknowledged write"
+        else:
+            text = "would have no quorum until recovered, which can lose the writes of the last moments"
         return _Fate(outcome=Outcome.RECOVERABLE, text=text, commands=(RECOVER,))
 
     def _describe_lag(self, lagging: Set[NodeId]) -> _Fate:
@@ -120,6 +124,7 @@ def _summarize_group(group: GroupFacts, running: Set[NodeId]) -> _Replicas:
         with_data=frozenset(member.node for member in members if member.role is not MemberRole.WITNESS),
         working=group.working & running,
         caught_up=group.working - group.lagging,
+        far_behind=group.far_behind,
         has_leader=group.leader in running,
         is_joint=group.configuration.is_joint,
     )

@@ -86,6 +86,7 @@ class NodeReports:
     stock: BlockCounts
     epochs: frozenset[LayoutEpoch]
     scanned: ScannedTolerance | None
+    suspect_devices: frozenset[DeviceId] = frozenset()
 
 
 @frozen
@@ -109,6 +110,8 @@ class SurvivalSnapshot:
     """The names of the buckets that use each redundancy policy."""
     scanned: ScannedTolerance | None = None
     """None unless every shard was scanned since the devices last changed."""
+    suspect_devices: frozenset[DeviceId] = frozenset()
+    """The devices that lack fragments which the metadata still places on them."""
 
     def list_running_nodes(self) -> frozenset[NodeId]:
         up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)

@@ -1,19 +1,23 @@
 """Builds the tree of failure domains: region, zone, rack, node and device.
 
-Each domain shows its health, its used space, and the redundancy that would remain if it were lost.
+Each domain shows its health, its used space, the outcome of its loss, and the redundancy that would remain.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import field
 from typing import TypeVar
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import NodeId, hex_id
+from dwd.base.ids import DeviceId, NodeId, hex_id
 from dwd.base.policy import Goal
 from dwd.base.units import natural_sort_key
+from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.verdict import Verdict
+from dwd.cluster.survival.core.what_if import WhatIf
 from dwd.meta.core.absences import Absence, AbsenceKind, list_absences
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeRow, NodeStanding
 
@@ -36,6 +40,8 @@ class Branch:
     used_bytes: int
     total_bytes: int
     cost: Cost
+    verdict: Verdict = field(default_factory=Verdict)
+    """The outcome of losing the domain. A device is lost with everything on its disk."""
     children: tuple[Branch, ...] = ()
 
     def walk(self, depth: int = 0) -> Iterator[tuple[int, Branch]]:
@@ -52,12 +58,9 @@ def build_domain_tree(picture: SurvivalSnapshot) -> Branch:
     zones = [builder.build_zone(name, rows) for name, rows in _group_by(topology.nodes, lambda row: row.domain.zone)]
     cluster = topology.cluster.name if topology.cluster else ""
     name = next((row.domain.region for row in topology.nodes if row.domain.region), cluster)
-    return _build_parent(
-        "region",
-        name,
-        zones,
-        LossAnalysis(picture, without={row.node for row in topology.nodes}).compute_current_margin(),
-    )
+    everything = frozenset(row.node for row in topology.nodes)
+    cost = LossAnalysis(picture, without=everything).compute_current_margin()
+    return _build_parent("region", name, zones, cost, builder.model.judge(Loss(nodes=everything)))
 
 
 def _list_admin_states(
@@ -73,6 +76,8 @@ def _list_admin_states(
 class _TreeBuilder:
     def __init__(self, picture: SurvivalSnapshot) -> None:
         self._snapshot, self._analysis = picture, LossAnalysis(picture)
+        self.model = WhatIf(picture)
+        self._disk_verdicts: dict[Loss, Verdict] = {}
         self._maintenance = list_absences(picture.topology, AbsenceKind.MAINTENANCE)
         self._failovers = list_absences(picture.topology, AbsenceKind.FAILOVER)
         self._devices: dict[NodeId, list[DeviceRow]] = {}
@@ -89,12 +94,14 @@ class _TreeBuilder:
                     rack,
                     self._build_nodes(held),
                     self._analysis.compute_margin_after_loss(Goal.RACK, (name, rack)),
+                    self.model.judge(self.model.hardware.select_domain(Goal.RACK, name, rack)),
                 )
                 for rack, held in racks
             ]
         else:
             children = self._build_nodes(rows)
-        return _build_parent("zone", name, children, self._analysis.compute_margin_after_loss(Goal.ZONE, name))
+        verdict = self.model.judge(self.model.hardware.select_domain(Goal.ZONE, name))
+        return _build_parent("zone", name, children, self._analysis.compute_margin_after_loss(Goal.ZONE, name), verdict)
 
     def _build_nodes(self, rows: Iterable[NodeRow]) -> list[Branch]:
         return [self._build_node(row) for row in sorted(rows, key=lambda row: natural_sort_key(row.name))]
@@ -113,6 +120,7 @@ class _TreeBuilder:
             used_bytes=sum(device.used_bytes for device in devices),
             total_bytes=sum(device.total_bytes for device in devices),
             cost=self._analysis.compute_margin_after_loss(Goal.NODE, row.node),
+            verdict=self.model.judge(Loss(nodes=frozenset({row.node}))),
             children=tuple(devices),
         )
 
@@ -129,10 +137,17 @@ class _TreeBuilder:
             used_bytes=space.total - space.free if space else 0,
             total_bytes=space.total if space else 0,
             cost=self._analysis.compute_margin_after_loss(Goal.DEVICE, row.device),
+            verdict=self._judge_disk(row.device),
         )
 
+    def _judge_disk(self, device: DeviceId) -> Verdict:
+        loss = self.model.hardware.select_disks([device])
+        if loss not in self._disk_verdicts:
+            self._disk_verdicts[loss] = self.model.judge(loss)
+        return self._disk_verdicts[loss]
 
-def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost) -> Branch:
+
+def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost, verdict: Verdict) -> Branch:
     """Builds a parent branch with the notes and health that all its children share. Mixed health gives DEGRADED."""
     healths = {child.health for child in children}
     return Branch(
@@ -143,6 +158,7 @@ def _build_parent(level: str, name: str, children: Sequence[Branch], cost: Cost)
         used_bytes=sum(child.used_bytes for child in children),
         total_bytes=sum(child.total_bytes for child in children),
         cost=cost,
+        verdict=verdict,
         children=tuple(children),
     )
 

@@ -28,10 +28,11 @@ from dwd.blocks.placement.core.profiles import Kind, Profile, scheme_for
 from dwd.blocks.placement.policies import device_domains, layout_domains
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.cluster.survival.core.loss import Hardware, Loss
+from dwd.cluster.survival.core.rebuild_space import RebuildSpace
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
 
-ADD_NODE = "dwctl node join-token"
+ADD_NODES = "dwctl node join-token # add nodes in place of what is lost or full"
 
 
 @frozen
@@ -75,7 +76,9 @@ def _predict_scheme(wanted: Profile, policy: Policy, capacity: Capacity) -> Writ
             return Write(wanted=wanted, scheme=scheme)
     if durable and durable[-1].kind is Kind.COPIES:
         omitted = durable[-1].fragments - writable.devices
-        if 0 < omitted <= capacity.unreachable and _can_place(durable[-1], goal, capacity, omitted):
+        if 0 < omitted <= min(capacity.unreachable, durable[-1].parity) and _can_place(
+            durable[-1], goal, capacity, omitted
+        ):
             return Write(wanted=wanted, scheme=durable[-1], omitted=omitted)
     for scheme in list_weaker_profiles(wanted) if policy.allow_fallback else ():
         if not describe_shortfall(scheme, writable) and _can_place(scheme, goal, capacity, 0):
@@ -117,13 +120,14 @@ class WriteCheck:
         self._placed = (
             frozenset(placed.device for placed in snapshot.layout.devices) if snapshot.layout else frozenset()
         )
-        self._readable = readable
+        self._readable, self._unreachable_now = readable, len(self._placed - readable)
         self._writable = {
             view.device: view
             for view in snapshot.devices
             if view.device in readable and view.is_placeable and snapshot.spaces[view.device].room
         }
         self._sizes = Counter(view.node for view in self._writable.values())
+        self._rebuild = RebuildSpace(snapshot, self._writable.values())
         self._shapes: dict[tuple[object, ...], Domains] = {}
 
     def find_capacity(self, gone: Set[DeviceId]) -> Capacity | None:
@@ -133,9 +137,10 @@ class WriteCheck:
         unreachable = self._unreachable_now + len(self._placed & gone & self._readable)
         return Capacity(layout=self._layout, writable=self._find_writable(gone), unreachable=unreachable)
 
-    @property
-    def _unreachable_now(self) -> int:
-        return len(self._placed - self._readable)
+    def list_unwritable_buckets(self, gone: Set[DeviceId]) -> list[str]:
+        """Returns the buckets that would reject new objects as soon as these devices are gone."""
+        capacity = self.find_capacity(gone)
+        return [] if capacity is None else self._list_unwritable(capacity)
 
     def check(self, loss: Loss, gone: Set[DeviceId]) -> Iterator[Finding]:
         """Yields a finding if some bucket would reject new objects. `gone` are all devices that `loss` takes away."""
@@ -147,6 +152,12 @@ class WriteCheck:
             text = f"writes to {join_first_few(buckets, 3)} would fail: {left} would accept data"
             commands = tuple(self._list_commands(loss, gone, capacity))
             yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=commands)
+        elif filled := self._rebuild.find_filled_nodes(gone):
+            later = replace(capacity, writable=self._find_writable(gone | self._hardware.list_devices(filled)))
+            if buckets := self._list_unwritable(later):
+                names = self._hardware.format_nodes(filled)
+                text = f"writes to {join_first_few(buckets, 3)} would fail once the rebuild has filled {names}"
+                yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=(ADD_NODES,))
 
     def _list_unwritable(self, capacity: Capacity) -> list[str]:
         policies = self._snapshot.policies.items()
@@ -155,12 +166,11 @@ class WriteCheck:
         )
 
     def _find_writable(self, gone: Set[DeviceId]) -> Domains:
-        """Returns the shape of the remaining writable devices. Losses of equal devices share the work."""
-        lost = Counter(
-            replace(self._writable[device], device=DeviceId(0)) for device in gone if device in self._writable
-        )
-        shape = tuple(sorted((view.zone, view.rack, self._sizes[view.node], n) for view, n in lost.items()))
-        if len(lost) > 1 or shape not in self._shapes:
+        """Returns the shape of the remaining writable devices. Equal losses on nodes of equal size share the work."""
+        lost = (self._writable[device] for device in gone if device in self._writable)
+        places = Counter((view.node, view.zone, view.rack) for view in lost)
+        shape = tuple((zone, rack, self._sizes[node], count) for (node, zone, rack), count in places.items())
+        if len(places) > 1 or shape not in self._shapes:
             self._shapes[shape] = device_domains([view for view in self._writable.values() if view.device not in gone])
         return self._shapes[shape]
 
@@ -171,7 +181,7 @@ class WriteCheck:
         staying = [view for view in views if view.is_placeable and view.device in self._readable - gone]
         smaller = Capacity(layout=device_domains(staying), writable=capacity.writable, unreachable=0)
         if not staying or self._list_unwritable(smaller):
-            yield f"{ADD_NODE} # add nodes in place of what is lost or full"
+            yield ADD_NODES
         yield from self._list_removals(loss, missing)
 
     def _list_removals(self, loss: Loss, missing: Collection[DeviceView]) -> Iterator[str]:

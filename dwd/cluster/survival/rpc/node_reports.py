@@ -15,6 +15,8 @@ from dwd.raft.core.types import Configuration, Member, MemberRole
 
 SOUND = frozenset({"leader", "replicate", "probe", "snapshot"})
 """The states in which a Raft member counts as working: its replica responds and is not broken."""
+FAR_BEHIND_ENTRIES = 10_000
+"""The lag from which a replica needs more than a few seconds to catch up."""
 READABLE = frozenset({"active", "full", "read_only"})
 """The states in which a device serves reads."""
 
@@ -41,6 +43,11 @@ def decode_node_reports(replies: Mapping[NodeId, pb.NodeStatusReply], groups: Se
         stock=sum_block_counts(holdings, (shard for shard in shards if shard not in stored)),
         epochs=frozenset(LayoutEpoch(epoch) for blocks in stored.values() for epoch in blocks.layout_epochs),
         scanned=_decode_scanned_tolerance(replies.values(), shards),
+        suspect_devices=frozenset(
+            DeviceId(parse_hex_id(device))
+            for reply in replies.values()
+            for device in reply.redundancy.stored.suspect_devices
+        ),
     )
 
 
@@ -97,30 +104,51 @@ def _decode_group(group: GroupId, views: Mapping[str, pb.GroupInfo]) -> GroupFac
     reporter, newest = max(
         views.items(), key=lambda item: (item[1].term, item[1].leader == item[0], item[1].last_index)
     )
-    members, outgoing, working, lagging = list[Member](), list[ReplicaId](), set[NodeId](), set[NodeId]()
-    for info in newest.members:
-        node, replica = NodeId(parse_hex_id(info.node)), ReplicaId(parse_hex_id(info.replica))
-        members.append(Member(node=node, replica=replica, role=MemberRole[info.role.upper()]))
-        if info.outgoing:
-            outgoing.append(replica)
-        own = views.get(info.node)
-        if own is not None and info.state in SOUND and _is_sound(own, info.replica):
-            working.add(node)
-            if own.tail_doubt or not is_caught_up(info, newest.commit_index):
-                lagging.add(node)
+    members = tuple(
+        Member(
+            node=NodeId(parse_hex_id(info.node)),
+            replica=ReplicaId(parse_hex_id(info.replica)),
+            role=MemberRole[info.role.upper()],
+        )
+        for info in newest.members
+    )
+    outgoing = tuple(ReplicaId(parse_hex_id(info.replica)) for info in newest.members if info.outgoing)
+    is_led = newest.leader == reporter
+    working = [
+        (info, own.tail_doubt)
+        for info in newest.members
+        if (own := views.get(info.node)) and (info.state in SOUND or not is_led) and _is_sound(own, info.replica)
+    ]
+    configuration = Configuration(members=members, outgoing=outgoing)
+    lagging, far_behind = find_lagging(working, newest.commit_index, len(configuration.voters()))
     return GroupFacts(
         group=group,
-        leader=NodeId(parse_hex_id(reporter) if newest.leader == reporter else 0),
-        configuration=Configuration(members=tuple(members), outgoing=tuple(outgoing)),
-        working=frozenset(working),
-        lagging=frozenset(lagging),
+        leader=NodeId(parse_hex_id(reporter) if is_led else 0),
+        configuration=configuration,
+        working=frozenset(NodeId(parse_hex_id(info.node)) for info, _ in working),
+        lagging=lagging,
+        far_behind=far_behind,
     )
 
 
-def is_caught_up(member: pb.MemberInfo | consensus_pb2.RaftMember, commit_index: int) -> bool:
-    """Returns whether a member has the log, by its leader's report."""
-    has_all = member.state != "snapshot" and member.match_index >= commit_index > 0
-    return member.state == "leader" or member.caught_up or has_all
+def find_lagging(
+    members: Iterable[tuple[pb.MemberInfo | consensus_pb2.RaftMember, bool]], commit_index: int, voters: int
+) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
+    """Returns the members that lag, and those of them that are far behind (see `GroupFacts`).
+
+    Each member comes as its leader reports it, and with whether the end of its log is unverified. A sole voter's
+    mirror lags unless it is in sync.
+    """
+    lagging, far_behind = set[NodeId](), set[NodeId]()
+    for member, is_unverified in members:
+        node, lacking = NodeId(parse_hex_id(member.node)), commit_index - member.match_index
+        if member.state == "leader":
+            continue
+        if is_unverified or member.state == "snapshot" or lacking > FAR_BEHIND_ENTRIES:
+            far_behind.add(node)
+        elif not (member.in_sync if voters == 1 else member.caught_up or lacking <= 0):
+            lagging.add(node)
+    return frozenset(lagging | far_behind), frozenset(far_behind)
 
 
 def _is_sound(own: pb.GroupInfo, replica: str) -> bool:

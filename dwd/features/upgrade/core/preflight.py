@@ -7,6 +7,7 @@ checks where the operator may have better information, or may accept the risk (d
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from enum import StrEnum
 
 from dwd.base.errors import InvalidArgument, SafetyRefused
@@ -21,6 +22,7 @@ from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
+from dwd.cluster.survival.core.what_if import WhatIf
 from dwd.features.diagnosis.core.machine import FULL_CRITICAL, Disk
 from dwd.features.slo.core.budgets import BudgetStatus, State
 from dwd.features.upgrade.core.values import PreflightResult
@@ -165,9 +167,19 @@ def check_survival(picture: SurvivalSnapshot, verdicts: Sequence[tuple[BucketGoa
     if missed := [(goal, verdict) for goal, verdict in verdicts if verdict.state is not GoalState.KEPT]:
         faults = [f"the goal of {goal.bucket} is {verdict.state}: {verdict.reason}" for goal, verdict in missed]
         return build_failed_result(Check.SURVIVAL, faults, missed[0][1].remedy)
-    return build_passed_result(
+    passed = build_passed_result(
         Check.SURVIVAL, "every block stays readable with any one node down, and every goal is met"
     )
+    return replace(passed, hint=_warn_of_failing_writes(picture))
+
+
+def _warn_of_failing_writes(picture: SurvivalSnapshot) -> str:
+    """Returns a warning if writes would fail while some node restarts, or an empty string."""
+    model = WhatIf(picture)
+    for node in sorted(model.running):
+        if model.writes.list_unwritable_buckets(model.hardware.list_devices([node])):
+            return "writes to some buckets fail while a node restarts; see `dwctl what-if --node NODE`"
+    return ""
 
 
 def check_jobs(live: Sequence[JobRow]) -> PreflightResult:

@@ -757,6 +757,7 @@ class MemberInfo(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     CAUGHT_UP_FIELD_NUMBER: _builtins.int
     OUTGOING_FIELD_NUMBER: _builtins.int
+    IN_SYNC_FIELD_NUMBER: _builtins.int
     node: _builtins.str
     replica: _builtins.str
     role: _builtins.str
@@ -771,6 +772,8 @@ class MemberInfo(_message.Message):
     """True if the leader reports that the replica has nearly all of the log."""
     outgoing: _builtins.bool
     """True if the replica votes in the old half of a joint configuration."""
+    in_sync: _builtins.bool
+    """True if the replica is a mirror that has every committed entry of the group's only voter."""
     def __init__(
         self,
         *,
@@ -784,10 +787,11 @@ class MemberInfo(_message.Message):
         state: _builtins.str = ...,
         caught_up: _builtins.bool = ...,
         outgoing: _builtins.bool = ...,
+        in_sync: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "last_contact_seconds", b"last_contact_seconds", "leader", b"leader", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "replica", b"replica", "role", b"role", "state", b"state"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied_index", b"applied_index", "caught_up", b"caught_up", "in_sync", b"in_sync", "last_contact_seconds", b"last_contact_seconds", "leader", b"leader", "match_index", b"match_index", "node", b"node", "outgoing", b"outgoing", "replica", b"replica", "role", b"role", "state", b"state"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1106,6 +1110,7 @@ class StoredProtection(_message.Message):
     RECOUNTING_FIELD_NUMBER: _builtins.int
     LAYOUT_EPOCH_FIELD_NUMBER: _builtins.int
     DOWN_DEVICES_FIELD_NUMBER: _builtins.int
+    SUSPECT_DEVICES_FIELD_NUMBER: _builtins.int
     DEVICES_CHANGED_MS_FIELD_NUMBER: _builtins.int
     single_copy_blocks: _builtins.int
     """The number of blocks that were stored with only one copy."""
@@ -1127,7 +1132,11 @@ class StoredProtection(_message.Message):
 
     @_builtins.property
     def down_devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """The devices that the tolerances already count as failed."""
+        """In one node's report: the devices that the tolerances count as failed."""
+
+    @_builtins.property
+    def suspect_devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """In one node's report: the devices that came back without some fragments, and have not been fully checked yet."""
 
     def __init__(
         self,
@@ -1140,11 +1149,12 @@ class StoredProtection(_message.Message):
         recounting: _builtins.bool = ...,
         layout_epoch: _builtins.int = ...,
         down_devices: _abc.Iterable[_builtins.str] | None = ...,
+        suspect_devices: _abc.Iterable[_builtins.str] | None = ...,
         devices_changed_ms: _builtins.int | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "suspect_devices", b"suspect_devices", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__device_failures_tolerated: _TypeAlias = _typing.Literal["device_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__device_failures_tolerated: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated"]  # noqa: Y015

@@ -121,7 +121,7 @@ class FailureDomain(_message.Message):
 
     @_builtins.property
     def verdict(self) -> _admin_pb2.LossVerdict:
-        """The outcome of that loss. A device is lost together with everything on its disk. The findings are omitted."""
+        """The outcome of that loss. A device is lost together with everything on its disk."""
 
     def __init__(
         self,

@@ -204,7 +204,7 @@ class World:
     async def groups(self) -> None:
         raise Unavailable("rpc.unavailable", "nobody tells of groups")
 
-    spaces = groups
+    spaces = reports = groups
 
     async def look(self, _node: NodeRow) -> Installation:
         if isinstance(self.installation, DwError):
