@@ -234,6 +234,17 @@ groups:
       description: Voters are down, and some groups have only the minimum number needed for a quorum. If one more node fails or restarts, the affected groups become unavailable.
       command: dwctl topology tree
       runbook: docs/how-to/nodes.md#replace-a-dead-node
+  - alert: OneFailureFromDataLoss
+    expr: max by (cluster, level) (dwd_cluster_loss_outcome{outcome="lost"}) > 0
+    for: 30m
+    keep_firing_for: 2m
+    labels:
+      severity: warning
+    annotations:
+      summary: The loss of one {{ $labels.level }} would lose data
+      description: Some metadata, or more fragments than a block can lose, exist only on one node or physical disk. Buckets that are meant to have one copy do not count. If that node or disk fails, objects are lost unless a backup or another region has them.
+      command: dwctl status
+      runbook: docs/how-to/plan.md#find-out-what-a-failure-would-cost
   - alert: LeaderFlapping
     expr: max by (cluster, group) (((dwd_raft_leader_changes_total unless dwd_raft_leader_changes_total offset 10m) and on (cluster, node) dwd_process_uptime_seconds offset 10m) or increase(dwd_raft_leader_changes_total[10m])) >= 20
     for: 2m

@@ -177,7 +177,7 @@ def test_killed_node_fires_within_30_seconds(make_cluster: Callable[..., Cluster
 
 @on(3)
 @proves("NodeDown", "QuorumAtRisk", "BlocksDegraded", "BlocksExposed", "BlocksUnreadable", "FollowerLagging")
-@proves("WritesWeakened", "ControlQuorumLost")
+@proves("WritesWeakened", "ControlQuorumLost", "OneFailureFromDataLoss")
 def test_dead_node_raises_all_that_follows_from_it(alerts: AlertWatch) -> None:
     cluster: Any = alerts.cluster
     alerts.tune("FollowerLagging", 5)
@@ -192,11 +192,13 @@ def test_dead_node_raises_all_that_follows_from_it(alerts: AlertWatch) -> None:
         alerts.fires(rule)
     alerts.fires("WritesWeakened", lambda: cluster.put("lenient"), wanted="rs-2-1")
     alerts.fires("FollowerLagging", lambda: cluster.put("coded", body=b"x", times=5))
+    alerts.fires("OneFailureFromDataLoss", level="node")
     cluster.act("kill", "n2")
     alerts.fires("ControlQuorumLost")
     cluster.begin("n2", "n3")
     alerts.resolve("ControlQuorumLost", "NodeDown", "QuorumAtRisk", "FollowerLagging")
     alerts.resolve("BlocksDegraded", "BlocksExposed", "BlocksUnreadable", "WritesWeakened")
+    alerts.resolve("OneFailureFromDataLoss")
 
 
 @on(3)

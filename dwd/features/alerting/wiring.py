@@ -18,6 +18,8 @@ from dwd.features.alerting.engine.service import AlertService
 from dwd.features.alerting.engine.store import EngineStore
 from dwd.features.alerting.evaluator import Evaluator
 from dwd.features.alerting.rules.table import RuleSource
+from dwd.features.alerting.signals.gauges import LOSS_OUTCOME
+from dwd.features.alerting.signals.losses import LossWatch
 from dwd.features.alerting.signals.watch import StateWatch
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.metrics.wiring import cluster_history
@@ -41,6 +43,9 @@ def start(context: FeatureContext) -> None:
     wake = partial(context.workers.wake, watch.name)
     context.stack.callback(context.meta.view.watch(wake, frozenset({Part.TOPOLOGY})))
     context.stack.enter_context(watch.export_gauges())
+    losses = LossWatch(context)
+    context.workers.add(losses)
+    context.stack.callback(LOSS_OUTCOME.watch(losses.read_gauge))
 
 
 @per_node

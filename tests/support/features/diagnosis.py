@@ -7,6 +7,7 @@ from typing import Any
 
 from dwd.base.machine import Listener
 from dwd.base.units import DAY_MS, GIB, MIB
+from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.alerting.doctor import Alerting
 from dwd.features.backup.doctor import Backup
 from dwd.features.diagnosis.core.facts import (
@@ -19,6 +20,7 @@ from dwd.features.diagnosis.core.facts import (
     Job,
     MissedGoal,
     Node,
+    SingleLoss,
     Worker,
 )
 from dwd.features.diagnosis.core.machine import Disk, Machine, Process
@@ -133,9 +135,18 @@ MISSING_KEY = Finding(
     command="dwctl keyring create k",
     run_in="us",
 )
+LOSS = SingleLoss(level="node", domain="n2", outcome=Outcome.LOST, reason="group 1", command="dwctl what-if --node n2")
 FIRING = [
     ("node-down", "advice", "the node is in maintenance", second("nodes", up=False, in_maintenance=True)),
     ("failed-over", "advice", "n2", second("nodes", failed_over=True)),
+    ("single-failure", "warning", "node n2: without it, group 1", sound(single_losses=(LOSS,))),
+    (
+        "single-failure",
+        "advice",
+        "zone z1: without it",
+        sound(single_losses=(replace(LOSS, level="zone", domain="z1"),)),
+    ),
+    ("single-failure", "advice", "is unknown", sound(single_losses=(replace(LOSS, outcome=Outcome.UNKNOWN),))),
     ("survival-goal", "critical", "goal zone is not met: z1", sound(missed_goals=(GOAL,))),
     ("survival-goal", "warning", "at risk", sound(missed_goals=(replace(GOAL, only_at_risk=True),))),
     ("node-down", "warning", "n2: n1 gets no response from 10.0.0.1:7400", DOWN),

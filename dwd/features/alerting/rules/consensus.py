@@ -1,5 +1,6 @@
 """Rules about the Raft groups."""
 
+from dwd.features.alerting.core.conditions.composite import Incomplete
 from dwd.features.alerting.core.conditions.limits import Is, Rate, Threshold
 from dwd.features.alerting.core.rule import Inhibition, Rule, Severity
 from dwd.features.alerting.rules.signals import HOUR, LEADERLESS, MINUTE, build_gauge_signal, flag, increase
@@ -64,6 +65,30 @@ RULES = (
         command="dwctl topology tree",
         mitigation="Do not restart other nodes. Bring the missing voters back online, or replace their nodes.",
         runbook="docs/how-to/nodes.md#replace-a-dead-node",
+    ),
+    Rule(
+        name="OneFailureFromDataLoss",
+        condition=Incomplete(
+            Threshold(
+                flag("dwd.cluster.loss_outcome", "level", of_leader=True, outcome="lost"),
+                says="Data would be lost with one {level}",
+            ),
+            Threshold(flag("dwd.cluster.loss_outcome", of_leader=True, outcome="unknown")),
+            "the outcome of a loss is unknown",
+        ),
+        severity=Severity.WARNING,
+        for_seconds=30 * MINUTE,
+        clear_seconds=2 * MINUTE,
+        summary="The loss of one {level} would lose data",
+        meaning=(
+            "Some metadata, or more fragments than a block can lose, exist only on one node or physical disk. Buckets "
+            "that are meant to have one copy do not count."
+        ),
+        impact="If that node or disk fails, objects are lost unless a backup or another region has them.",
+        diagnosis="Find the node or disk, and run the `dwctl what-if` command that the status prints for it.",
+        command="dwctl status",
+        mitigation="Bring failed nodes back, give each device a disk of its own, or add a node.",
+        runbook="docs/how-to/plan.md#find-out-what-a-failure-would-cost",
     ),
     Rule(
         name="LeaderFlapping",

@@ -57,6 +57,12 @@ UPGRADE_UNFINALIZED = gauge(
     "s",
     needed_by=Audience.ON_CALL,
 )
+LOSS_OUTCOME = gauge(
+    "dwd.cluster.loss_outcome",
+    "1 for the worst outcome of losing one disk or node, single copies aside; reported by the control group leader",
+    labels=("level", "outcome"),
+    needed_by=Audience.ON_CALL,
+)
 OF_THE_LEADER = (
     MEMBER_DOWN,
     MEMBER_IN_MAINTENANCE,

@@ -23,6 +23,7 @@ from dwd.blocks.placement.core.choice import choose_profile
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.cluster.survival.core.goals import GoalState
+from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.bundle_files import MACHINE, fetch_bundle_file
 from dwd.features.diagnosis.core.facts import (
@@ -35,6 +36,7 @@ from dwd.features.diagnosis.core.facts import (
     Job,
     MissedGoal,
     Node,
+    SingleLoss,
     Source,
     Worker,
 )
@@ -88,9 +90,15 @@ async def read_status_facts(context: FeatureContext) -> Addition:
         groups=groups,
         certificates=certificates,
         objects=objects,
+        single_losses=tuple(map(_decode_single_loss, reply.if_lost)),
         underprotected_blocks=reply.redundancy.stored.underprotected_blocks,
         unconverted_buckets=tuple(reply.redundancy.stored.unconverted_buckets),
     )
+
+
+def _decode_single_loss(worst: admin_pb2.WorstLoss) -> SingleLoss:
+    outcome, reason = Outcome(worst.verdict.outcome), worst.verdict.reason
+    return SingleLoss(level=worst.level, domain=worst.domains[0], outcome=outcome, reason=reason, command=worst.command)
 
 
 def _list_certificates(context: FeatureContext, reply: admin_pb2.ClusterStatusReply) -> Iterator[Certificate]:

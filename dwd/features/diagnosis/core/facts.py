@@ -8,6 +8,7 @@ from enum import StrEnum
 from typing import Any
 
 from dwd.base.frozen import frozen
+from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.diagnosis.core.machine import Machine
 
 
@@ -91,6 +92,17 @@ class MissedGoal:
 
 
 @frozen
+class SingleLoss:
+    """The worst outcome of losing one disk, node, rack or zone. `command` asks `dwctl what-if` about `domain`."""
+
+    level: str
+    domain: str
+    outcome: Outcome
+    reason: str
+    command: str
+
+
+@frozen
 class Job:
     """A job that has not ended."""
 
@@ -134,6 +146,7 @@ class Facts:
     groups: tuple[Group, ...] = ()
     certificates: tuple[Certificate, ...] = ()
     objects: int = 0
+    single_losses: tuple[SingleLoss, ...] = ()
     underprotected_blocks: int = 0
     unconverted_buckets: tuple[str, ...] = ()
     """Buckets in which some blocks have only one copy, although the bucket is configured for redundancy."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from dwd.base.units import GIB, MIB
+from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.alerting.doctor import Alerting
 from dwd.features.backup.doctor import Backup
 from dwd.features.diagnosis.core.doctor import FINDINGS_MAX
@@ -25,6 +26,7 @@ from tests.support.features.diagnosis import (
     FIRING,
     HOUR,
     LOG,
+    LOSS,
     NONE,
     NOW,
     PORT,
@@ -51,6 +53,7 @@ QUIET = [
     ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),
     ("failed-over", second("nodes", failed_over=True, up=False)),
     ("survival-goal", sound(buckets=NONE)),
+    ("single-failure", sound(single_losses=(replace(LOSS, outcome=Outcome.SERVES),))),
     ("broken-link", SOUND),
     ("wrong-mtu", SOUND),
     ("node-down", second("machines", unreached={"n3": "refused"})),

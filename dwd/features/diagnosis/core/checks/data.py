@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from dwd.base.units import counted, format_duration
+from dwd.cluster.survival.core.single_losses import DISK, NODE
+from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 
@@ -37,6 +39,23 @@ def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
     if facts.underprotected_blocks:
         evidence = f"{counted(facts.underprotected_blocks, 'block awaits', 'blocks await')} a stronger profile"
         yield warning("cluster", evidence, "dwctl heal status")
+
+
+@check(
+    "single-failure",
+    "One failure can stop the cluster or lose data",
+    "Requests fail until an operator acts, or objects must be restored from a backup.",
+    Source.STATUS,
+)
+def check_single_failures(facts: Facts) -> Iterator[DoctorFinding]:
+    """Warns if a cluster of several machines would lose data with one disk or node. Anything milder is advice."""
+    is_development = all(machine.loopback for machine in facts.machines)
+    for loss in facts.single_losses:
+        if loss.outcome is not Outcome.SERVES:
+            is_unexpected = len(facts.nodes) > 1 and not is_development and loss.level in {DISK, NODE}
+            make_finding = warning if is_unexpected and loss.outcome is Outcome.LOST else advice
+            lead = "the outcome of its loss is unknown: " if loss.outcome is Outcome.UNKNOWN else "without it, "
+            yield make_finding(f"{loss.level} {loss.domain}", f"{lead}{loss.reason}", loss.command)
 
 
 @check(
@@ -119,4 +138,13 @@ def check_vault(facts: Facts) -> Iterator[DoctorFinding]:
             yield critical(worker.node, worker.error, "dwctl keyring list # unseal Vault, or replace the credentials")
 
 
-CHECKS = (no_redundancy, survival_goal, paused_worker, failing_worker, stuck_job, layout_not_applied, check_vault)
+CHECKS = (
+    no_redundancy,
+    check_single_failures,
+    survival_goal,
+    paused_worker,
+    failing_worker,
+    stuck_job,
+    layout_not_applied,
+    check_vault,
+)
