@@ -1,0 +1,49 @@
+"""Runs some seeds of the survival simulator, and shows that it finds planted faults. `make sim-survival` runs more."""
+
+from collections import Counter
+from dataclasses import replace
+
+import pytest
+
+from dwd.cluster.survival.core import fragment_check, loss, metadata_check, write_check
+from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
+from tests.sim.survival.run import check_seed
+
+UNKNOWN = Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text="")
+SUMMARIZE = metadata_check._summarize_group
+FAULTS = {
+    "shared disks are ignored": (loss, "is_lost_with", lambda sets, lost: False),
+    "an old scan proves anything": (fragment_check.FragmentCheck, "_is_proven_by_scan", lambda *_: True),
+    "everything is unknown": (fragment_check.FragmentCheck, "check", lambda *_: [UNKNOWN]),
+    "fragments fit anywhere": (write_check, "_can_place", lambda *_: True),
+    "lagging replicas count": (
+        metadata_check,
+        "_summarize_group",
+        lambda group, running: SUMMARIZE(replace(group, lagging=frozenset(), far_behind=frozenset()), running),
+    ),
+}
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [range(1, 21), pytest.param(range(21, 3001), marks=pytest.mark.campaign)],
+    ids=["first", "thousands"],
+)
+async def test_no_claim_is_false(seeds):
+    outcomes = Counter()
+    assert [fault for seed in seeds for fault in await check_seed(seed, outcomes)] == []
+    assert set(outcomes) == set(Outcome)
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("fault", FAULTS)
+async def test_simulator_finds_a_planted_fault(fault, monkeypatch):
+    monkeypatch.setattr(*FAULTS[fault])
+    write_check.predict_write.cache_clear()
+    try:
+        for seed in range(1, 1001):
+            if await check_seed(seed):
+                return
+    finally:
+        write_check.predict_write.cache_clear()
+    pytest.fail("no seed found it")

@@ -1,0 +1,161 @@
+"""Tests single rules of the survival model. The survival simulator compares the whole model with the truth."""
+
+from dataclasses import replace
+from random import Random  # noqa: TID251 - seeded, in a test
+
+import pytest
+
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.policy import Goal, Policy
+from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState
+from dwd.cluster.survival.core.loss import Loss
+from dwd.cluster.survival.core.single_losses import judge_single_losses
+from dwd.cluster.survival.core.verdict import Outcome
+from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.features.alerting.signals.losses import judge_redundant_data
+from dwd.meta.core.control.rows import DeviceState
+from tests.sim.survival.world import COMMIT, SHARD, World
+
+
+async def build_world(nodes, *, disks=(1,), profile="auto", zones="a"):
+    world = World(Random(1), policies=[Policy(profile=profile)])
+    for number in range(nodes):
+        world.add_node(zones[number % len(zones)], disks)
+    world.apply_layout()
+    world.choose_members()
+    await world.write()
+    return world
+
+
+def judge(snapshot, *nodes):
+    return WhatIf(snapshot).judge(Loss(nodes=frozenset(nodes)))
+
+
+def change_node(snapshot, node, **facts):
+    return replace(snapshot, nodes={**snapshot.nodes, node: replace(snapshot.nodes[node], **facts)})
+
+
+@pytest.mark.parametrize(
+    ("nodes", "profile", "without_outage", "fragments_survive"),
+    [(3, "replica-3", 1, 2), (7, "rs-4-2", 2, 2), (10, "rs-6-3", 2, 3), (13, "rs-10-2", 2, 2)],
+)
+async def test_settled_cluster_claims_what_the_sizing_table_promises(nodes, profile, without_outage, fragments_survive):
+    snapshot = (await build_world(nodes, profile=profile)).take_snapshot()
+    voters = sorted(snapshot.groups[0].voters)
+    assert judge(snapshot, *voters[:without_outage]).outcome is Outcome.SERVES
+    assert judge(snapshot, *voters[: without_outage + 1]).outcome is not Outcome.SERVES
+    assert judge(snapshot, *voters[:fragments_survive]).outcome in {Outcome.SERVES, Outcome.RECOVERABLE}
+
+
+async def test_second_node_protects_the_metadata_only_while_it_is_caught_up():
+    world = await build_world(2)
+    assert judge(world.take_snapshot(), 1).commands[0].startswith("dwctl cluster recover plan")
+    world.groups[SHARD][2].last = COMMIT - 500
+    verdict = judge(world.take_snapshot(), 1)
+    assert (verdict.outcome, verdict.reason) == (Outcome.UNKNOWN, "group 1 would depend on n2, which has not caught up")
+    del world.groups[SHARD][2]
+    assert judge(world.take_snapshot(), 1).outcome is Outcome.LOST
+
+
+@pytest.mark.parametrize("disks", [(1,), (1, 2)])
+async def test_writes_stop_without_the_second_of_two_nodes(disks):
+    verdict = judge((await build_world(2, disks=disks)).take_snapshot(), 2)
+    assert (verdict.outcome, verdict.reads_continue) == (Outcome.RECOVERABLE, True)
+    assert verdict.commands == ("dwctl node remove n2 --force",)
+
+
+async def test_bucket_with_a_fixed_profile_needs_a_new_node():
+    verdict = judge((await build_world(2, profile="replica-2")).take_snapshot(), 2)
+    assert verdict.commands[0].startswith("dwctl node join-token")
+
+
+async def test_voter_that_needs_a_snapshot_does_not_count():
+    world = await build_world(3)
+    world.groups[CONTROL_GROUP][3].needs_snapshot = True
+    assert judge(world.take_snapshot(), 2).outcome is Outcome.UNKNOWN
+    assert judge(world.take_snapshot(), 3).outcome is Outcome.SERVES
+
+
+@pytest.mark.parametrize(
+    ("facts", "outcome", "told"),
+    [
+        ({"can_lead": False}, Outcome.UNKNOWN, "clock is wrong"),
+        ({"is_full": True}, Outcome.RECOVERABLE, "metadata disk of n2, n3 is full"),
+        ({"keyring_version": 1}, Outcome.UNKNOWN, "newest key"),
+    ],
+)
+async def test_survivors_need_a_clock_space_and_the_keys(facts, outcome, told):
+    snapshot = change_node((await build_world(3)).take_snapshot(), 1, keyring_version=2)
+    verdict = judge(change_node(change_node(snapshot, 2, **facts), 3, **facts), 1)
+    assert verdict.outcome is outcome
+    assert told in verdict.reason
+
+
+async def test_devices_on_one_disk_are_lost_together():
+    snapshot = (await build_world(1, disks=(1, 1))).take_snapshot()
+    verdict = WhatIf(snapshot).ask(Loss(), devices=[100])
+    assert verdict.outcome is Outcome.LOST
+    assert "also on sd1, and lost with it: 1 device" in verdict.notes[0]
+    goal = BucketGoal(bucket="b", policy=Policy(goal=Goal.DEVICE), shards=(SHARD,), stock=snapshot.stock)
+    assert GoalChecker(snapshot).check_goal(goal).state is GoalState.AT_RISK
+    assert WhatIf((await build_world(1, disks=(1, 2))).take_snapshot()).ask(Loss(), devices=[100]).reads_continue
+
+
+async def test_disk_of_a_node_that_does_not_report_its_disks_is_unknown():
+    snapshot = (await build_world(3)).take_snapshot()
+    snapshot = replace(snapshot, spaces={**snapshot.spaces, 100: replace(snapshot.spaces[100], disks=())})
+    assert WhatIf(snapshot).ask(Loss(), devices=[100]).outcome is Outcome.UNKNOWN
+    assert judge(snapshot, 1).outcome is Outcome.SERVES
+
+
+async def test_metadata_disk_of_one_node_is_recoverable_only_with_a_current_copy_and_the_key():
+    snapshot = (await build_world(1, disks=(1, 2))).take_snapshot()
+
+    def ask(**facts):
+        return WhatIf(change_node(snapshot, 1, **facts)).ask(Loss(), data_dirs=[1])
+
+    assert ask().outcome is Outcome.LOST
+    assert ask(copy_devices=frozenset({100})).outcome is Outcome.UNKNOWN
+    verdict = ask(copy_devices=frozenset({100}), identity_disks=())
+    assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, ("dwd restore-metadata # on n1",))
+
+
+async def test_rebuilt_blocks_count_only_once_they_are_scanned():
+    world = await build_world(5, profile="rs-2-1")
+    world.set_device_state(500, DeviceState.FAILED)
+    assert judge(world.take_snapshot(), 1).outcome is Outcome.LOST
+    world.repair(1)
+    assert judge(world.take_snapshot(), 1).outcome is Outcome.UNKNOWN
+    world.scan_blocks()
+    assert judge(world.take_snapshot(), 1).outcome is Outcome.SERVES
+
+
+async def test_device_that_came_back_without_fragments_proves_nothing():
+    snapshot = replace((await build_world(3, profile="replica-2")).take_snapshot(), suspect_devices=frozenset({200}))
+    assert judge(snapshot, 1).outcome is Outcome.UNKNOWN
+    assert judge(snapshot, 2).outcome is Outcome.SERVES
+
+
+@pytest.mark.parametrize(
+    ("nodes", "used", "outcome"),
+    [(4, 600, Outcome.SERVES), (4, 800, Outcome.RECOVERABLE), (6, 900, Outcome.RECOVERABLE), (3, 900, Outcome.SERVES)],
+)
+async def test_writes_stop_if_a_rebuild_that_adds_protection_fills_the_survivors(nodes, used, outcome):
+    snapshot = (await build_world(nodes, profile="replica-3")).take_snapshot()
+    spaces = {device: replace(space, used=used, free=1000 - used) for device, space in snapshot.spaces.items()}
+    assert judge(replace(snapshot, spaces=spaces), 1).outcome is outcome
+
+
+async def test_status_names_the_worst_zone():
+    losses = judge_single_losses(WhatIf((await build_world(3, zones="aab")).take_snapshot()))
+    outcomes = {worst.level: (worst.verdict.outcome, worst.domains) for worst in losses}
+    assert outcomes["zone"] == (Outcome.RECOVERABLE, ("a",))
+    assert outcomes["node"] == (Outcome.SERVES, ("n1", "n2", "n3"))
+
+
+async def test_alert_leaves_out_what_is_meant_to_have_one_copy():
+    assert judge_redundant_data((await build_world(1)).take_snapshot()) == {}
+    assert judge_redundant_data((await build_world(3, profile="none")).take_snapshot())["node"] is Outcome.SERVES
+    world = await build_world(3, profile="replica-2")
+    world.stop_node(3)
+    assert judge_redundant_data(world.take_snapshot())["node"] is Outcome.LOST
