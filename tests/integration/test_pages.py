@@ -67,6 +67,10 @@ def test_pages_about_buckets_work_as_they_are_written(three: Machines) -> None:
         Reader(three, name).through()
 
 
+def test_page_about_the_cost_of_a_failure_works_as_it_is_written(three: Machines) -> None:
+    Reader(three, "find-out-what-a-failure-would-cost").through()
+
+
 def test_page_about_queries_over_files_works_as_it_is_written(three: Machines) -> None:
     Reader(three, "query-files").through()
 
