@@ -25,7 +25,8 @@ PROPOSE_SECONDS = 5.0
 class LivenessWorker:
     """Marks nodes as up or down.
 
-    A new node sends no messages until it is a member of the control group, so only members are marked down.
+    A new node sends no messages until it is a member of the control group, so it is not marked down before then.
+    A node that has devices is not new: a recovery from quorum loss has taken it out of the group.
     """
 
     name = "meta.liveness"
@@ -59,12 +60,14 @@ class LivenessWorker:
         return Progress.IDLE
 
     def _find_liveness_changes(self, *, judging: bool) -> list[SetNodeLiveness]:
-        members = {m.node for m in self._host.status(CONTROL_GROUP).configuration.members}
+        topology = self._client.view.topology()
+        expected = {m.node for m in self._host.status(CONTROL_GROUP).configuration.members}
+        expected.update(device.node for device in topology.devices)
         commands: list[SetNodeLiveness] = []
-        for row in self._client.view.topology().nodes:
+        for row in topology.nodes:
             silence = 0.0 if row.node == self._node else self._host.last_contact(row.node)
             if row.liveness is Liveness.DOWN and silence <= UP_SECONDS:
                 commands.append(SetNodeLiveness(node=row.node, liveness=Liveness.UP))
-            if row.liveness is Liveness.UP and judging and row.node in members and silence > DOWN_SECONDS:
+            if row.liveness is Liveness.UP and judging and row.node in expected and silence > DOWN_SECONDS:
                 commands.append(SetNodeLiveness(node=row.node, liveness=Liveness.DOWN))
         return commands

@@ -46,6 +46,7 @@ class Liveliness:
         self.leading = True
         self.silence = {NodeId(n): 0.0 for n in (1, 2, 3)}
         self.members = [SimpleNamespace(node=NodeId(n)) for n in (1, 2)]
+        self.devices: list[Any] = []
         self.known = {NodeId(n): Liveness.UP for n in (1, 2, 3)}
         self.told: list[tuple[NodeId, Liveness]] = []
         self.worker = LivenessWorker(node=HERE, client=self, host=self, clock=self.clock)  # type: ignore[arg-type]
@@ -53,7 +54,7 @@ class Liveliness:
     @property
     def view(self) -> Any:
         nodes = [SimpleNamespace(node=n, liveness=state) for n, state in self.known.items()]
-        return SimpleNamespace(topology=lambda: SimpleNamespace(nodes=nodes))
+        return SimpleNamespace(topology=lambda: SimpleNamespace(nodes=nodes, devices=self.devices))
 
     def leads(self, group: GroupId) -> bool:
         return self.leading
@@ -101,6 +102,16 @@ async def test_node_is_not_judged_when_it_is_no_member_yet() -> None:
     case.clock.advance(2 * DOWN_SECONDS)
     await case.worker.work()
     assert case.told == []
+
+
+async def test_node_that_a_recovery_left_out_is_marked_down() -> None:
+    case = Liveliness()
+    case.devices.append(SimpleNamespace(node=NodeId(3)))
+    await case.worker.work()
+    case.silence[NodeId(3)] = float("inf")
+    case.clock.advance(DOWN_SECONDS)
+    await case.worker.work()
+    assert case.told == [(3, Liveness.DOWN)]
 
 
 async def test_node_is_up_again_when_it_is_heard() -> None:
