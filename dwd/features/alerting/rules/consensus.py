@@ -71,7 +71,7 @@ RULES = (
         condition=Incomplete(
             Threshold(
                 flag("dwd.cluster.loss_outcome", "level", of_leader=True, outcome="lost"),
-                says="Data would be lost with one {level}",
+                says="One failure would lose data",
             ),
             Threshold(flag("dwd.cluster.loss_outcome", of_leader=True, outcome="unknown")),
             "the outcome of a loss is unknown",
