@@ -89,6 +89,7 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         assert refused.returncode
         assert re.search("finali[sz]ed", refused.stderr)  # the tagged release has the former spelling
         lab.await_whole()
+        assert lab.ask("slo", "explain", "availability")["standing"]["downtime_seconds"] == 0
         roll_back(lab, TAGGED)
         assert versions(lab) == {TAGGED_VERSION}
     require_no_failure(traffic)
@@ -138,7 +139,11 @@ def test_first_release_is_not_switched_to_this_tree_while_the_cluster_runs(tmp_p
     ("release", "reason"),
     [(SLOW, "it is slow"), (LEAKING, "memory usage keeps growing"), (FAILING, "its error rate is")],
 )
-def test_canary_goes_back_by_itself_when_its_release_has_a_fault(tmp_path: Path, release: str, reason: str) -> None:
+def test_canary_goes_back_by_itself_when_its_release_has_a_fault(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, release: str, reason: str
+) -> None:
+    if release == LEAKING:  # the daemon itself must leak; a later test covers its worker
+        monkeypatch.setenv(child_processes.SWITCH, "0")
     with serving(tmp_path, THIS, release) as (lab, traffic):
         lab.ask("upgrade", "start", release, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, code=WENT_BACK)
         found = lab.upgrade()["upgrade"]
@@ -148,7 +153,10 @@ def test_canary_goes_back_by_itself_when_its_release_has_a_fault(tmp_path: Path,
     require_no_failure(traffic)
 
 
-def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(tmp_path: Path) -> None:
+def test_canary_goes_back_by_itself_when_it_crashes_late_in_its_soak(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv(child_processes.SWITCH, "0")  # the daemon itself must crash
     with serving(tmp_path, THIS, CRASHING) as (lab, traffic):
         lab.ask("upgrade", "start", CRASHING, "--canary", "n2", "--soak", f"{SOAK_SECONDS}s", *QUICKLY, "--no-wait")
         last = {f"n2 is being monitored for another {format_duration(seconds)}" for seconds in range(SOAK_SECONDS // 4)}
