@@ -34,7 +34,7 @@ EXCLUDED_ROWS = {
     "inline_data": f"id IN (SELECT inline_id FROM versions WHERE {IN_AUDIT_BUCKET} AND inline_id IS NOT NULL)",
     "tallies": "TRUE",
     "tally_causes": "TRUE",
-    "records": "path LIKE 'slo.report/%'",
+    "records": "path LIKE 'slo.report/%' OR path LIKE 'slo.outages/%'",
 }
 """Tables also hold the audit log's archive, and the history of SLO metrics."""
 

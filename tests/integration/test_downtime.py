@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,9 +12,10 @@ import pytest
 
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
-from dwd.base.units import format_instant
+from dwd.base.units import format_duration, format_instant
 from dwd.features.slo.core.outages import CONFIRM_SECONDS
 from dwd.runtime.clock import SystemClock
+from tests.console.visitor import Visitor
 from tests.integration.faulty import Faulty
 from tests.integration.test_slo import DOCUMENT, apply, standing
 from tests.support import child_processes
@@ -87,6 +89,18 @@ def check_availability(cluster: Cluster) -> Any:
     return next(check for check in checks if check["check"] == "continuity.availability")
 
 
+def require_shown_everywhere(cluster: Cluster, seconds: float) -> None:
+    query = "select downtime_seconds from slo where name = 'availability'"
+    assert cluster.dwctl("sql", query).good().json["rows"] == [[seconds]]
+    token = cluster.dwctl("token", "create", "console", "--role", "auditor").good().json
+    visitor = Visitor(f"http://{cluster.node('n1')['admin']}").sign_in(user=token["name"], key=token["secret"])
+    for page in ("/ui/slos", "/ui/slos/availability"):
+        assert "No node served during these times" in visitor.get(page).text
+    assert f"Downtime {format_duration(seconds)}" in visitor.get("/ui/slos/availability").text
+    gauge = re.compile(rf"^dwd_slo_downtime_seconds{{.*}} {seconds:.0f}\b".encode(), re.MULTILINE)
+    until("the gauge has it", lambda: gauge.search(visitor.get("/metrics").body))
+
+
 def test_only_total_outages_of_three_nodes_count(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
     cluster = await_measuring(make_cluster(3))
     apply(cluster, STRICT, tmp_path)
@@ -119,6 +133,7 @@ def test_single_node_counts_freezes_and_stops_but_not_maintenance_or_clock_jumps
     await_outage(lone, 1, cause_outage(lone, signal.SIGSTOP, ["n1"], lambda: lone.act("resume", "n1")))
     await_outage(lone, 2, cause_outage(lone, signal.SIGTERM, ["n1"], lambda: lone.begin("n1")))
     charged = standing(lone, "availability")["downtime_seconds"]
+    require_shown_everywhere(lone, charged)
 
     yesterday = CLOCK.unix_ms() - 86_400_000
     lone.dwctl("alert", "silence", "add", "--maintenance", "--from", format_instant(yesterday), "--for", "48h").good()

@@ -17,8 +17,11 @@ from pathlib import Path
 import structlog
 
 from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, NodeId
 from dwd.base.json_form import from_json, to_json
 from dwd.features.slo.core.uptime import SAMPLE_SECONDS, Moment, Uptime, add_sample
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import Liveness
 from dwd.runtime import changes
 from dwd.runtime.files import Files
 
@@ -102,3 +105,13 @@ class UptimeSampler:
                 self._is_failing = True
             else:
                 self._is_failing = False
+
+
+def can_vouch_for_shards(topology: Topology, find_leader: Callable[[GroupId], NodeId]) -> bool:
+    """Returns whether this node can tell that some shard serves. `find_leader` knows only the local replicas.
+
+    Readiness needs only the control group. Once two nodes are down, all shards may have lost their quorums while that
+    group keeps its own. A node without a shard replica cannot tell, and leaves it to the others.
+    """
+    down = [row for row in topology.nodes if row.liveness is Liveness.DOWN]
+    return len(down) < 2 or any(find_leader(shard.group) for shard in topology.shard_map.ranges)

@@ -16,7 +16,7 @@ from dwd.features.slo.core.uptime import Moment
 from dwd.features.slo.outage_recorder import OutageRecorder
 from dwd.features.slo.samplers import Samplers
 from dwd.features.slo.spool import Spool
-from dwd.features.slo.uptime_sampler import UptimeSampler
+from dwd.features.slo.uptime_sampler import UptimeSampler, can_vouch_for_shards
 from dwd.features.slo.watch import BudgetWatch
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.jobs.runner import JobRunner
@@ -69,6 +69,11 @@ async def _start_measuring_downtime(context: FeatureContext) -> OutageRecorder:
     def is_quiet() -> bool:
         return context.workers.quiet.period is not None
 
+    def is_serving() -> bool:
+        # The addresses are known once the listeners are open. Until then, some checks are missing.
+        is_ready = NodeAddresses in context.components and context.health.check_readiness().passed
+        return is_ready and can_vouch_for_shards(context.meta.view.topology(), context.host.leader_node)
+
     def read_moment() -> Moment:
         return Moment(unix_seconds=context.host.unix_ms() // 1000, boot=boot, boot_seconds=read_boot_seconds())
 
@@ -76,8 +81,7 @@ async def _start_measuring_downtime(context: FeatureContext) -> OutageRecorder:
         context.files,
         context.paths.uptime,
         read_moment=read_moment,
-        # The addresses are known once the listeners are open. Until then, some checks are missing.
-        is_ready=lambda: NodeAddresses in context.components and context.health.check_readiness().passed,
+        is_ready=is_serving,
         is_leader=partial(context.meta.leads, CONTROL_GROUP),
     )
     await sampler.load()
