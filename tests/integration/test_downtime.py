@@ -14,6 +14,7 @@ from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder
 from dwd.base.units import format_duration, format_instant
 from dwd.features.slo.core.outages import CONFIRM_SECONDS
+from dwd.features.slo.core.uptime import SAMPLE_SECONDS
 from dwd.runtime.clock import SystemClock
 from tests.console.visitor import Visitor
 from tests.integration.faulty import Faulty
@@ -64,6 +65,7 @@ def let_pass(seconds: float) -> None:
 
 def cause_outage(cluster: Cluster, number: signal.Signals, names: list[str], cure: Callable[[], None]) -> float:
     """Returns how long it took until the cluster was healthy again."""
+    let_pass(3 * SAMPLE_SECONDS)  # service that no sample sees would not separate two outages
     began = CLOCK.monotonic()
     for name in names:
         processes.signal_node(DevFolder(root=cluster.root), name, number)
