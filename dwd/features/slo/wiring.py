@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
 from dwd.api.s3.server import S3Server
+from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.features.context import FeatureContext
 from dwd.features.slo.admission import Admission
 from dwd.features.slo.alert_bridge import read_maintenance_exclusions
 from dwd.features.slo.collector import Collector, Sender
+from dwd.features.slo.core.periods import Exclusion
 from dwd.features.slo.core.uptime import Moment
 from dwd.features.slo.outage_recorder import OutageRecorder
 from dwd.features.slo.samplers import Samplers
@@ -19,6 +22,7 @@ from dwd.features.slo.spool import Spool
 from dwd.features.slo.uptime_sampler import UptimeSampler, can_vouch_for_shards
 from dwd.features.slo.watch import BudgetWatch
 from dwd.meta.core.control.rows import NodeAddresses
+from dwd.meta.core.control.state import Part
 from dwd.meta.jobs.runner import JobRunner
 from dwd.runtime.clock import read_boot_seconds
 from dwd.runtime.resources import read_kernel_file
@@ -60,6 +64,21 @@ async def start(context: FeatureContext) -> None:
     for worker in (sender, collector, watch, await _start_measuring_downtime(context)):
         workers.add(worker)
         context.stack.push_async_callback(workers.remove, worker.name)
+    _log_maintenance_at_once(context)
+
+
+def _log_maintenance_at_once(context: FeatureContext) -> None:
+    """Wakes the leader's `BudgetWatch` when a maintenance window changes, because the cluster may be stopped next."""
+    known: dict[str, Exclusion] = {}
+
+    def wake_if_changed() -> None:
+        nonlocal known
+        with suppress(DwError):
+            if context.meta.leads(CONTROL_GROUP) and (new := read_maintenance_exclusions(context.meta.view)) != known:
+                known = new
+                context.workers.wake(BudgetWatch.name)
+
+    context.stack.callback(context.meta.view.watch(wake_if_changed, frozenset({Part.RECORDS})))
 
 
 async def _start_measuring_downtime(context: FeatureContext) -> OutageRecorder:
