@@ -12,7 +12,10 @@ rules:
   earlier (meta.repair_too_old).
 
 So a copy that existed at the first read is either referenced by the second read, or never. A stray is removed only if
-it has not been rewritten since the first read, and its block has all its fragments elsewhere.
+it has not been rewritten since the first read, its block has all its fragments elsewhere, and the fragment that
+replaces it passes verification.
+
+A quorum recovery may lose rows that a machine which returns later still has. No orphan is removed for a while after it.
 
 The grace period and both rules are measured with the timestamps in the shard's Raft log, so no clock jump can shorten
 the period. The results of the first read are saved until the second (`dwd.runtime.passes`).
@@ -23,7 +26,7 @@ block ids look too recent, and the shard could commit a block whose fragments we
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Protocol
 
 import structlog
@@ -34,6 +37,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, Stamp, hex_id, stamp_from_unix_ms
 from dwd.base.limits import CALL_SECONDS, ORPHAN_GRACE_SECONDS
+from dwd.base.units import DAY_MS
 from dwd.blocks.devices.fragments import CopyKey, Fragments
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_keys, encode_keys
 from dwd.blocks.expected_fragments import locate_fragments
@@ -48,6 +52,9 @@ from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 
 OWNER_SECONDS = 30.0
+VERIFIED_AT_ONCE = 16
+"""The number of blocks whose fragments one request verifies."""
+KEPT_AFTER_RECOVERY_MS = 14 * DAY_MS
 
 _REMOVED = metrics.counter(
     "dwd.blocks.orphans",
@@ -142,12 +149,14 @@ class OrphanWorker:
         options: OrphanOptions | None = None,
         passes: Passes | None = None,
         tasks: Tasks | None = None,
+        get_recovered_ms: Callable[[], int | None] = lambda: None,
     ) -> None:
         """Creates the worker.
 
         `fragments` is used to ask devices what they hold. Without it, a device that is up is trusted to hold the
-        fragments that the rows list.
+        fragments that the rows list. `get_recovered_ms` returns the time of the last quorum recovery, if there was one.
         """
+        self._get_recovered_ms = get_recovered_ms
         self.noted = 0
         """The approximate number of fragment copies that were found unreferenced once and await a second check."""
         self._local, self._owner, self._topology, self._clock = local, owner, topology, clock
@@ -219,7 +228,10 @@ class OrphanWorker:
             copy: row for copy, row in unreferenced.items() if row is not None and suspected[copy.key] == copy.copy
         }
         whole = await self._find_complete_blocks(list(strays.values()))
-        garbage = [copy for copy, row in unreferenced.items() if row is None or (copy in strays and row.block in whole)]
+        garbage = await self._list_replaced({copy: row for copy, row in strays.items() if row.block in whole})
+        recovered_ms = self._get_recovered_ms()
+        if recovered_ms is None or min(times) >= recovered_ms + KEPT_AFTER_RECOVERY_MS:
+            garbage += [copy for copy, row in unreferenced.items() if row is None]
         if garbage:
             await device.delete_copies(garbage, deadline=self._new_deadline())
             _REMOVED.add(len(garbage))
@@ -272,6 +284,25 @@ class OrphanWorker:
         present = await fan_out(expected.keys() & up, list_held)
         degraded = {key.block for device, keys in expected.items() for key in keys - present.get(device, set())}
         return {row.block for row in rows if not row.missing} - degraded
+
+    async def _list_replaced(self, strays: Mapping[CopyKey, StoredBlock]) -> list[CopyKey]:
+        """Returns the strays whose fragments have just been read and verified where their rows list them."""
+        if (fragments := self._fragments) is None:
+            return list(strays)
+        by_holder: dict[DeviceId, list[CopyKey]] = {}
+        for copy, row in strays.items():
+            if (holder := locate_fragments(self._topology, row).get(copy.key.index)) is not None:
+                by_holder.setdefault(holder, []).append(copy)
+
+        async def verify(holder: DeviceId) -> list[CopyKey]:
+            copies, sound = by_holder[holder], set[FragmentKey]()
+            for start in range(0, len(copies), VERIFIED_AT_ONCE):
+                blocks = sorted({copy.key.block for copy in copies[start : start + VERIFIED_AT_ONCE]})
+                held = await fragments.held(holder, blocks, verify=True, deadline=self._new_deadline())
+                sound.update(fragment.key for fragment in held if fragment.sound)
+            return [copy for copy in copies if copy.key in sound]
+
+        return [copy for copies in (await fan_out(by_holder, verify)).values() for copy in copies]
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + OWNER_SECONDS

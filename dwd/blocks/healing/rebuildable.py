@@ -16,6 +16,7 @@ from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, GroupId, LayoutEpoch
 from dwd.blocks.expected_fragments import locate_fragments
+from dwd.blocks.healing.core.needs import is_dead
 from dwd.blocks.healing.drain_progress import NOWHERE, PAGE, Shards
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.profiles import parse_scheme
@@ -42,6 +43,20 @@ class RebuildChecker:
         self._devices: object = None
         self._failed: dict[frozenset[DeviceId], tuple[float, float]] = {}
         """For each set of absent devices, the time of the last negative result and the seconds to wait after it."""
+
+    async def can_do_without(self, device: DeviceId, dead_after_ms: int) -> bool:
+        """Returns whether a retired device is of no use: neither its own loss nor any other has cost a block.
+
+        Rows stop naming a device once its fragments are rebuilt. If the rebuilt fragments are lost too, the device may
+        still have the last ones. Raises what `can_rebuild` raises.
+        """
+        views, now_ms = self._topology.devices(), self._clock.unix_ms()
+        gone = {device, *(view.device for view in views.values() if is_dead(view, now_ms, dead_after_ms))}
+        epoch = self._topology.layout().epoch
+        while (layout := self._topology.layout_of(epoch)) is not None:  # for the devices of removed nodes
+            gone.update(placed.device for placed in layout.devices if placed.device not in views)
+            epoch = LayoutEpoch(epoch - 1)
+        return await self.can_rebuild(gone)
 
     async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
         """Returns whether the data on the `absent` devices can be rebuilt.

@@ -311,7 +311,9 @@ class Repairer:
                 swapped.add(work.row.block)
                 is_partial = update.new.lacks_target_redundancy or bool(work.crowded)
                 work.account.outcome = Outcome.BETTER if is_partial else Outcome.WHOLE
-            elif isinstance(error, NotFound):  # block ids are never reused, so the new fragments can be deleted
+            elif isinstance(error, NotFound) and error.code == "meta.no_such_block":
+                # Block ids are never reused, so the new fragments can go. If only the shard is gone, after a split or
+                # merge, the row lives on and may name them.
                 work.account.outcome = Outcome.GONE
                 for index, device in work.account.written:
                     deleted.setdefault(device, []).append(FragmentKey(work.row.block, index))

@@ -19,6 +19,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ReturnDevice
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.nodes import FINAL_STATES
+from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState, Liveness, NodeStanding
 from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.blocks.device_opener import REMOVE_COPY
@@ -30,6 +31,8 @@ START_SECONDS = 15.0
 """The longest time that startup waits for the decision whether to format empty device directories."""
 COPY_AFTER_SECONDS = 60.0
 """How long the same device id must be in service here and on another node before the local disk counts as a clone."""
+RETIRED_CHECK_SECONDS = 60.0
+"""How often a disk that was retired in its absence is checked for being needed, if the topology stays the same."""
 COPY_WAITS_MS = 600_000
 """How long the original device must have been failed before its clone may replace it.
 
@@ -41,6 +44,7 @@ class DeviceMembership:
     """The worker that readmits disks that return, and allows empty replacement disks to be formatted.
 
     The callback `can_rebuild` returns whether the given devices' data can be rebuilt from other devices.
+    `can_do_without` returns whether every block is readable without a retired device.
     """
 
     name = "node.disks"
@@ -54,7 +58,11 @@ class DeviceMembership:
         monitor: DeviceMonitor,
         can_rebuild: Callable[[Set[DeviceId]], Awaitable[bool]],
         clock: Clock,
+        can_do_without: Callable[[DeviceId], Awaitable[bool]] | None = None,
     ) -> None:
+        self._can_do_without = can_do_without or (lambda device: can_rebuild({device}))
+        self._retired_away: dict[DeviceDir, tuple[Topology | None, float]] = {}
+        """The disks that were retired in their absence, each with the topology and the time of its last check."""
         self._node, self._meta, self._clock = node, meta, clock
         self._monitor, self._opener, self._can_rebuild = monitor, monitor.opener, can_rebuild
         self._started_ms = clock.unix_ms()
@@ -79,7 +87,9 @@ class DeviceMembership:
 
     @property
     def quiet_seconds(self) -> float:
-        return 0.0 if any(entry.displaced for entry in self._opener.known.entries.values()) else UNTIL_CHANGE
+        if any(entry.displaced for entry in self._opener.known.entries.values()):
+            return 0.0
+        return RETIRED_CHECK_SECONDS if self._retired_away else UNTIL_CHANGE
 
     async def work(self) -> Progress:
         """Checks every device directory. If any checks fail, raises the first error after all have run."""
@@ -107,21 +117,42 @@ class DeviceMembership:
         """
         row = self._meta.view.topology().device(device.id)
         is_new = slot not in self._seen or self._seen[slot][0] is not device
-        if row is not None and row.state is DeviceState.RETIRED and not self._is_excluded(slot):
-            # It may have been retired in its absence, and have the last fragments of some blocks. It is then drained.
-            if is_new and not await self._can_rebuild({device.id}):
-                await self._propose_readmission(slot, device.id, even_retired=True)
-                return
+        is_retired = row is not None and row.state is DeviceState.RETIRED
+        if not is_retired or self._is_excluded(slot):
+            self._retired_away.pop(slot, None)
+        elif is_new:
+            self._retired_away[slot] = (None, -math.inf)
+        if await self._is_needed_again(slot, device.id):
+            await self._propose_readmission(slot, device.id, even_retired=True)
+            return
+        is_given_up = is_retired and slot not in self._retired_away
+        if is_given_up:
             self._set_excluded(slot, excluded=True)
         if is_new:
             self._seen[slot] = (device, self._clock.monotonic())
         if row is None or (row.node == self._node and row.state is not DeviceState.LOST):
             slot.rejected = ""
-            self._set_excluded(slot, excluded=row is not None and row.state is DeviceState.RETIRED)
+            self._set_excluded(slot, excluded=is_given_up)
         elif reason := self._explain_readmission_refusal(slot, row):
             slot.rejected = f"device {hex_id(device.id)} {reason}"
         else:
             await self._propose_readmission(slot, device.id, even_retired=False)
+
+    async def _is_needed_again(self, slot: DeviceDir, device: DeviceId) -> bool:
+        """Returns whether a disk that was retired in its absence may have the last fragments of some blocks.
+
+        Such a disk is readmitted and drained. Another device may fail at any time, so the check is repeated.
+        """
+        if slot not in self._retired_away:
+            return False
+        topology, now = self._meta.view.topology(), self._clock.monotonic()
+        checked, checked_at = self._retired_away[slot]
+        if checked is topology and now < checked_at + RETIRED_CHECK_SECONDS:
+            return False
+        if not await self._can_do_without(device):
+            return True
+        self._retired_away[slot] = (topology, now)
+        return False
 
     def _is_excluded(self, slot: DeviceDir) -> bool:
         return self._opener.known.entries[slot.path].excluded

@@ -23,7 +23,7 @@ from dwd.blocks.healing.rebuild_messages import NodeRebuilder
 from dwd.blocks.healing.rebuildable import RebuildChecker
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.reencode import Reencoder
-from dwd.blocks.healing.repair import Repairer
+from dwd.blocks.healing.repair import DEAD_AFTER_MS, Repairer
 from dwd.blocks.healing.repair_log import RepairLog
 from dwd.blocks.healing.repair_worker import RepairWorker
 from dwd.blocks.healing.rpc.rebuilds import GrpcRebuilds, serve_rebuilds
@@ -215,5 +215,10 @@ def build_device_membership(
     recount = Recount(topology=topology, fragments=router, clock=clock)
     checker = RebuildChecker(shards=meta, topology=topology, recount=recount, clock=clock)
     return DeviceMembership(
-        node=topology.local_node, meta=meta, monitor=storage.monitor, can_rebuild=checker.can_rebuild, clock=clock
+        node=topology.local_node,
+        meta=meta,
+        monitor=storage.monitor,
+        can_rebuild=checker.can_rebuild,
+        can_do_without=partial(checker.can_do_without, dead_after_ms=DEAD_AFTER_MS),
+        clock=clock,
     )

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from dwd.api.admin.recoveries import list_recovery_records
 from dwd.blocks.devices.fragments import Fragments
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.devices.volume_workers import SweptHere
@@ -57,5 +60,10 @@ def build_space_workers(
             options=OrphanOptions(grace_seconds=settings.orphan_grace_seconds),
             passes=context.passes,
             tasks=tasks,
+            get_recovered_ms=partial(_find_last_recovery_ms, meta),
         ),
     )
+
+
+def _find_last_recovery_ms(meta: MetaClient) -> int | None:
+    return max((record.ordered_unix_ms for record in list_recovery_records(meta.view.topology())), default=None)

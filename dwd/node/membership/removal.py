@@ -123,7 +123,8 @@ def removed_self_error(node: NodeId, paths: Paths) -> SafetyRefused:
         REMOVED,
         f"this node ({hex_id(node)}) was removed from its cluster and can no longer connect to it",
         hint=(
-            f"its data was moved or rebuilt elsewhere. To add the machine as a new node, empty {paths.data}, "
-            f"{paths.identity} and its device directories, then run `dwd join` with a new token"
+            "if `dwctl cluster verify` finds unreadable blocks, keep its device directories and add them to a node. "
+            f"To add the machine as a new node, empty {paths.data}, {paths.identity} and its device directories, "
+            "then run `dwd join` with a new token"
         ),
     )

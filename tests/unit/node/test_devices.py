@@ -14,7 +14,14 @@ from dwd.base.ids import CONTROL_GROUP, ClusterId, hex_id
 from dwd.blocks.devices.host import DeviceHost
 from dwd.blocks.devices.marker import MARKER, format_device, lock_directory
 from dwd.blocks.devices.service import LocalFragments
-from dwd.meta.core.control.commands import AddNode, ReturnDevice, SetDeviceState, SetNodeLiveness, SetNodeStanding
+from dwd.meta.core.control.commands import (
+    AddNode,
+    ReturnDevice,
+    SetDeviceState,
+    SetNodeLiveness,
+    SetNodeStanding,
+    SetSetting,
+)
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import DeviceState, Domain, Liveness, NodeAddresses, NodeStanding
 from dwd.meta.core.migrations.commands import SetVersion
@@ -315,6 +322,19 @@ async def test_retired_disk_returns_only_when_blocks_need_it(site, d0, rebuildab
     site.rebuildable = rebuildable
     await site.start(d0)
     assert site.states(device) == [state]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_retired_disk_returns_when_blocks_need_it_only_later(site, d0, restarts):
+    (device,) = await site.create(d0)
+    site.group.send(SetDeviceState(device=device, state=DeviceState.RETIRED))
+    site.rebuildable = True
+    await site.start(d0)
+    assert site.states(device) == ["retired"]
+    site.rebuildable = False
+    site.group.send(SetSetting(name="any", value="change"))
+    await (site.start(d0) if restarts else site.settle())
+    assert site.states(device) == ["draining"]
 
 
 async def test_disk_of_another_cluster_stops_the_node_only_when_it_has_no_other(site, d0, d1):

@@ -21,6 +21,7 @@ from dwd.blocks.healing.recount import Recount
 from dwd.blocks.placement.core.layout import LayoutDevice
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AdvanceBlocks, PutObject
 from dwd.meta.core.shard.queries import GetCounts
@@ -154,6 +155,26 @@ async def test_device_is_no_source_for_a_rebuild_when_it_is_listed_as_up_but_doe
         assert await checker.can_rebuild(absent)
         cluster.kill(NodeId(2), noticed=False)
         assert not await checker.can_rebuild(absent)
+        shard.close()
+
+
+@pytest.mark.parametrize("fate", ["up", "lost", "removed"])
+async def test_retired_device_that_no_row_names_is_needed_once_the_rebuilt_copy_is_gone(tmp_path, fate):
+    async with MemoryCluster(tmp_path, nodes=2) as cluster:
+        (retired,), (holder,) = cluster.devices_of(1), cluster.devices_of(2)
+        cluster.topology.set_health(retired, DeviceHealth.LOST)
+        cluster.topology.relayout()
+        policy, owner = Policy(profile="none"), Owner(bucket="b", key="k")
+        row = await cluster.stores[1].write(b"x", policy=policy, owner=owner, deadline=cluster.soon)
+        shard = shard_with(tmp_path / "shard", [replace(row, block=rows(1)[0].block)])
+        common = {"topology": NodeTopology(cluster.topology, NodeId(1)), "clock": cluster.clock}
+        recount = Recount(**common, fragments=cluster.router(NodeId(1)))
+        checker = RebuildChecker(**common, shards=OneShard(shard), recount=recount)
+        if fate == "lost":
+            cluster.topology.set_health(holder, DeviceHealth.LOST)
+        elif fate == "removed":
+            del cluster.topology.views[holder]
+        assert await checker.can_do_without(retired, dead_after_ms=0) == (fate == "up")
         shard.close()
 
 

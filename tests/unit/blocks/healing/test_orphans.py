@@ -24,6 +24,7 @@ from dwd.blocks.placement.topology import DeviceHealth
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.passes import PassDirectory, Passes
 from dwd.runtime.worker import Progress
+from tests.support.daemons.harness import flip
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 from tests.support.fakes.memory_catalogue import CatalogueOwner, MemoryCatalogue
 
@@ -41,6 +42,7 @@ class Site:
     def __init__(self, cluster: MemoryCluster) -> None:
         self.cluster, self.catalogue, self.local = cluster, MemoryCatalogue(), cluster.wire.services[NODE]
         self.clock, self.shard_clock = ShiftedClock(), ShiftedClock()
+        self.recovered_ms: int | None = None
         self.topology = NodeTopology(cluster.topology, NODE)
 
     async def write(self, profile: str = "none") -> StoredBlock:
@@ -57,6 +59,7 @@ class Site:
             fragments=self.local,
             clock=self.clock,
             options=OrphanOptions(page=2),
+            get_recovered_ms=lambda: self.recovered_ms,
             passes=Passes(self.clock, PassDirectory(files=self.cluster.files, path=self.cluster.path / "passes")),
         )
         while await worker.work() is not Progress.IDLE:
@@ -107,7 +110,7 @@ async def test_block_being_written_stays_when_only_this_clock_jumps(site: Site) 
     assert await site.find_holders(block)
 
 
-@pytest.mark.parametrize("accident", ["", "marked missing", "device lost", "silently gone", "written again"])
+@pytest.mark.parametrize("accident", ["", "marked missing", "device lost", "silently gone", "corrupt", "written again"])
 async def test_stray_goes_only_when_its_block_is_whole(site: Site, accident: str) -> None:
     block = await site.write("replica-2")
     home, other = locate_fragments(site.topology, block).values()
@@ -120,10 +123,23 @@ async def test_stray_goes_only_when_its_block_is_whole(site: Site, accident: str
         site.cluster.topology.set_health(other, DeviceHealth.LOST)
     elif accident == "silently gone":
         await site.cluster.device(other).delete([FragmentKey(block.block, 1)])
+    elif accident == "corrupt":
+        volumes = site.cluster.device(spare).volumes
+        place = volumes.find_place(FragmentKey(block.block, 0))
+        flip(volumes.policy.path(place.segment), place.offset + place.bytes - 1)
     elif accident == "written again":
         await site.copy(FragmentKey(block.block, 0), spare, home)
     await site.restart_and_sweep()
     assert (home in await site.find_holders(block)) == bool(accident)
+
+
+async def test_orphan_stays_for_two_weeks_after_a_quorum_recovery(site: Site) -> None:
+    block, site.recovered_ms = await site.write(), site.clock.unix_ms()
+    for _ in range(3):
+        await site.restart_and_sweep(100)
+    assert await site.find_holders(block)
+    await site.restart_and_sweep(100)
+    assert not await site.find_holders(block)
 
 
 async def test_program_written_for_release_1_2_still_sweeps(site: Site) -> None:

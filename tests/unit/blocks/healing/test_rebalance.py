@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from dwd.base.errors import NotFound
 from dwd.base.ids import NodeId
 from dwd.blocks.devices.fragments import CopyKey
 from dwd.blocks.devices.service import LocalFragments
@@ -275,3 +276,21 @@ async def test_two_leaders_do_no_harm_when_they_heal_at_once(tmp_path: Path) -> 
         await asyncio.gather(old.heal(), new.heal())
         assert await old.whole()
         assert [await old.get(b) for b in blocks] == [BIG] * 10
+
+
+async def test_moved_copy_stays_when_its_shard_was_split_and_the_new_leader_finished_the_move(tmp_path: Path) -> None:
+    async with MemoryCluster(tmp_path, nodes=2) as cluster:
+        heal, successor = Heal(cluster), Heal(cluster)
+        block = await heal.put(profile="none")
+        successor.catalogue.rows = heal.catalogue.rows
+        (source,) = locate_fragments(NodeTopology(cluster.topology, NODE), block).values()
+        cluster.topology.set_writable(source, False)
+        cluster.topology.relayout()
+
+        async def lose_shard(*_: Any, **__: Any) -> None:
+            await successor.heal()
+            raise NotFound("raft.no_group", "the shard was split")
+
+        heal.catalogue.update_block = lose_shard
+        await heal.heal()
+        assert await heal.get(block) == BIG
