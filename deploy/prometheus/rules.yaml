@@ -14,6 +14,16 @@ groups:
       description: The node has been unreachable for more than five seconds and is not in maintenance. Its data and Raft votes are unavailable, so the cluster tolerates one fewer failure.
       command: dwctl why node/{{ $labels.node }}
       runbook: docs/how-to/nodes.md#replace-a-dead-node
+  - alert: NodeRunsTwice
+    expr: max without (member) (label_replace(max by (cluster, member) (dwd_cluster_member_twin), "node", "$1", "member", "(.+)")) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: A copy of node {{ $labels.node }} is trying to run
+      description: In the last six minutes, a second daemon with this node's identity was kept out of the cluster. The node keeps serving. A copy with outdated data may take its place when the node next stops.
+      command: dwctl node list
+      runbook: docs/how-to/nodes.md#stop-a-copy-of-a-node
   - alert: NodeLinkBroken
     expr: max by (cluster, node, peer, route) (dwd_rpc_detour) > 0
     for: 30s

@@ -252,6 +252,7 @@ class Background:
                 domain=context.domain,
                 devices=self.storage.devices.describe_devices,
                 believe=self.storage.devices.clear_suspicion,
+                require_address_free=self.network.require_address_free,
             ),
             self.disks,
             build_certificate_worker(context, self.network, self.metadata),
@@ -377,7 +378,13 @@ class Background:
 def build_discovery_worker(node_context: NodeContext, network: Network, host: Host) -> Finder:
     """Builds the worker that discovers other nodes while this one cannot reach the control Raft group's leader."""
     seeds = map(str, node_context.settings.cluster.seeds)
-    return Finder(network.whereabouts, network.telling, seeds=seeds, has_leader=partial(has_leader_contact, host))
+    return Finder(
+        network.whereabouts,
+        network.telling,
+        seeds=seeds,
+        has_leader=partial(has_leader_contact, host),
+        on_excluded=partial(network.stop_as_twin, node_context),
+    )
 
 
 def _build_block_reports(

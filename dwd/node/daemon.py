@@ -100,7 +100,7 @@ class Daemon:
         _ = tasks.spawn(lag.run(), name="loop lag")
         disk = await start_disk_monitor(node_context, tasks)
         network = await stack.enter_async_context(Network.open(node_context))
-        await network.require_single_instance()
+        await network.require_no_twin(node_context)
         await network.require_compatible_peers(node_context)
         await stack.enter_async_context(run_offline_migrations(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))

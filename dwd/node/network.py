@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 
 import structlog
 
+from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
 from dwd.features.upgrade.rpc.peer_releases import require_compatible_peers
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
-from dwd.net.discovery.duplicate_check import require_no_duplicate
+from dwd.net.discovery.duplicate_check import build_twin_error, require_no_duplicate
 from dwd.net.discovery.rpc.gossip import GrpcGossip
 from dwd.net.discovery.table import AddressTable
 from dwd.net.rpc.admission import Limits
@@ -29,6 +30,8 @@ from dwd.node.data_dir.data_marker import read_marker
 from dwd.node.data_dir.paths import load_peers, save_peers
 from dwd.node.identity.certificate import NodeCertificate
 from dwd.node.membership.directory import Membership
+from dwd.node.membership.superseded import record_superseded, require_not_superseded
+from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.observability.metrics import Audience, gauge
 
 OPERATORS_LEFT = gauge(
@@ -43,6 +46,12 @@ DETOURS = gauge(
     "1 for each node that this node cannot reach directly, by route: indirect, small-packets",
     "{route}",
     labels=("peer", "route"),
+    needed_by=Audience.ON_CALL,
+)
+TWINS = gauge(
+    "dwd.cluster.member.twin",
+    "1 for a node that this node has seen running twice in the last six minutes",
+    labels=("member",),
     needed_by=Audience.ON_CALL,
 )
 _log = structlog.get_logger("dwd.node")
@@ -72,9 +81,11 @@ class Network:
             network = cls._assemble(directory, node_context, membership, address_table)
             unwatch = OPERATORS_LEFT.watch(lambda: _measure_operator_expiry(membership, node_context.clock.unix_ms()))
             unwatch_detours = DETOURS.watch(lambda: _measure_detours(network.routes.detours(), membership))
+            unwatch_twins = TWINS.watch(lambda: _measure_twins(address_table, membership))
             try:
                 yield network
             finally:
+                unwatch_twins()
                 unwatch_detours()
                 unwatch()
                 network.certificate.stop()
@@ -131,9 +142,41 @@ class Network:
 
     async def require_single_instance(self) -> None:
         """Raises Conflict if this node already runs at a previous address (`dwd.net.discovery.duplicate_check`)."""
-        node_id = self.whereabouts.node
-        addresses = (self.whereabouts.previous_address, self.membership.get_committed_addresses().get(node_id, ""))
-        await require_no_duplicate(self.telling, node_id, (address for address in addresses if address))
+        await require_no_duplicate(self.telling, self.whereabouts.node, self._list_own_addresses())
+
+    async def require_no_twin(self, node_context: NodeContext) -> None:
+        """Raises Conflict if this node or a peer finds another daemon with this identity, or if the node has moved.
+
+        The other daemon goes on voting and storing, so this node's directories count as outdated from then on.
+        """
+        files, paths, node_id = node_context.files, node_context.paths, self.whereabouts.node
+        checks: list[Callable[[], Awaitable[str | None]]] = [self.telling.find_own_twin, self.require_single_instance]
+        try:
+            twin, _ = await map_concurrent(checks, lambda check: check())
+            if twin and twin not in self._list_own_addresses():
+                record_superseded(files, paths, node_id, twin)
+            require_not_superseded(files, paths, node_id)
+            if twin:
+                raise build_twin_error(node_id, twin)
+        except Conflict:
+            node_context.starts.mark_all_outdated()
+            raise
+
+    async def require_address_free(self) -> None:
+        """Raises Conflict if the peers know a running twin, so that this daemon must not commit its own address."""
+        if twin := await self.telling.find_own_twin():
+            raise build_twin_error(self.whereabouts.node, twin)
+
+    def stop_as_twin(self, node_context: NodeContext, address: str) -> None:
+        """Stops this daemon, because the cluster has chosen its twin at `address`."""
+        error = build_twin_error(self.whereabouts.node, address)
+        _log.critical("another daemon runs as this node", error=error.message, hint=error.hint)
+        node_context.on_fatal(error)
+        node_context.starts.mark_all_outdated()
+
+    def _list_own_addresses(self) -> list[str]:
+        committed = self.membership.get_committed_addresses().get(self.whereabouts.node, "")
+        return [address for address in (self.whereabouts.previous_address, committed) if address]
 
     async def require_compatible_peers(self, node_context: NodeContext) -> None:
         """Raises VersionRefused if a running node is more than one release series older than this node."""
@@ -198,6 +241,10 @@ def _measure_operator_expiry(membership: Membership, now_ms: int) -> list[tuple[
     """Returns the seconds until each operator's certificate expires, if its expiry is known."""
     rows = membership.list_enabled_operators()
     return [((row.expires_unix_ms - now_ms) / 1000, {"operator": row.name}) for row in rows if row.expires_unix_ms]
+
+
+def _measure_twins(table: AddressTable, membership: Membership) -> list[tuple[float, dict[str, str | int]]]:
+    return [(1, {"member": membership.name_of(node)}) for node in table.twins.list_recent()]
 
 
 def _measure_detours(

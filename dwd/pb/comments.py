@@ -1073,6 +1073,7 @@ COMMENTS = {
     'dwd.admin.v1.NodeInfo.standing': 'The state that operators have requested: "active", "draining" or "drained".',
     'dwd.admin.v1.NodeInfo.state': 'One of "up", "down" (marked as dead in the control group) or "unreachable" (not responding now).',
     'dwd.admin.v1.NodeInfo.sync_seconds': 'The 99th percentile latency of durable log writes, in seconds. 0 if there were few recent writes.',
+    'dwd.admin.v1.NodeInfo.twins_seen': 'The IDs of the nodes that this node has recently seen running twice.',
     'dwd.admin.v1.NodeLink.state': 'One of "direct", "indirect", "small-packets" (larger packets are lost) or "unreachable".',
     'dwd.admin.v1.NodeLink.via': 'The intermediate node of an indirect link.',
     'dwd.admin.v1.NodeLinks.error': 'The reason why the node could not be queried.',

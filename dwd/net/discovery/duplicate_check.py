@@ -1,9 +1,8 @@
 """Checks at startup, before the node takes part in anything, that no other daemon uses its identity.
 
-Copying a node's directory, or cloning its machine, can start the same node twice. Peers would then alternate between
-the two copies every few seconds. Each copy would get only some of the replica and fragment writes.
-
-Hazard: only this node's earlier addresses are probed. A copy that runs anywhere else is not detected.
+Copying a node's directory, or cloning its machine, can start the same node twice. This daemon probes its own earlier
+addresses, and its peers probe the addresses that they know. Twins that both pass this check, because they start at the
+same time or cannot reach the peers, are told apart later (`dwd.net.discovery.core.twins`).
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ from dwd.net.discovery.ports import Gossip
 from dwd.runtime.concurrency import fan_out
 
 ASK_SECONDS = 2.0
+RUNS_ELSEWHERE = "node.runs_elsewhere"
 _FIRST_INCARNATION = 1
 """The address version number sent in probes. Any value works, because a node ignores announcements with its own ID."""
 
@@ -32,8 +32,12 @@ async def require_no_duplicate(telling: Gossip, node: NodeId, places: Iterable[s
         return await telling.tell(own, node, address, seconds=ASK_SECONDS)
 
     if answered := await fan_out(sorted(set(places)), probe):
-        raise Conflict(
-            "node.runs_elsewhere",
-            f"node {hex_id(node)} is already running at {min(answered)}; this machine has a copy of its identity",
-            hint="to move the node here, stop the other daemon; to add a node, run `dwd join` with empty directories",
-        )
+        raise build_twin_error(node, min(answered))
+
+
+def build_twin_error(node: NodeId, address: str) -> Conflict:
+    return Conflict(
+        RUNS_ELSEWHERE,
+        f"node {hex_id(node)} is already running at {address}; this machine has a copy of its identity",
+        hint="to move the node here, stop the other daemon; to add a node, run `dwd join` with empty directories",
+    )

@@ -45,8 +45,13 @@ class Finder:
         *,
         seeds: Iterable[str],
         has_leader: Callable[[], bool],
+        on_excluded: Callable[[str], None] = lambda _address: None,
     ) -> None:
-        """`has_leader` returns whether this node knows a control group leader."""
+        """`has_leader` returns whether this node knows a control group leader.
+
+        `on_excluded` must stop this daemon. It gets the address of the twin that the cluster has chosen instead.
+        """
+        whereabouts.has_leader, self._on_excluded = has_leader, on_excluded
         self._table = whereabouts
         self._gossip = telling
         self._seeds = tuple(seeds)
@@ -70,12 +75,11 @@ class Finder:
         table, hints = self._table, self._table.hints
         if table.own is None:
             return Progress.IDLE
-        announced = hints.get_committed_address(table.node) == table.own.address
         lost = not self._has_leader()
         if lost and not self._leaderless:
             self._unchanged_rounds = 0
         self._leaderless = lost
-        if lost or not announced:
+        if lost or not table.is_committed:
             await self.round()
         else:
             await self._probe_candidates(
@@ -90,6 +94,10 @@ class Finder:
     def moved(self) -> tuple[Hint, ...]:
         """Returns the addresses announced by other nodes that differ from those stored in the control group."""
         return self._table.hints.list_uncommitted()
+
+    def list_twins(self) -> list[NodeId]:
+        """Returns the nodes that this node has recently seen running twice."""
+        return self._table.twins.list_recent()
 
     async def round(self, also: Sequence[str] = ()) -> frozenset[NodeId]:
         """Runs one discovery round, and returns the nodes that answered, each verified by its certificate.
@@ -132,6 +140,9 @@ class Finder:
             reply = await self._announce(own, node, candidate.address)  # only a call by name verifies the node
         if reply is None:
             return None
+        # A daemon that the leader talks to is the chosen one. The peer's control state is then behind.
+        if reply.excluded_by and not (table.is_committed and self._has_leader()):
+            self._on_excluded(reply.excluded_by)
         if reply.answered is not None:
             table.record_announcement(reply.answered)
         for heard in reply.heard:

@@ -19,6 +19,8 @@ class GossipReply:
     The address is authenticated only if the caller asked for that specific node.
     """
     heard: tuple[Hint, ...]
+    excluded_by: str = ""
+    """The address of the caller's twin, if the caller must stop (`dwd.net.discovery.core.twins`)."""
 
 
 class Gossip(Protocol):

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import secrets
 from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id
 from dwd.net.discovery.core.hints import INCARNATION_MAX, Hint, Hints, build_own_hint, supersede_hint
 from dwd.net.discovery.ports import GossipReply
+from dwd.net.discovery.twin_sightings import TwinSightings
 from dwd.runtime.files import Files
 
 HINTS_MAX = 1_000
@@ -55,6 +57,16 @@ class AddressTable:
         self._written = remembered
         self._next = 0
         self.on_learned: Callable[[], None] = lambda: None
+        self.has_leader: Callable[[], bool] = lambda: False
+        """Returns whether this node is in contact with the control group's leader. `Finder` sets it."""
+        self.instance = secrets.randbits(64)
+        """Tells this daemon from a twin, which has the same certificate and files."""
+        self.twins = TwinSightings(clock)
+
+    @property
+    def is_committed(self) -> bool:
+        """Whether this node's copy of the control state has the address that it announces."""
+        return self.own is not None and self.hints.get_committed_address(self.node) == self.own.address
 
     @property
     def previous_address(self) -> str:

@@ -75,6 +75,12 @@ class StartTokens:
             if self._current.pop(str(directory), None) is not None:
                 self._write()
 
+    def mark_all_outdated(self) -> None:
+        """Makes every directory count as an old copy at the next start, because the node runs on from other ones."""
+        with self._writing:
+            self._current = {directory: [] for directory in self._current}
+            self._write()
+
     def _read_token(self, directory: Path) -> str:
         try:
             return self._files.read(directory / MARK).decode(errors="replace").strip()

@@ -7,7 +7,7 @@ and their writes go to other devices meanwhile.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
@@ -75,11 +75,14 @@ class AnnounceWorker:
         domain: Domain,
         devices: Callable[[], tuple[LocalDevice, ...]],
         believe: Callable[[DeviceId], None],
+        require_address_free: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
         """Creates the worker.
 
         `believe` is called with a device once the control group has been told that the device may be missing fragments.
+        `require_address_free` raises if a twin of this node is running. It is called before a new address is reported.
         """
+        self._require_address_free = require_address_free
         self._node = node
         self._meta = meta
         self._clock = clock
@@ -94,6 +97,8 @@ class AnnounceWorker:
         row = topology.node(self._node)
         if row is None:
             return Progress.IDLE
+        if row.addresses.grpc != self._addresses.grpc and self._require_address_free is not None:
+            await self._require_address_free()
         deadline = self._clock.monotonic() + PROPOSE_SECONDS
         recorded = (row.addresses, row.domain, row.version_newest)
         if recorded != (self._addresses, self._domain, NEWEST):

@@ -126,6 +126,10 @@ class Paths:
         return self.identity / "removed.json"
 
     @property
+    def superseded_marker(self) -> Path:
+        return self.identity / "superseded"
+
+    @property
     def data_marker(self) -> Path:
         return self.data / "node.json"
 

@@ -46,6 +46,12 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
         for n in reply.nodes
         if n.maintenance_until_unix_ms
     )
+    twins = {twin for n in reply.nodes for twin in n.twins_seen}
+    reply.reasons.extend(
+        f"a copy of node {n.name or n.id} tried to run, and was kept out; the one at {n.grpc} serves: stop the other"
+        for n in reply.nodes
+        if n.id in twins
+    )
     # A slow disk costs neither service nor redundancy, so it is reported without changing the health.
     reply.reasons.extend(
         f"node {n.name or n.id}: log disk is slow (p99 {n.sync_seconds * 1000:.0f} ms); it transfers leadership away"
@@ -122,6 +128,8 @@ def _list_block_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
         yield f"usage of {format_shard_list(reply.unknown_shards)} is unknown: no leader responded in time"
     if reply.redundancy.blocks_degraded:
         yield f"{counted(reply.redundancy.blocks_degraded, 'block is', 'blocks are')} not fully redundant"
+    elif least := reply.redundancy.blocks_degraded_min:
+        yield f"at least {counted(least, 'block is', 'blocks are')} not fully redundant"
 
 
 def format_clock_offset(seconds: float) -> str:

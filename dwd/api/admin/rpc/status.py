@@ -67,6 +67,7 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
         reply.node.CopyFrom(node_info(row))
     reply.node.id = hex_id(context.node)
     reply.node.state = "up"
+    reply.node.twins_seen.extend(map(hex_id, context.finder.list_twins()))
     reply.node.version = context.version
     reply.node.memory_bytes = resident_bytes()
     children = context.child_processes()

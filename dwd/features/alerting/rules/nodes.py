@@ -63,6 +63,23 @@ RULES = (
         ),
     ),
     Rule(
+        name="NodeRunsTwice",
+        condition=Threshold(flag("dwd.cluster.member.twin", MEMBER), says="A second daemon has the node's identity"),
+        severity=Severity.WARNING,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="A copy of node {node} is trying to run",
+        meaning="In the last six minutes, a second daemon with this node's identity was kept out of the cluster.",
+        impact="The node keeps serving. A copy with outdated data may take its place when the node next stops.",
+        diagnosis=(
+            "The command shows the address of the daemon that serves. The log line `a node runs twice` on the other "
+            "nodes has the address of the copy."
+        ),
+        command="dwctl node list",
+        mitigation="Switch the copy off, or empty its directories and join it as a new node.",
+        runbook="docs/how-to/nodes.md#stop-a-copy-of-a-node",
+    ),
+    Rule(
         name="NodeLinkBroken",
         condition=Threshold(flag("dwd.rpc.detour", NODE, "peer", "route"), says="Traffic is using a fallback route"),
         severity=Severity.WARNING,

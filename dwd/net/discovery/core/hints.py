@@ -9,7 +9,7 @@ malicious member can falsify only its own address.
 
 Invariants:
 * each other known node has at most one hint and LEADS_MAX leads. Unknown nodes and this node have none;
-* a stored hint is never replaced by one with a lower incarnation;
+* a stored hint is never replaced by one with a lower incarnation, unless a twin announced it;
 * once the control group has committed a hint's address, any other address that it commits later replaces the hint.
 """
 
@@ -98,6 +98,11 @@ class Hints:
         else:
             self._confirmed.discard(node)
         return before != hint.address
+
+    def forget_announcement(self, node: NodeId) -> None:
+        """Drops the node's hint, so that any announcement replaces it. Use it when the hint came from a twin."""
+        self._hints.pop(node, None)
+        self._confirmed.discard(node)
 
     def add_reported_address(self, node: NodeId, address: str) -> None:
         """Records a third party's report that `node` is at `address`, to be tried next."""

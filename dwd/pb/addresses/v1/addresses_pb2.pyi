@@ -19,24 +19,112 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class Claimant(_message.Message):
+    """A running daemon. Absent in the messages of release 1.3 and earlier."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INSTANCE_FIELD_NUMBER: _builtins.int
+    INCARNATION_FIELD_NUMBER: _builtins.int
+    IS_COMMITTED_FIELD_NUMBER: _builtins.int
+    instance: _builtins.int
+    """a random number, drawn at each start"""
+    incarnation: _builtins.int
+    is_committed: _builtins.bool
+    """whether its own copy of the control state has its address"""
+    def __init__(
+        self,
+        *,
+        instance: _builtins.int = ...,
+        incarnation: _builtins.int = ...,
+        is_committed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["incarnation", b"incarnation", "instance", b"instance", "is_committed", b"is_committed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Claimant: _TypeAlias = Claimant  # noqa: Y015
+
+@_typing.final
+class IdentifyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IdentifyRequest: _TypeAlias = IdentifyRequest  # noqa: Y015
+
+@_typing.final
+class FindTwinRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    INSTANCE_FIELD_NUMBER: _builtins.int
+    instance: _builtins.int
+    """the caller's"""
+    def __init__(
+        self,
+        *,
+        instance: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["instance", b"instance"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindTwinRequest: _TypeAlias = FindTwinRequest  # noqa: Y015
+
+@_typing.final
+class FindTwinReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    address: _builtins.str
+    """empty: no other daemon answered"""
+    def __init__(
+        self,
+        *,
+        address: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FindTwinReply: _TypeAlias = FindTwinReply  # noqa: Y015
+
+@_typing.final
 class TellRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ADDRESS_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
+    CLAIMANT_FIELD_NUMBER: _builtins.int
     address: _builtins.str
     """host:port of the caller's gRPC listener"""
     incarnation: _builtins.int
     """the higher one of a node is newer"""
+    @_builtins.property
+    def claimant(self) -> Global___Claimant: ...
     def __init__(
         self,
         *,
         address: _builtins.str = ...,
         incarnation: _builtins.int = ...,
+        claimant: Global___Claimant | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["claimant", b"claimant"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "incarnation", b"incarnation"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "claimant", b"claimant", "incarnation", b"incarnation"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -50,14 +138,23 @@ class TellReply(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     INCARNATION_FIELD_NUMBER: _builtins.int
     HEARD_FIELD_NUMBER: _builtins.int
+    CLAIMANT_FIELD_NUMBER: _builtins.int
+    TWIN_ADDRESS_FIELD_NUMBER: _builtins.int
+    IS_EXCLUDED_FIELD_NUMBER: _builtins.int
     node: _builtins.int
     address: _builtins.str
     """empty: the node that answers does not know yet where it listens"""
     incarnation: _builtins.int
+    twin_address: _builtins.str
+    """set if the caller was not accepted, because its twin runs there"""
+    is_excluded: _builtins.bool
+    """whether that twin has the committed address, so that the caller must stop"""
     @_builtins.property
     def heard(self) -> _containers.RepeatedCompositeFieldContainer[Global___Heard]:
         """What this node heard of others, and of the caller. Leads only: each is believed once that node itself confirms it."""
 
+    @_builtins.property
+    def claimant(self) -> Global___Claimant: ...
     def __init__(
         self,
         *,
@@ -65,10 +162,13 @@ class TellReply(_message.Message):
         address: _builtins.str = ...,
         incarnation: _builtins.int = ...,
         heard: _abc.Iterable[Global___Heard] | None = ...,
+        claimant: Global___Claimant | None = ...,
+        twin_address: _builtins.str = ...,
+        is_excluded: _builtins.bool = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["claimant", b"claimant"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "heard", b"heard", "incarnation", b"incarnation", "node", b"node"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "claimant", b"claimant", "heard", b"heard", "incarnation", b"incarnation", "is_excluded", b"is_excluded", "node", b"node", "twin_address", b"twin_address"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -39,6 +39,16 @@ class AddressesStub:
                 request_serializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.TellRequest.SerializeToString,
                 response_deserializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.TellReply.FromString,
                 _registered_method=True)
+        self.Identify = channel.unary_unary(
+                '/dwd.addresses.v1.Addresses/Identify',
+                request_serializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.IdentifyRequest.SerializeToString,
+                response_deserializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.Claimant.FromString,
+                _registered_method=True)
+        self.FindTwin = channel.unary_unary(
+                '/dwd.addresses.v1.Addresses/FindTwin',
+                request_serializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.FindTwinRequest.SerializeToString,
+                response_deserializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.FindTwinReply.FromString,
+                _registered_method=True)
 
 
 class AddressesServicer:
@@ -52,6 +62,20 @@ class AddressesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Identify(self, request, context):
+        """Describes the daemon that answers. It changes nothing, and calls nobody.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def FindTwin(self, request, context):
+        """Looks for another daemon with the caller's identity, at the addresses that this node knows for it.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_AddressesServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -59,6 +83,16 @@ def add_AddressesServicer_to_server(servicer, server):
                     servicer.Tell,
                     request_deserializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.TellRequest.FromString,
                     response_serializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.TellReply.SerializeToString,
+            ),
+            'Identify': grpc.unary_unary_rpc_method_handler(
+                    servicer.Identify,
+                    request_deserializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.IdentifyRequest.FromString,
+                    response_serializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.Claimant.SerializeToString,
+            ),
+            'FindTwin': grpc.unary_unary_rpc_method_handler(
+                    servicer.FindTwin,
+                    request_deserializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.FindTwinRequest.FromString,
+                    response_serializer=dwd_dot_addresses_dot_v1_dot_addresses__pb2.FindTwinReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -88,6 +122,60 @@ class Addresses:
             '/dwd.addresses.v1.Addresses/Tell',
             dwd_dot_addresses_dot_v1_dot_addresses__pb2.TellRequest.SerializeToString,
             dwd_dot_addresses_dot_v1_dot_addresses__pb2.TellReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Identify(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.addresses.v1.Addresses/Identify',
+            dwd_dot_addresses_dot_v1_dot_addresses__pb2.IdentifyRequest.SerializeToString,
+            dwd_dot_addresses_dot_v1_dot_addresses__pb2.Claimant.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FindTwin(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.addresses.v1.Addresses/FindTwin',
+            dwd_dot_addresses_dot_v1_dot_addresses__pb2.FindTwinRequest.SerializeToString,
+            dwd_dot_addresses_dot_v1_dot_addresses__pb2.FindTwinReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -35,6 +35,10 @@ class AddressesStub:
     """The caller is the node its certificate names, and speaks of itself alone. Errors: PermissionDenied (no member),
     InvalidArgument (no address), Busy (too often).
     """
+    Identify: _grpc.UnaryUnaryMultiCallable[_addresses_pb2.IdentifyRequest, _addresses_pb2.Claimant]
+    """Describes the daemon that answers. It changes nothing, and calls nobody."""
+    FindTwin: _grpc.UnaryUnaryMultiCallable[_addresses_pb2.FindTwinRequest, _addresses_pb2.FindTwinReply]
+    """Looks for another daemon with the caller's identity, at the addresses that this node knows for it."""
 
 @_typing.type_check_only
 class AddressesAsyncStub(AddressesStub):
@@ -43,6 +47,10 @@ class AddressesAsyncStub(AddressesStub):
     """The caller is the node its certificate names, and speaks of itself alone. Errors: PermissionDenied (no member),
     InvalidArgument (no address), Busy (too often).
     """
+    Identify: _aio.UnaryUnaryMultiCallable[_addresses_pb2.IdentifyRequest, _addresses_pb2.Claimant]  # type: ignore[assignment]
+    """Describes the daemon that answers. It changes nothing, and calls nobody."""
+    FindTwin: _aio.UnaryUnaryMultiCallable[_addresses_pb2.FindTwinRequest, _addresses_pb2.FindTwinReply]  # type: ignore[assignment]
+    """Looks for another daemon with the caller's identity, at the addresses that this node knows for it."""
 
 class AddressesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -54,5 +62,21 @@ class AddressesServicer(metaclass=_abc_1.ABCMeta):
         """The caller is the node its certificate names, and speaks of itself alone. Errors: PermissionDenied (no member),
         InvalidArgument (no address), Busy (too often).
         """
+
+    @_abc_1.abstractmethod
+    def Identify(
+        self,
+        request: _addresses_pb2.IdentifyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_addresses_pb2.Claimant, _abc.Awaitable[_addresses_pb2.Claimant]]:
+        """Describes the daemon that answers. It changes nothing, and calls nobody."""
+
+    @_abc_1.abstractmethod
+    def FindTwin(
+        self,
+        request: _addresses_pb2.FindTwinRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_addresses_pb2.FindTwinReply, _abc.Awaitable[_addresses_pb2.FindTwinReply]]:
+        """Looks for another daemon with the caller's identity, at the addresses that this node knows for it."""
 
 def add_AddressesServicer_to_server(servicer: AddressesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -45,6 +45,7 @@ from dwd.meta.core.control.commands import AddOperator, RevokeOperator, UpdateNo
 from dwd.meta.core.control.rows import Role
 from dwd.meta.core.versions import NEWEST
 from dwd.meta.records import Records, zero_padded_name
+from dwd.net.discovery.twin_sightings import TwinSightings
 from dwd.net.pki.authority import AUTHORITY_DAYS, create_authority
 from dwd.net.rpc.routes.table import Route
 from dwd.node import network
@@ -61,6 +62,7 @@ from tests.support.fakes import sql_service
 from tests.support.fakes.advisory_sources import osv
 from tests.support.fakes.alert_bench import Bench
 from tests.support.fakes.features import FakeContext
+from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_nodes import CLOCK, CLUSTER, add_node, running, soon
 from tests.support.fakes.object_node import object_node
@@ -342,6 +344,19 @@ async def test_link_is_named_while_a_detour_is_in_use(alerts: Bench) -> None:
     await alerts.fires("NodeLinkBroken")
     routes.clear()
     await alerts.resolves("NodeLinkBroken")
+
+
+@proves("NodeRunsTwice")
+async def test_twin_is_named_until_it_has_stopped_trying(alerts: Bench) -> None:
+    clock = ManualClock()
+    table: Any = SimpleNamespace(twins=TwinSightings(clock))
+    network.TWINS.watch(lambda: network._measure_twins(table, Membership(NodeId(1), {})))
+    await alerts.is_quiet("NodeRunsTwice")
+    table.twins.record(NodeId(2), "10.0.0.2:7400", "10.0.0.9:7400")
+    clock.advance(5 * MINUTE)
+    await alerts.fires("NodeRunsTwice")
+    clock.advance(2 * MINUTE)
+    await alerts.resolves("NodeRunsTwice")
 
 
 @proves("BackupUnverified")
