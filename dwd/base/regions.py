@@ -13,6 +13,8 @@ from dwd.base.ids import RegionId
 from dwd.base.strong_buckets import Pact
 
 REGION_CLOSED = "geo.region_closed"
+LAG_LIMIT_VERSION = 21
+"""The active version that every region needs while `FederationConfig.auto_failover_lag_seconds_max` is set."""
 
 
 class RegionState(IntEnum):
@@ -101,6 +103,8 @@ class FederationConfig:
     roster_revision: int = 0
     """The last `revision` that changed which regions receive data (`dwd.regions.membership.core.data_regions`)."""
     pacts: tuple[Pact, ...] = ()
+    auto_failover_lag_seconds_max: int = 0
+    """A lost region is not failed over automatically if its lag was higher, or is unknown. 0 means no limit."""
 
     def find_strong_config(self, bucket: str, identity: int) -> Pact | None:
         """Returns the bucket's strong-consistency configuration, if that mode is on or is being turned on or off."""

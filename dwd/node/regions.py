@@ -34,7 +34,9 @@ from dwd.regions.accounts.sender import AccountSender
 from dwd.regions.conflicts.worker import OPEN, Resolver
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.context import FailoverContext
+from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.isolation import Isolation, get_isolation_policy
+from dwd.regions.failover.lag_limit import serve_active_version
 from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
@@ -126,7 +128,10 @@ class NodeRegions:
         failover = FailoverContext(
             meta=meta, paxos=paxos, gate=gate, prober=prober, anti_entropy=anti_entropy, clock=clock
         )
-        self._readiness = ReadinessMonitor(meta=meta, links=links, read_matrix=failover.read_health_matrix, clock=clock)
+        facts = FactsReader(meta=meta, links=links, lag=lag, find_absent_voters=switch.find_absent_voters, clock=clock)
+        self._readiness = ReadinessMonitor(
+            meta=meta, links=links, read_matrix=failover.read_health_matrix, facts=facts, clock=clock
+        )
         self.context = RegionContext(
             links=links,
             objects=objects,
@@ -175,6 +180,7 @@ class NodeRegions:
         ReadThroughServer(objects, sender.make_replicator).serve(current)
         CopyCheck(objects).serve(current)
         serve_anchor_requests(links, meta, clock)
+        serve_active_version(meta, links)
         Receiver(objects, HorizonCheck(meta, purged, clock)).serve(purged)
         Levels(context=objects, links=current, sender=sender, lag=self.context.lag).serve()
 

@@ -75,6 +75,7 @@ def test_example_refuses_an_unready_region_and_loses_no_write(example: Path, tmp
         assert (refused.returncode, "in us: " in refused.stderr) == (1, True), refused.stderr
         assert not client.list_failovers().failovers
         add_backups("us")
+        world.dwctl("us", "backup", "run", "nightly").good()
 
         stopped = threading.Event()
         writer = threads.submit(write_until, world, stopped)

@@ -5,6 +5,7 @@ The module also registers the related commands `dwctl region health`, `drain`, `
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -16,8 +17,9 @@ from dwctl.jobs import ForcibleJobFlags, drop_empty, run_job
 from dwctl.output import Output
 from dwctl.session import Client, RegionArgument, as_document
 from dwctl.tables import Column, format_utc, table
+from dwd.base.errors import VersionRefused
 from dwd.base.exits import Exit
-from dwd.base.units import format_duration
+from dwd.base.units import counted, format_duration
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import failover_pb2
@@ -78,11 +80,17 @@ def readiness(
     to: Annotated[str, typer.Option(help="The region that would take over; default: each.")] = "",
     check: Annotated[bool, typer.Option("--check", help="Exit 1 if there is a warning.")] = False,
 ) -> None:
-    """Show what a region would lack after a failover, and how to fix it."""
+    """Show what a region would lack after a failover, and how to fix it.
+
+    It judges the federation as it is now, without the lost region: each bucket, the majority, and the protection of
+    the region that takes over.
+    """
     report = client.ask(client.failovers.ShowReadiness, client.failover_pb.ShowReadinessRequest(source=name, target=to))
     lines = ["ready for failover" if report.ready else "not ready for failover"]
     for finding in report.findings:
         lines += f"{finding.severity}: {finding.problem}", f"  in {finding.run_in}: {finding.command}"
+    for loss in report.losses:
+        lines += _format_loss(loss)
     if report.not_compared:
         lines.append(f"neither replicated nor compared: {'; '.join(report.not_compared)}")
     sink.print_result(as_document(report), "\n".join(lines))
@@ -119,17 +127,31 @@ def auto(
             min=0, max=AFTER_SECONDS_MAX, help="Seconds that a region must be down before failover; 0 disables it."
         ),
     ] = None,
+    max_lag_seconds: Annotated[
+        int | None,
+        typer.Option(
+            min=0, max=AFTER_SECONDS_MAX, help="Do not fail over at a higher or unknown lag; 0 means no limit."
+        ),
+    ] = None,
 ) -> None:
     """Show or set automatic failover. It requires a majority of regions, and fails over at most one region per hour."""
     pb = client.failover_pb
     if after_seconds is None:
         setting = client.ask(client.failovers.ListFailovers, pb.ListFailoversRequest()).automatic
     else:
-        setting = client.change(client.failovers.SetAutoFailover, pb.AutoFailover(after_seconds=after_seconds))
+        setting = pb.AutoFailover(after_seconds=after_seconds)
+    if after_seconds is not None or max_lag_seconds is not None:
+        request = pb.AutoFailover(after_seconds=setting.after_seconds, max_lag_seconds=max_lag_seconds)
+        setting = client.change(client.failovers.SetAutoFailover, request)
+    if max_lag_seconds and not setting.max_lag_seconds:
+        message = "the node runs a release before 1.4, and has set automatic failover without the limit on lag"
+        raise VersionRefused("failover.lag_limit_unsupported", message, hint="upgrade every region, then try again")
     state = f"on, after {format_duration(setting.after_seconds)} without a response" if setting.after_seconds else "off"
+    if setting.max_lag_seconds:
+        state += f", with a limit of {format_duration(setting.max_lag_seconds)} on lag"
     if setting.held_seconds:
         state += f", but held back for {format_duration(setting.held_seconds)} by the limit of one an hour"
-    sink.print_result(as_document(setting), f"automatic failover is {state}")
+    sink.print_result(as_document(setting), "\n".join((f"automatic failover is {state}", *setting.held_by_lag)))
     if after_seconds and not sink.as_json:
         sink.note("next: dwctl failover readiness")
 
@@ -169,6 +191,21 @@ def remove(client: Client, sink: Output, flags: ForcibleJobFlags, name: RegionAr
     """Permanently remove a drained region from the federation. A lost region requires --force."""
     arguments = drop_empty(region=name)
     run_job(client, sink, "region.remove", arguments, flags, destroys=name)
+
+
+def _format_loss(loss: failover_pb2.RegionLoss) -> Iterator[str]:
+    """Yields the failover's commands, and the outcome of each bucket that does not simply keep serving."""
+    yield f"if {loss.source} is lost: {loss.failover or f'it is already failed over, and {loss.target} is judged'}"
+    yield from (f"  in {loss.target}: {command}" for command in loss.commands)
+    notable = [bucket for bucket in loss.buckets if bucket.reasons or bucket.served_by != loss.target]
+    for bucket in notable:
+        elsewhere = [f"only {bucket.served_by} has it all"] if bucket.served_by not in {"", loss.target} else []
+        yield f"  bucket {bucket.bucket}: {bucket.outcome}: {'; '.join((*elsewhere, *bucket.reasons))}"
+        yield from (f"    in {bucket.served_by}: {command}" for command in bucket.commands)
+    if serving := len(loss.buckets) - len(notable):
+        yield f"  {counted(serving, 'bucket keeps', 'buckets keep')} serving in {loss.target}"
+    if loss.buckets_omitted:
+        yield f"  {counted(loss.buckets_omitted, 'more bucket is', 'more buckets are')} no worse than the last one"
 
 
 def _format_failover_row(record: failover_pb2.FailoverInfo) -> tuple[str, ...]:

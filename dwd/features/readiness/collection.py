@@ -21,9 +21,11 @@ from dwd.base.settings.keys import Level, split_key
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.backup.catalogue.entries import POLICY_KIND
 from dwd.features.context import FeatureContext
+from dwd.features.readiness import protection
 from dwd.meta.core.control.backup_rules import Saved
 from dwd.meta.core.control.queries import Topology
 from dwd.regions.accounts.named_keys import read_key_states
+from dwd.regions.failover.core.facts import Weakness
 from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIONS, SETTINGS, Inventory
 from dwd.runtime import lazy
 
@@ -36,7 +38,7 @@ reading a repository's entry would contact that repository.
 
 
 async def collect_inventory(context: FeatureContext) -> Inventory:
-    """Collects this region's configuration and capacity. Raises the errors of `MetaClient` and the handlers."""
+    """Collects this region's configuration, capacity and weaknesses. Raises as `MetaClient` and the handlers do."""
     await context.meta.refresh_view(deadline=context.deadline())
     regional = [
         kind
@@ -47,15 +49,22 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
     sections |= _read_settings(context.meta.view.topology())
     sections[NOTIFICATIONS] = await _digest_notifications(context)
     sections[BACKED_UP] = dict.fromkeys(await _list_backup_scopes(context), "")
-    status = await cluster_status(context)
+    status, alerts = await cluster_status(context), await alert_service(context).snapshot(nearby=True)
+    weaknesses = (
+        *protection.find_cluster_weaknesses(status),
+        *await _find_backup_weaknesses(context),
+        *await _find_anchor_weaknesses(context),
+        *protection.find_alert_weaknesses(alerts),
+    )
     return Inventory(
         keys=await read_key_states(context.meta, deadline=context.deadline()),
         sections=sections,
-        unrouted_rules=(await alert_service(context).snapshot(nearby=True)).list_unrouted_rules(),
+        unrouted_rules=alerts.list_unrouted_rules(),
         not_compared=tuple(kind.title for kind in regional if not kind.handler and _is_configuration(kind)),
         total_bytes=status.usable_capacity.total_bytes if status.HasField("usable_capacity") else None,
         free_bytes=status.usable_capacity.free_bytes,
         is_unavailable=status.health == "unavailable",
+        weaknesses=weaknesses[: protection.WEAKNESSES_MAX],
     )
 
 
@@ -113,6 +122,23 @@ async def _list_backup_scopes(context: FeatureContext) -> list[str]:
     list_scopes = await lazy.load("dwd.features.readiness.backups:list_automatic_scopes")
     scopes: list[str] = await list_scopes(context)
     return scopes
+
+
+async def _find_backup_weaknesses(context: FeatureContext) -> list[Weakness]:
+    if not context.meta.view.has_records(POLICY_KIND):
+        return []
+    find = await lazy.load("dwd.features.readiness.backups:find_backup_weaknesses")
+    weaknesses: list[Weakness] = await find(context)
+    return weaknesses
+
+
+async def _find_anchor_weaknesses(context: FeatureContext) -> list[Weakness]:
+    """Checks the audit log's anchors. Their code is loaded only if an anchor exists."""
+    if not context.meta.view.has_records("audit.anchor"):
+        return []
+    find = await lazy.load("dwd.features.readiness.anchors:find_anchor_weaknesses")
+    weaknesses: list[Weakness] = find(context)
+    return weaknesses
 
 
 def _hash_document(document: bytes) -> str:

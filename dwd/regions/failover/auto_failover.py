@@ -9,6 +9,7 @@ from __future__ import annotations
 from dwd.base.failovers import Failover, FailoverKind
 from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.queries import GetTopology
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
@@ -39,6 +40,8 @@ class AutoFailover:
         This region reopens only after all pairs reach their timestamps. Fencing it again resets the timestamps.
         """
         self._proofs: dict[RegionId, SyncCheck] = {}
+        self._held: set[RegionId] = set()
+        """The lost regions for which an event has said that the lag limit prevents their failover."""
 
     async def work(self) -> Progress:
         """Reopens this region if it is fenced and back in sync, or takes over from a lost region when that is due."""
@@ -52,9 +55,18 @@ class AutoFailover:
         elif transitions.may_auto_fail_over(federation.charter, parts.clock.unix_ms()):
             matrix = await parts.read_health_matrix()
             for region in federation.peers():
-                if region.takes_writes and matrix.should_take_over(region):
+                if not (region.takes_writes and matrix.should_take_over(region)):
+                    self._held.discard(region.number)
+                elif not (hold := matrix.explain_lag_hold(region, federation.own)):
                     await self._take_over(matrix, region)
+                elif region.number not in self._held:
+                    await self._record_warning("region.failover_held", hold)
+                    self._held.add(region.number)
         return Progress.IDLE
+
+    async def _record_warning(self, kind: str, text: str) -> None:
+        event = RecordEvent(kind=kind, text=text, severity=Severity.WARNING)
+        await self._parts.meta.control(event, deadline=self._parts.soon())
 
     async def _record_measured_rpo(self, federation: Federation) -> None:
         """Replaces the failover's estimated RPO with a measured RPO, unless replication has already resumed."""
@@ -117,10 +129,14 @@ class AutoFailover:
             silent_ms=matrix.silent_ms(lost),
             risk=matrix.estimate_data_loss(lost, own),
         )
+        lag_seconds_max = matrix.federation.charter.auto_failover_lag_seconds_max
 
         def fence_if_due(charter: FederationConfig) -> FederationConfig:
             due = transitions.may_auto_fail_over(charter, now) and charter.region_by_number(lost.number) == lost
+            due = due and charter.auto_failover_lag_seconds_max == lag_seconds_max
             return transitions.fence(charter, record) if due else charter
 
         if transitions.find_failover(await self._parts.change_config(fence_if_due), record.name) is not None:
             await self._parts.finish_failover(record.name)
+            for line in await self._parts.describe_stopped_buckets(lost, own):
+                await self._record_warning("region.bucket_stopped", f"After the failover of {lost.name}, {line}")

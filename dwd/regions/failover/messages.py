@@ -87,6 +87,18 @@ class AskStanding(Ask[RegionStanding]):
 
 
 @frozen
+class ActiveVersion:
+    """The active version of a region's control group."""
+
+    version: int
+
+
+@frozen
+class AskActiveVersion(Ask[ActiveVersion]):
+    """Asks a region for its active version. Releases before 1.4 lack this request."""
+
+
+@frozen
 class EncodedInventory:
     """A region's `Inventory` as JSON."""
 

@@ -102,7 +102,8 @@ class PlannedKind:
         """Completes the failover, and records its outcome and RTO as the job's summary."""
         record = await self._parts.finish_failover((await job_spec.new_record(self._parts, job, self._manner)).name)
         afterwards = self._describe_outcome(await self._parts.read_config(), record)
-        job.conclude(f"{afterwards}; RTO {format_duration((record.rto_ms or 0) / 1000)}, RPO 0")
+        summary = f"{afterwards}; RTO {format_duration((record.rto_ms or 0) / 1000)}, RPO 0"
+        job.conclude("; ".join((summary, *job.plan.warnings)))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Cancels the failover and reopens the source, unless the clients have already been switched."""

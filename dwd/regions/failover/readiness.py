@@ -1,7 +1,8 @@
 """Checks whether each region that stores objects is ready to take over the clients of any other such region.
 
 The check runs on request and every few minutes. Each region stores the last known configuration (inventory) of the
-others. It can thus still compare itself with a region that has been lost.
+others. It can thus still compare itself with a region that has been lost. The regions' present state is never stored.
+`dwd.regions.failover.core.region_loss` judges from it what a loss does to each bucket.
 
 Invariants: a region that could not be asked never counts as ready. The check is only advice: neither its findings nor
 its errors stop a failover.
@@ -11,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -24,18 +25,19 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json, to_json
 from dwd.base.regions import Federation, Region, RegionState
-from dwd.base.replication import REPLICATION
-from dwd.base.units import join_first_few
 from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
-from dwd.regions.failover.core import differences, obstacles
+from dwd.regions.failover.core import differences, loss_findings, obstacles
+from dwd.regions.failover.core.facts import RegionFacts
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, limit_size
-from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_loss
+from dwd.regions.failover.core.reports import Arrears, sum_arrears
+from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
 from dwd.regions.replication.shard_config import try_get_replication
-from dwd.runtime.concurrency import map_concurrent
+from dwd.runtime.concurrency import first_error, map_concurrent
 from dwd.runtime.observability.metrics import Audience, Reading, gauge
 from dwd.runtime.worker import Progress
 
@@ -60,6 +62,8 @@ _WARNINGS = gauge(
 class Readiness:
     findings: tuple[Finding, ...]
     not_compared: tuple[str, ...] = ()
+    losses: tuple[LossReport, ...] = ()
+    """The judgment of each pair of a lost region and its replacement."""
 
     @property
     def is_ready(self) -> bool:
@@ -73,6 +77,14 @@ class _Response:
     inventory: Inventory | None
     error_code: str = ""
 
+    @property
+    def facts(self) -> RegionFacts | None:
+        """The region's present state, if it has reported that."""
+        if self.error_code or self.inventory is None or (facts := self.inventory.facts) is None:
+            return None
+        is_failing = self.inventory.is_unavailable or any(each.fails_requests for each in self.inventory.weaknesses)
+        return replace(facts, outage="cannot serve all data") if is_failing else facts
+
 
 class ReadinessMonitor:
     """The `Worker` that checks whether the regions are ready for a failover.
@@ -84,8 +96,15 @@ class ReadinessMonitor:
     idle_seconds = CHECK_SECONDS
 
     def __init__(
-        self, *, meta: MetaClient, links: Links, read_matrix: Callable[[], Awaitable[Matrix]], clock: Clock
+        self,
+        *,
+        meta: MetaClient,
+        links: Links,
+        read_matrix: Callable[[], Awaitable[Matrix]],
+        clock: Clock,
+        facts: FactsReader | None = None,
     ) -> None:
+        self._facts = facts
         self._meta, self._links, self._read_matrix, self._clock = meta, links, read_matrix, clock
         self._stored = Records("region-inventory", Inventory, meta=meta, clock=clock)
         self._warnings: dict[str, int] = {}
@@ -126,9 +145,10 @@ class ReadinessMonitor:
             problem = "there is no second region that stores objects"
             return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
         number = self._checks_started = self._checks_started + 1
-        responses = await self._fetch_inventories(matrix, directions, seconds)
+        responses = await self._fetch_inventories(matrix, seconds)
         if not any(response.error_code for response in responses.values()):
-            matrix = await self._wait_for_backlogs(matrix, directions, seconds / 2)
+            unmeasured = [direction for direction in directions if responses[direction.source].facts is None]
+            matrix = await self._wait_for_backlogs(matrix, unmeasured, seconds / 2)
         report = self._compare(matrix, directions, responses)
         if not source and not target and number > self._check_in_gauge:
             self._check_in_gauge = number
@@ -143,9 +163,7 @@ class ReadinessMonitor:
     async def describe(self, source: Region, target: Region, *, is_lost: bool) -> list[str]:
         """Returns the findings as lines for a failover plan. With `is_lost`, the source region is not contacted."""
         matrix, directions = await self._read_matrix(), [Direction(source, target)]
-        responses = await self._fetch_inventories(
-            matrix, directions, HURRIED_ASK_SECONDS, source.name if is_lost else ""
-        )
+        responses = await self._fetch_inventories(matrix, HURRIED_ASK_SECONDS, lost=source.name if is_lost else "")
         report = self._compare(matrix, directions, responses)
         lines = [
             f"{'not ready' if finding.is_warning else 'note'}: {finding.problem}; "
@@ -159,10 +177,43 @@ class ReadinessMonitor:
             lines.append(f"neither replicated nor compared: {'; '.join(report.not_compared)}")
         return lines
 
+    async def judge(self, names: Collection[str]) -> tuple[LossReport, tuple[Finding, ...]]:
+        """Judges the loss of the named regions together. Also returns what the best survivor lacks to replace them.
+
+        Raises NotFound, and the errors of `MetaClient`.
+        """
+        matrix = await self._read_matrix()
+        config = matrix.federation.charter
+        lost = [config.region_by_name(name) for name in dict.fromkeys(names)]
+        responses = await self._fetch_inventories(matrix, ASK_SECONDS)
+        report = judge_loss(config, self._list_buckets(), _collect_facts(responses), lost)
+        sources = [region for region in lost if report.target and not region.witness]
+        directions = (Direction(source, config.region_by_name(report.target)) for source in sources)
+        findings = (finding for each in directions for finding in self._check_direction(matrix, each, responses))
+        return report, _condense_findings(findings)
+
+    async def describe_stopped_buckets(self, source: Region, target: Region) -> list[str]:
+        """Returns a line for each bucket that does not serve without `source`, which is not contacted."""
+        try:
+            matrix = await self._read_matrix()
+            facts = _collect_facts(await self._fetch_inventories(matrix, HURRIED_ASK_SECONDS, lost=source.name))
+            config = matrix.federation.charter
+            source, target = map(config.region_by_number, (source.number, target.number))
+            if target.name in facts:
+                report = judge_loss(config, self._list_buckets(), facts, [source], target)
+                outage = facts[target.name].outage
+                lines = [f"{target.name} {outage} (run `dwctl why cluster` there)"] if outage else []
+                return lines + loss_findings.describe_stopped_buckets(report)
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            _log.warning("cannot judge the buckets after a failover", error=error.code)
+        return [f"it is unknown which buckets serve; run `dwctl failover readiness {source.name}` in {target.name}"]
+
     async def _wait_for_backlogs(self, matrix: Matrix, directions: list[Direction], seconds: float) -> Matrix:
         """Polls for up to `seconds` until all replication backlogs are known.
 
-        A region that has just restarted reports its backlogs only after a few health probes.
+        Release 1.3 reports its backlogs only in health probes, and after a restart only in later ones.
         """
         for _ in range(int(seconds / POLL_SECONDS)):
             if all(matrix.find_backlog(direction.source, direction.target) is not None for direction in directions):
@@ -171,9 +222,8 @@ class ReadinessMonitor:
             matrix = await self._read_matrix()
         return matrix
 
-    async def _fetch_inventories(
-        self, matrix: Matrix, directions: list[Direction], seconds: float, lost: str = ""
-    ) -> dict[Region, _Response]:
+    async def _fetch_inventories(self, matrix: Matrix, seconds: float, lost: str = "") -> dict[Region, _Response]:
+        """Asks every data region but `lost`, because a third region can have a bucket's other copy."""
         own = matrix.federation.own
 
         async def fetch_or_use_stored(region: Region) -> _Response:
@@ -196,7 +246,7 @@ class ReadinessMonitor:
                     return _Response(record.value, error_code)
             return _Response(None, error_code)
 
-        regions = list(dict.fromkeys(end for direction in directions for end in (direction.source, direction.target)))
+        regions = [region for region in matrix.federation.charter.members() if not region.witness]
         return dict(zip(regions, await map_concurrent(regions, fetch_or_use_stored), strict=True))
 
     async def _fetch(self, region: Region, own: Region, seconds: float) -> Inventory:
@@ -211,11 +261,22 @@ class ReadinessMonitor:
             raise PermissionDenied("federation.witness", "a witness cannot read the configuration of other regions")
         if self.collect is None:
             raise Unavailable("failover.starting", "this node is still starting")
-        return EncodedInventory(document=to_json(limit_size(await self.collect())))
+        try:
+            async with asyncio.TaskGroup() as group:  # both can wait some seconds for a node or region that is down
+                facts = group.create_task(self._read_facts())
+                inventory = await self.collect()
+        except BaseExceptionGroup as failures:
+            raise first_error(failures) from failures
+        return EncodedInventory(document=to_json(replace(limit_size(inventory), facts=facts.result())))
+
+    async def _read_facts(self) -> RegionFacts | None:
+        return await self._facts.read(await self._read_matrix()) if self._facts else None
 
     async def _store_inventory(self, region: Region, inventory: Inventory, check_number: int) -> None:
-        """Stores the configuration if it changed. Capacity and health are omitted to avoid constant writes."""
-        configuration = replace(inventory, total_bytes=None, free_bytes=0, is_unavailable=False)
+        """Stores the configuration if it changed. The region's state is omitted, because it would soon be stale."""
+        configuration = replace(
+            inventory, total_bytes=None, free_bytes=0, is_unavailable=False, facts=None, weaknesses=()
+        )
         async with self._storing:
             record = await self._stored.find(region.name)
             if check_number < self._check_stored.get(region.name, 0):
@@ -225,12 +286,23 @@ class ReadinessMonitor:
                 await self._stored.put(region.name, configuration)
 
     def _compare(self, matrix: Matrix, directions: list[Direction], responses: Mapping[Region, _Response]) -> Readiness:
-        findings = (
-            finding for direction in directions for finding in self._check_direction(matrix, direction, responses)
-        )
-        inventories = (response.inventory for response in responses.values() if response.inventory)
-        not_compared = dict.fromkeys(title for inventory in inventories for title in inventory.not_compared)
-        return Readiness(findings=_condense_findings(findings), not_compared=tuple(not_compared))
+        config, buckets, facts = matrix.federation.charter, self._list_buckets(), _collect_facts(responses)
+        findings: list[Finding] = []
+        losses = [judge_loss(config, buckets, facts, [each.source], each.target) for each in directions]
+        for direction, loss in zip(directions, losses, strict=True):
+            if loss.has_target_reported:  # else one finding covers all buckets
+                findings += loss_findings.find_loss_obstacles(direction, loss)
+            findings += self._check_direction(matrix, direction, responses)
+        compared = (responses[region].inventory for each in directions for region in (each.source, each.target))
+        not_compared = dict.fromkeys(title for inventory in compared if inventory for title in inventory.not_compared)
+        return Readiness(findings=_condense_findings(findings), not_compared=tuple(not_compared), losses=tuple(losses))
+
+    def _list_buckets(self) -> list[Bucket]:
+        view = self._meta.view
+        return [
+            Bucket(name=row.name, settings=try_get_replication(view, row.name), pact=view.get_strong_config(row.name))
+            for row in view.buckets()
+        ]
 
     def _check_direction(
         self, matrix: Matrix, direction: Direction, responses: Mapping[Region, _Response]
@@ -238,26 +310,29 @@ class ReadinessMonitor:
         silent = [region for region in (direction.source, direction.target) if responses[region].error_code]
         for region in silent:
             yield _report_missing_response(direction, region, responses[region], matrix.federation.own)
+        for region in (direction.source, direction.target):
+            if region not in silent and responses[region].facts is None:
+                problem = f"{region.name} runs an older release, which does not report on its buckets and protection"
+                yield direction.report("comparison", problem, "dwctl upgrade plan RELEASE", run_in=region.name)
         source, target = responses[direction.source].inventory, responses[direction.target].inventory
-        backlog = matrix.find_backlog(direction.source, direction.target)
+        backlog = _find_backlog(matrix, direction, responses[direction.source].facts)
         if backlog is None and not silent:
             problem = f"it is unknown which changes of {direction.source.name} have reached {direction.target.name}"
             yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
         backlog = backlog or Arrears()
         yield from obstacles.find_replication_obstacles(direction, backlog)
+        yield from obstacles.find_lag_above_limit(direction, matrix.federation.charter, backlog)
         yield from obstacles.find_auto_failover_issues(
             direction, matrix.federation.charter, target, self._clock.unix_ms()
         )
         if target and direction.target not in silent:
-            if target.is_unavailable:
-                yield direction.report("state", f"{direction.target.name} cannot serve all data", "dwctl why cluster")
+            if outage := "cannot serve all data" if target.is_unavailable else target.facts and target.facts.outage:
+                yield direction.report("state", f"{direction.target.name} {outage}", "dwctl why cluster")
+            yield from loss_findings.find_weaknesses(direction, target.weaknesses)
             yield from obstacles.find_capacity_obstacles(direction, source, target, backlog)
         if source and target:
             is_shared = partial(self._is_bucket_in_both_regions, direction)
             yield from differences.compare(direction, source, target, is_shared, is_stale=bool(silent))
-        if unheld := list(self._list_unreplicated_buckets(direction)):
-            problem = f"{direction.target.name} does not store all objects of {join_first_few(unheld)}"
-            yield direction.report("buckets", problem, f"dwctl geo bucket {unheld[0]} --regions REGIONS", warn=False)
 
     def _is_bucket_in_both_regions(self, direction: Direction, bucket: str) -> bool:
         view = self._meta.view
@@ -265,12 +340,6 @@ class ReadinessMonitor:
         return (
             settings is not None and settings.is_stored_in(direction.source) and settings.is_stored_in(direction.target)
         )
-
-    def _list_unreplicated_buckets(self, direction: Direction) -> Iterator[str]:
-        for bucket in self._meta.view.buckets_with_document(REPLICATION):
-            settings = try_get_replication(self._meta.view, bucket)
-            if settings and settings.is_stored_in(direction.source) and not settings.is_full_replica(direction.target):
-                yield bucket
 
     def _read_gauge(self) -> Reading:
         counts = self._warnings if self._meta.leads(CONTROL_GROUP) else {}
@@ -296,6 +365,17 @@ def _select_directions(federation: Federation, source: str, target: str) -> list
         for survivor in regions
         if lost != survivor and source in {"", lost.name} and target in {"", survivor.name}
     ]
+
+
+def _collect_facts(responses: Mapping[Region, _Response]) -> dict[str, RegionFacts]:
+    return {region.name: facts for region, response in responses.items() if (facts := response.facts)}
+
+
+def _find_backlog(matrix: Matrix, direction: Direction, source: RegionFacts | None) -> Arrears | None:
+    """Returns the source's backlog to the target: as just measured if possible, or else from its last health report."""
+    if source is None or not source.are_backlogs_complete:
+        return matrix.find_backlog(direction.source, direction.target)
+    return sum_arrears(by_region.get(direction.target.name, Arrears()) for by_region in source.backlogs.values())
 
 
 def _report_missing_response(direction: Direction, region: Region, response: _Response, own: Region) -> Finding:

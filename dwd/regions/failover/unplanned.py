@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from dwd.base.failovers import FailoverKind, Risk
-from dwd.base.regions import Region
+from dwd.base.regions import Region, RegionState
 from dwd.base.units import format_duration
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.regions.failover import isolation, job_spec
@@ -37,8 +37,9 @@ class FenceKind:
         charter = matrix.federation.charter
         source = job_spec.parse_region_argument(charter, arguments, TO, REASON)
         target = job_spec.choose_target(matrix, source, arguments)
+        is_resumed = force and target.state is RegionState.PAUSED  # without a majority, nothing else can resume it
         spec = FailoverSpec(
-            source=source.number, target=target.number, forced=target.seeding or not target.takes_writes
+            source=source.number, target=target.number, forced=target.seeding or not target.takes_writes or is_resumed
         )
         transitions.fence(charter, spec.build_record(FailoverKind.UNPLANNED), opening=spec.forced)
         target_warnings = []
@@ -99,7 +100,9 @@ class FenceKind:
             await self._parts.wait_for_lease_expiry(source, lease_ms)
         writes = "rejects writes, as configured" if lease_ms else "may accept writes until it learns of the failover"
         rto = format_duration((record.rto_ms or 0) / 1000)
-        job.conclude(f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_describe_risk(record.risk)}")
+        summary = f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_describe_risk(record.risk)}"
+        target = matrix.federation.charter.region_by_number(record.target)
+        job.conclude("; ".join((summary, *await self._parts.describe_stopped_buckets(source, target))))
 
     async def cancelled(self, job: RunningJob) -> None:
         """Records the cancellation. A region that is already fenced stays fenced until it has caught up."""

@@ -12,7 +12,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
-from dwd.base.regions import Federation, FederationConfig, Region
+from dwd.base.regions import LAG_LIMIT_VERSION, Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
@@ -68,7 +68,11 @@ class Enrolment:
             return known
         buckets = (await self.meta.read(ListBuckets(limit=1), deadline=deadline)).buckets
         application = Application(
-            cluster=self.cluster, endpoints=endpoints, authorities=authorities, has_buckets=bool(buckets)
+            cluster=self.cluster,
+            endpoints=endpoints,
+            authorities=authorities,
+            has_buckets=bool(buckets),
+            version=self.meta.version(CONTROL_GROUP),
         )
         reply = await send_join_request(token, application, self.clock, deadline=deadline)
         return await self.paxos.learn(reply.charter, deadline=deadline)
@@ -87,6 +91,12 @@ class Enrolment:
                 "federation.witness_has_buckets",
                 "a witness stores no data, but this cluster has buckets",
                 hint="invite it without --witness, or use an empty cluster",
+            )
+        if charter.auto_failover_lag_seconds_max and application.version < LAG_LIMIT_VERSION:
+            raise SafetyRefused(
+                "failover.lag_limit_unsupported",
+                "automatic failover has a limit on lag, which needs release 1.4 in every region",
+                hint="finalize 1.4 in this cluster, or remove the limit: `dwctl failover auto --max-lag-seconds 0`",
             )
         amend = partial(
             config_changes.admit,

@@ -47,3 +47,5 @@ class Application:
     endpoints: tuple[str, ...]
     authorities: str
     has_buckets: bool
+    version: int = 0
+    """The cluster's active version, or 0 from releases before 1.4."""

@@ -148,6 +148,16 @@ class Switch:
         request = AskMemory(bucket=pact.bucket, era=pact.era, without=without)
         return await self._collect_blockers(request, voters, self._clock.monotonic() + ROLL_CALL_SECONDS)
 
+    async def find_absent_voters(self, pact: Pact, voters: Sequence[Region], deadline: float) -> list[Region]:
+        """Returns those of the voters that cannot vote now, or do not answer by the deadline."""
+
+        async def check(region: Region) -> Region | None:
+            answer = await self._quorums.ask(AskMemory(bucket=pact.bucket, era=pact.era), region)
+            return None if answer.obstacle else region
+
+        voting, _ = await self._quorums.run_until_quorum(len(voters), voters, check, deadline=deadline)
+        return [region for region in voters if region not in voting]
+
     async def verify_initial_data(self, pact: Pact, *, deadline: float) -> None:
         """Verifies this region's copy of the bucket, if it was restored from before strong consistency was enabled.
 

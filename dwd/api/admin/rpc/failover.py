@@ -13,13 +13,19 @@ from dwd.base.failovers import Failover
 from dwd.base.ids import JobId, job_name
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.cluster.failover.history import Entry
+from dwd.cluster.survival.core.verdict import rank_outcome
 from dwd.meta.core.control.replication.commands import GetCharter
 from dwd.meta.core.control.replication.federation_config import decode_federation
 from dwd.pb.admin.v1 import failover_pb2 as pb
 from dwd.pb.admin.v1 import failover_pb2_grpc
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.region_loss import LossReport
+from dwd.regions.failover.lag_limit import require_lag_limit_support
 from dwd.regions.failover.waivers import waive_refused_changes
+
+BUCKETS_LISTED_MAX = 3_000
+"""The number of bucket outcomes in one readiness reply, for all pairs of regions together."""
 
 
 class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
@@ -48,6 +54,7 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
                 command=finding.command,
                 run_in=finding.run_in,
             )
+        reply.losses.extend(_describe_loss(loss, BUCKETS_LISTED_MAX // len(report.losses)) for loss in report.losses)
         return reply
 
     async def ListFailovers(self, request: pb.ListFailoversRequest, context: Context) -> pb.ListFailoversReply:
@@ -61,15 +68,21 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         cross_region = [_describe_failover(config, record) for record in reversed(config.failovers)]
         return pb.ListFailoversReply(
             failovers=merge(cross_region, local, key=lambda failover: -failover.began_unix_ms),
-            automatic=self._describe_auto_failover(config),
+            automatic=await self._describe_auto_failover(config),
         )
 
     async def SetAutoFailover(self, request: pb.AutoFailover, context: Context) -> pb.AutoFailover:
-        failover = self._context.regions.failover
-        config = await failover.change_config(
-            lambda config: transitions.set_auto_failover(config, request.after_seconds)
-        )
-        return self._describe_auto_failover(config)
+        regions, deadline = self._context.regions, self._context.deadline()
+
+        def amend(config: FederationConfig) -> FederationConfig:
+            if request.HasField("max_lag_seconds"):
+                config = transitions.set_lag_limit(config, request.max_lag_seconds)
+            return transitions.set_auto_failover(config, request.after_seconds)
+
+        federation = await regions.paxos.read_federation(deadline=deadline)
+        if request.max_lag_seconds and not federation.charter.auto_failover_lag_seconds_max:
+            await require_lag_limit_support(self._context.meta, regions.links, federation, deadline=deadline)
+        return await self._describe_auto_failover(await regions.failover.change_config(amend))
 
     async def UndrainRegion(self, request: pb.UndrainRegionRequest, context: Context) -> pb.RegionHealth:
         """Lets a draining region accept writes again.
@@ -87,9 +100,36 @@ class FailoversServicer(Servicer, failover_pb2_grpc.FailoversServicer):
         config = await failover.change_config(lambda config: transitions.reopen(config, request.name))
         return _describe_health(await failover.read_health_matrix(), config.region_by_name(request.name))
 
-    def _describe_auto_failover(self, config: FederationConfig) -> pb.AutoFailover:
+    async def _describe_auto_failover(self, config: FederationConfig) -> pb.AutoFailover:
         hold_ms = transitions.compute_cooldown_ms(config, self._context.clock.unix_ms())
-        return pb.AutoFailover(after_seconds=config.auto_failover_seconds, held_seconds=hold_ms / 1000 or None)
+        matrix = await self._context.regions.failover.read_health_matrix()
+        return pb.AutoFailover(
+            after_seconds=config.auto_failover_seconds,
+            held_seconds=hold_ms / 1000 or None,
+            max_lag_seconds=config.auto_failover_lag_seconds_max or None,
+            held_by_lag=filter(None, map(matrix.find_lag_hold, config.members())),
+        )
+
+
+def _describe_loss(loss: LossReport, buckets_max: int) -> pb.RegionLoss:
+    buckets = sorted(loss.buckets, key=lambda bucket: -rank_outcome(bucket.verdict.outcome))
+    reply = pb.RegionLoss(
+        source=loss.lost[0],
+        target=loss.target,
+        failover=loss.failover.reason,
+        commands=loss.failover.commands,
+        buckets_omitted=max(0, len(buckets) - buckets_max),
+    )
+    for bucket in buckets[:buckets_max]:
+        verdict = bucket.verdict
+        reply.buckets.add(
+            bucket=bucket.bucket,
+            outcome=verdict.outcome,
+            served_by=bucket.served_by,
+            reasons=[*(finding.text for finding in verdict.findings), *verdict.notes],
+            commands=verdict.commands,
+        )
+    return reply
 
 
 def _describe_health(matrix: Matrix, region: Region) -> pb.RegionHealth:

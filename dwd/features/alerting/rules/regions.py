@@ -85,11 +85,11 @@ RULES = (
         for_seconds=15 * MINUTE,
         clear_seconds=MINUTE,
         summary="Region {region} is not ready for a failover",
-        meaning="It lacks keys, configuration, changes or space that it needs to replace another region.",
+        meaning="It lacks buckets, a majority, configuration, space or protection to replace another region.",
         impact="After a failover, clients may miss objects or events, and backups or alerts may stop.",
         diagnosis="List the findings.",
         command="dwctl failover readiness --to {region}",
-        mitigation="Run the command that is shown with each warning.",
+        mitigation="Run the command that is shown with each warning. Keep those marked for a lost region until then.",
         runbook="docs/how-to/failover.md#fail-over-a-region",
     ),
     Rule(

@@ -229,12 +229,98 @@ class ReadinessFinding(_message.Message):
 Global___ReadinessFinding: _TypeAlias = ReadinessFinding  # noqa: Y015
 
 @_typing.final
+class BucketOutcome(_message.Message):
+    """What the loss of a region does to one bucket, once the region is failed over."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    OUTCOME_FIELD_NUMBER: _builtins.int
+    SERVED_BY_FIELD_NUMBER: _builtins.int
+    REASONS_FIELD_NUMBER: _builtins.int
+    COMMANDS_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    outcome: _builtins.str
+    """One of "serves", "recoverable" (it serves once `commands` have run), "unknown" or "lost" (some or all objects are)."""
+    served_by: _builtins.str
+    """The region that serves the bucket, and in which to run `commands`. Empty if there is none."""
+    @_builtins.property
+    def reasons(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """One sentence for each problem or note."""
+
+    @_builtins.property
+    def commands(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The commands to run after the failover, in order."""
+
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        outcome: _builtins.str = ...,
+        served_by: _builtins.str = ...,
+        reasons: _abc.Iterable[_builtins.str] | None = ...,
+        commands: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "commands", b"commands", "outcome", b"outcome", "reasons", b"reasons", "served_by", b"served_by"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BucketOutcome: _TypeAlias = BucketOutcome  # noqa: Y015
+
+@_typing.final
+class RegionLoss(_message.Message):
+    """What the loss of `source` does, if its clients go to `target`."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SOURCE_FIELD_NUMBER: _builtins.int
+    TARGET_FIELD_NUMBER: _builtins.int
+    FAILOVER_FIELD_NUMBER: _builtins.int
+    COMMANDS_FIELD_NUMBER: _builtins.int
+    BUCKETS_FIELD_NUMBER: _builtins.int
+    BUCKETS_OMITTED_FIELD_NUMBER: _builtins.int
+    source: _builtins.str
+    target: _builtins.str
+    failover: _builtins.str
+    """Whether and how the surviving regions can agree on the failover. Empty if it is done."""
+    buckets_omitted: _builtins.int
+    """The number of buckets that did not fit. None is worse than the last one listed."""
+    @_builtins.property
+    def commands(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The commands that fail over, to run in `target`. Empty if that is impossible or done."""
+
+    @_builtins.property
+    def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___BucketOutcome]:
+        """The worst outcomes come first."""
+
+    def __init__(
+        self,
+        *,
+        source: _builtins.str = ...,
+        target: _builtins.str = ...,
+        failover: _builtins.str = ...,
+        commands: _abc.Iterable[_builtins.str] | None = ...,
+        buckets: _abc.Iterable[Global___BucketOutcome] | None = ...,
+        buckets_omitted: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "buckets_omitted", b"buckets_omitted", "commands", b"commands", "failover", b"failover", "source", b"source", "target", b"target"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RegionLoss: _TypeAlias = RegionLoss  # noqa: Y015
+
+@_typing.final
 class ShowReadinessReply(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     READY_FIELD_NUMBER: _builtins.int
     FINDINGS_FIELD_NUMBER: _builtins.int
     NOT_COMPARED_FIELD_NUMBER: _builtins.int
+    LOSSES_FIELD_NUMBER: _builtins.int
     ready: _builtins.bool
     """True if no finding is a warning."""
     @_builtins.property
@@ -245,16 +331,19 @@ class ShowReadinessReply(_message.Message):
     def not_compared(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The kinds of configuration that are neither replicated nor compared."""
 
+    @_builtins.property
+    def losses(self) -> _containers.RepeatedCompositeFieldContainer[Global___RegionLoss]: ...
     def __init__(
         self,
         *,
         ready: _builtins.bool = ...,
         findings: _abc.Iterable[Global___ReadinessFinding] | None = ...,
         not_compared: _abc.Iterable[_builtins.str] | None = ...,
+        losses: _abc.Iterable[Global___RegionLoss] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "not_compared", b"not_compared", "ready", b"ready"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["findings", b"findings", "losses", b"losses", "not_compared", b"not_compared", "ready", b"ready"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -387,23 +476,40 @@ class AutoFailover(_message.Message):
 
     AFTER_SECONDS_FIELD_NUMBER: _builtins.int
     HELD_SECONDS_FIELD_NUMBER: _builtins.int
+    MAX_LAG_SECONDS_FIELD_NUMBER: _builtins.int
+    HELD_BY_LAG_FIELD_NUMBER: _builtins.int
     after_seconds: _builtins.int
     """How long a region must be unreachable for a majority of the regions, in seconds. 0 disables automatic failover."""
     held_seconds: _builtins.float
     """Only in responses. Set while the limit of one automatic failover an hour applies: the seconds until it ends."""
+    max_lag_seconds: _builtins.int
+    """A lost region is not failed over if its replacement lagged by more seconds, or if that lag is unknown. 0 means no
+    limit. If absent in a request, the limit stays as it is.
+    """
+    @_builtins.property
+    def held_by_lag(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Only in responses. One sentence for each region that the limit holds back."""
+
     def __init__(
         self,
         *,
         after_seconds: _builtins.int = ...,
         held_seconds: _builtins.float | None = ...,
+        max_lag_seconds: _builtins.int | None = ...,
+        held_by_lag: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds", "held_seconds", b"held_seconds"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds", "_max_lag_seconds", b"_max_lag_seconds", "held_seconds", b"held_seconds", "max_lag_seconds", b"max_lag_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds", "after_seconds", b"after_seconds", "held_seconds", b"held_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds", "_max_lag_seconds", b"_max_lag_seconds", "after_seconds", b"after_seconds", "held_by_lag", b"held_by_lag", "held_seconds", b"held_seconds", "max_lag_seconds", b"max_lag_seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__held_seconds: _TypeAlias = _typing.Literal["held_seconds"]  # noqa: Y015
     _WhichOneofArgType__held_seconds: _TypeAlias = _typing.Literal["_held_seconds", b"_held_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__max_lag_seconds: _TypeAlias = _typing.Literal["max_lag_seconds"]  # noqa: Y015
+    _WhichOneofArgType__max_lag_seconds: _TypeAlias = _typing.Literal["_max_lag_seconds", b"_max_lag_seconds"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__held_seconds) -> _WhichOneofReturnType__held_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__max_lag_seconds) -> _WhichOneofReturnType__max_lag_seconds | None: ...
 
 Global___AutoFailover: _TypeAlias = AutoFailover  # noqa: Y015
 

@@ -90,7 +90,8 @@ class FailoversServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetAutoFailover(self, request, context):
-        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions).
+        """Enables or disables automatic failover. Errors: InvalidArgument, NotFound, Conflict (fewer than three regions),
+        VersionRefused (a limit on lag, before every region has finalized release 1.4).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -111,6 +111,37 @@ class Matrix:
             return None
         return Risk(operations=backlog.operations, bytes=backlog.bytes, rpo_ms=backlog.age_ms)
 
+    def estimate_lag_at_loss_ms(self, source: Region, target: Region) -> int | None:
+        """Returns how far `target` was behind when `source` last answered, or None if no report of that time exists."""
+        report, backlog = self._outlook.find_report(source.number), self.find_backlog(source, target)
+        if report is None or backlog is None:
+            return None
+        unreported_ms = max(0, self.age_ms(report) - self.silent_ms(source))
+        if unreported_ms > FRESH_MS:
+            return None
+        return backlog.age_ms + unreported_ms if backlog.operations else 0
+
+    def explain_lag_hold(self, source: Region, target: Region) -> str:
+        """Returns why the lag limit forbids an automatic failover of a lost region, or an empty string."""
+        config = self.federation.charter
+        if not (config.auto_failover_seconds and (limit := config.auto_failover_lag_seconds_max)):
+            return ""
+        lag_ms = self.estimate_lag_at_loss_ms(source, target)
+        if lag_ms is not None and lag_ms <= limit * 1000:
+            return ""
+        lag = "is unknown" if lag_ms is None else f"was {format_duration(lag_ms / 1000)}"
+        return (
+            f"{source.name} is not failed over automatically: the lag of {target.name} {lag}, and the limit is "
+            f"{format_duration(limit)}; to accept the loss, run `dwctl failover region {source.name} --unplanned`"
+        )
+
+    def find_lag_hold(self, region: Region) -> str:
+        """Returns `explain_lag_hold` for an unreachable region and its best target, or an empty string."""
+        if not region.takes_writes or region.name not in self.list_unreachable():
+            return ""
+        target = self.choose_failover_target(region)
+        return "" if target is None else self.explain_lag_hold(region, target)
+
     def lease_ms(self, region: Region) -> int:
         """Returns for how many milliseconds the region keeps accepting writes after it loses contact with a majority.
 
@@ -156,7 +187,7 @@ class Matrix:
         hold = describe_cooldown(self.federation.charter, self._outlook.now_unix_ms)
         if hold and region.takes_writes and region.name in self.list_unreachable():
             return [f"{hold}; run `dwctl failover region {region.name} --unplanned`"]
-        return []
+        return list(filter(None, [self.find_lag_hold(region)]))
 
 
 def _list_problems(reporter: str, seen: Observation) -> list[str]:

@@ -11,6 +11,7 @@ from dwd.base.json_form import to_json
 from dwd.base.regions import Region
 from dwd.base.units import KIB
 from dwd.regions.accounts.messages import KeyStates
+from dwd.regions.failover.core.facts import RegionFacts, Weakness
 
 SETTINGS, DEFAULTS, NOTIFICATIONS, BACKED_UP = "settings", "defaults", "notifications", "backups"
 CHANNELS = "alert_channels"
@@ -41,6 +42,9 @@ class Inventory:
     """True if some of the region's data cannot be read or written."""
     oversized: Mapping[str, str] = field(default_factory=dict)
     """The digest of each section that was too large for `sections`."""
+    facts: RegionFacts | None = None
+    """The region's present state. It is None in a stored inventory, and in one from release 1.3."""
+    weaknesses: tuple[Weakness, ...] = ()
 
     def digest_section(self, name: str) -> str:
         """Returns a digest of all entries, or an empty string if the region's release lacks the section."""

@@ -56,6 +56,16 @@ def find_capacity_obstacles(
         yield direction.report("capacity", problem, command, warn=False)
 
 
+def find_lag_above_limit(direction: Direction, config: FederationConfig, backlog: Arrears) -> Iterator[Finding]:
+    """Yields a finding if the present lag would prevent an automatic failover."""
+    if config.auto_failover_seconds and 0 < config.auto_failover_lag_seconds_max * 1000 < backlog.age_ms:
+        problem = (
+            f"{direction.source.name} would not be failed over automatically: {direction.target.name} is more than "
+            f"the limit of {format_duration(config.auto_failover_lag_seconds_max)} behind"
+        )
+        yield direction.report(AUTOMATIC, problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
+
+
 def find_auto_failover_issues(
     direction: Direction, config: FederationConfig, target: Inventory | None, now_unix_ms: int
 ) -> Iterator[Finding]:

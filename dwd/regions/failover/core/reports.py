@@ -111,6 +111,18 @@ def is_majority(answering: int, others: int) -> bool:
     return 2 * (answering + 1) > others + 1
 
 
+def sum_arrears(parts: Iterable[Arrears]) -> Arrears:
+    """Returns the sum of several buckets' backlogs to one region."""
+    listed = [Arrears(), *parts]
+    return Arrears(
+        operations=sum(part.operations for part in listed),
+        bytes=sum(part.bytes for part in listed),
+        age_ms=max(part.age_ms for part in listed),
+        parked=sum(part.parked for part in listed),
+        span_ms=max(part.span_ms for part in listed),
+    )
+
+
 def total_backlog(backlogs: Iterable[Backlog], now_unix_ms: int) -> Arrears:
     """Returns the sum of backlogs."""
     parts = list(backlogs)

@@ -83,8 +83,8 @@ def cancel(charter: FederationConfig, record: Failover) -> FederationConfig:
 def fence(charter: FederationConfig, record: Failover, *, opening: bool = False) -> FederationConfig:
     """Fences the source region: closes it to writes, increments its epoch, and sends its clients to the target.
 
-    If `opening` is true, a target that is closed or still receiving its initial data is opened too. This is the way to
-    recover when the last open region is lost. Raises Conflict.
+    If `opening` is true, a target that is closed, paused or still receiving its initial data is opened too. This is
+    the way to recover when the last open region is lost. Raises Conflict.
     """
     if find_failover(charter, record.name) is not None:
         return charter
@@ -93,7 +93,7 @@ def fence(charter: FederationConfig, record: Failover, *, opening: bool = False)
     if source.witness or source.state in {RegionState.FENCED, RegionState.REMOVED}:
         raise _make_wrong_state_error(source)
     target = charter.region_by_number(record.target)
-    if opening and target.state in {RegionState.DRAINING, RegionState.FENCED}:
+    if opening and target.state in {RegionState.PAUSED, RegionState.DRAINING, RegionState.FENCED}:
         charter = _update_regions(_cancel_failovers(charter, target.number), replace(target, state=RegionState.ACTIVE))
     if opening:
         charter = mark_seeded(charter, record.target)
@@ -110,6 +110,11 @@ def set_auto_failover(charter: FederationConfig, seconds: int) -> FederationConf
         message = "two regions cannot form a majority if one is lost"
         raise Conflict("failover.too_few", message, hint="add a third region: `dwctl region invite NAME --witness`")
     return replace(charter, auto_failover_seconds=seconds)
+
+
+def set_lag_limit(charter: FederationConfig, seconds: int) -> FederationConfig:
+    """Sets the highest lag at which a lost region is failed over automatically. 0 removes the limit."""
+    return replace(charter, auto_failover_lag_seconds_max=seconds)
 
 
 def may_auto_fail_over(charter: FederationConfig, now_unix_ms: int) -> bool:

@@ -12,12 +12,13 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, InvalidArgument, OutcomeUnknown, SafetyRefused, Unavailable, VersionRefused
 from dwd.base.failovers import FailoverKind, Outcome, Partition
 from dwd.base.regions import RegionState
 from dwd.base.replication import REPLICATION, Replication, encode_replication
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import Holder, Quota, SetQuota, SetSetting
+from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.replication.commands import SetWriteGate
 from dwd.meta.core.shard.replication.rows import Slot
@@ -26,8 +27,11 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.failover import auto_failover, isolation, planned, region_prober, removal, waivers
 from dwd.regions.failover.auto_failover import AutoFailover
-from dwd.regions.failover.messages import Probe
+from dwd.regions.failover.core.inventory import Inventory
+from dwd.regions.failover.lag_limit import require_lag_limit_support
+from dwd.regions.failover.messages import AskActiveVersion, Probe
 from dwd.regions.failover.write_gate import WriteGate
+from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.replication import dead_letters, lag_watch, sender
 from dwd.regions.settings import WHEN_CUT_OFF
 from tests.support.fakes.meta_group import SHARD
@@ -36,6 +40,7 @@ from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.fakes.waiting import until
 from tests.support.regions.failover import Run, charter, hold_objects, own
 from tests.support.regions.replication import configure
+from tests.support.regions.strong import declare
 
 pytestmark = pytest.mark.slow
 
@@ -230,6 +235,55 @@ async def test_a_region_is_failed_over_unasked_only_when_nobody_hears_it(three: 
     three.wires.cut("eu", "ap")
     await until(lambda: any(one.rto_ms for one in charter(us).failovers))
     assert [(one.manner, one.source, one.target) for one in charter(us).failovers] == [(FailoverKind.AUTOMATIC, 1, 2)]
+
+
+async def test_a_lagging_region_is_not_failed_over_unasked_above_the_limit(three: World) -> None:
+    eu, us, _ = three.sites
+    failover = us.parts.failover
+    await failover.change_config(lambda known: replace(known, auto_failover_seconds=1, auto_failover_lag_seconds_max=1))
+    hold_objects(three, "eu")
+    await eu.put("unsent", b"x")
+
+    async def knows_the_lag() -> bool:
+        return ((await failover.read_health_matrix()).estimate_lag_at_loss_ms(eu.region, us.region) or 0) > 1_000
+
+    async def has_said_why() -> bool:
+        return any(event.kind == "region.failover_held" for event in us.meta.view.events(ListEvents()).events)
+
+    await three.eventually(knows_the_lag)
+    three.wires.cut("eu", "us")
+    three.wires.cut("eu", "ap")
+    await three.eventually(has_said_why)
+    assert not charter(us).failovers
+    assert "the limit is 1" in (await failover.read_health_matrix()).health(eu.region)[1][-1]
+    await failover.change_config(lambda known: replace(known, auto_failover_lag_seconds_max=3_600))
+    await until(lambda: charter(us).failovers)
+
+
+async def test_the_lag_limit_needs_every_region_to_know_it(three: World) -> None:
+    us = three.sites[1]
+    require = partial(require_lag_limit_support, us.meta, us.parts.links, us.meta.view.federation(), deadline=soon())
+    await require()
+
+    def act_as_older_release(_source: str, target: str, request: object) -> object:
+        if target == "ap" and isinstance(request, AskActiveVersion):
+            raise VersionRefused(UNKNOWN_METHOD, "no such method")
+        return request
+
+    three.wires.meddle = act_as_older_release
+    with pytest.raises(VersionRefused, match="not finalized in ap"):
+        await require()
+
+
+async def test_a_paused_region_takes_over_by_force_and_stopped_buckets_are_named(two: World) -> None:
+    us = two.sites[1]
+    us.parts.failover.readiness.collect = AsyncMock(return_value=Inventory())
+    await configure(us, consistency="quorum")
+    await declare(us, "us", RegionState.PAUSED)
+    two.wires.cut("eu", "us")
+    summary = await Run(us, "fence", region="eu", to="us").whole(force=True)
+    assert own(us).state is RegionState.ACTIVE
+    assert summary.endswith(f"(in us, run `dwctl geo bucket {BUCKET} --consistency local`)")
 
 
 async def test_a_region_is_failed_over_unasked_when_the_preferred_voter_does_not_act(tmp_path: Path) -> None:

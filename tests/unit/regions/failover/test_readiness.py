@@ -145,9 +145,11 @@ async def test_what_is_unknown_or_broken_is_not_ready_and_stops_no_failover(tmp_
 
         us.collect = AsyncMock(return_value=replace(build(), is_unavailable=True))
         backlog.return_value = None
+        eu._facts = None  # as in release 1.3
         with patch("dwd.regions.failover.readiness.POLL_SECONDS", 1_000):  # leaves no time for a second look
-            findings = (await us.check("eu", "us")).findings
-        assert {finding.check for finding in findings if finding.is_warning} == {"lag", "state"}
+            report = await us.check("eu", "us")
+        assert {finding.check for finding in report.findings if finding.is_warning} == {"comparison", "lag", "state"}
+        assert [bucket.verdict.outcome for bucket in report.losses[0].buckets] == ["unknown"]
 
 
 @pytest.mark.usefixtures("backlog")
