@@ -145,7 +145,7 @@ class ReadinessMonitor:
             problem = "there is no second region that stores objects"
             return Readiness(findings=(Direction(own, own).report("state", problem, "dwctl region invite NAME"),))
         number = self._checks_started = self._checks_started + 1
-        responses = await self._fetch_inventories(matrix, seconds)
+        responses = await self._fetch_when_accounts_agree(matrix, seconds)
         if not any(response.error_code for response in responses.values()):
             unmeasured = [direction for direction in directions if responses[direction.source].facts is None]
             matrix = await self._wait_for_backlogs(matrix, unmeasured, seconds / 2)
@@ -185,7 +185,7 @@ class ReadinessMonitor:
         matrix = await self._read_matrix()
         config = matrix.federation.charter
         lost = [config.region_by_name(name) for name in dict.fromkeys(names)]
-        responses = await self._fetch_inventories(matrix, ASK_SECONDS)
+        responses = await self._fetch_when_accounts_agree(matrix, ASK_SECONDS)
         report = judge_loss(config, self._list_buckets(), _collect_facts(responses), lost)
         sources = [region for region in lost if report.target and not region.witness]
         directions = (Direction(source, config.region_by_name(report.target)) for source in sources)
@@ -196,7 +196,7 @@ class ReadinessMonitor:
         """Returns a line for each bucket that does not serve without `source`, which is not contacted."""
         try:
             matrix = await self._read_matrix()
-            facts = _collect_facts(await self._fetch_inventories(matrix, HURRIED_ASK_SECONDS, lost=source.name))
+            facts = _collect_facts(await self._fetch_inventories(matrix, ASK_SECONDS, lost=source.name))
             config = matrix.federation.charter
             source, target = map(config.region_by_number, (source.number, target.number))
             if target.name in facts:
@@ -221,6 +221,16 @@ class ReadinessMonitor:
             await asyncio.sleep(POLL_SECONDS)
             matrix = await self._read_matrix()
         return matrix
+
+    async def _fetch_when_accounts_agree(self, matrix: Matrix, seconds: float) -> dict[Region, _Response]:
+        """Asks again while users, keys or buckets differ, for a quarter of `seconds`. A change may be on its way."""
+        limit = self._clock.monotonic() + seconds / 4
+        while True:
+            responses = await self._fetch_inventories(matrix, seconds)
+            digests = {facts.accounts_digest for facts in _collect_facts(responses).values()}
+            if len(digests) <= 1 or self._clock.monotonic() >= limit:
+                return responses
+            await asyncio.sleep(POLL_SECONDS)
 
     async def _fetch_inventories(self, matrix: Matrix, seconds: float, lost: str = "") -> dict[Region, _Response]:
         """Asks every data region but `lost`, because a third region can have a bucket's other copy."""
@@ -315,7 +325,10 @@ class ReadinessMonitor:
                 problem = f"{region.name} runs an older release, which does not report on its buckets and protection"
                 yield direction.report("comparison", problem, "dwctl upgrade plan RELEASE", run_in=region.name)
         source, target = responses[direction.source].inventory, responses[direction.target].inventory
-        backlog = _find_backlog(matrix, direction, responses[direction.source].facts)
+        source_facts, target_facts = responses[direction.source].facts, responses[direction.target].facts
+        if source_facts and target_facts:
+            yield from obstacles.find_unknown_changes(direction, source_facts, target_facts)
+        backlog = _find_backlog(matrix, direction, source_facts)
         if backlog is None and not silent:
             problem = f"it is unknown which changes of {direction.source.name} have reached {direction.target.name}"
             yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=direction.source.name)

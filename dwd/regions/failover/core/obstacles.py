@@ -11,6 +11,7 @@ from dwd.base.regions import FederationConfig, RegionState
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.differences import build_no_channel_finding
+from dwd.regions.failover.core.facts import RegionFacts
 from dwd.regions.failover.core.health_matrix import LAG_MS_MAX
 from dwd.regions.failover.core.inventory import CHANNELS, Direction, Finding, Inventory
 from dwd.regions.failover.core.reports import Arrears
@@ -37,6 +38,17 @@ def find_replication_obstacles(direction: Direction, backlog: Arrears) -> Iterat
     elif backlog.age_ms > LAG_MS_MAX:
         problem = f"{target} is {format_duration(backlog.age_ms / 1000)} behind {source}"
         yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=source)
+
+
+def find_unknown_changes(direction: Direction, source: RegionFacts, target: RegionFacts) -> Iterator[Finding]:
+    """Yields a finding if the target may lack changes that no backlog shows."""
+    names, command = (direction.source.name, direction.target.name), "dwctl geo status # shows the cause"
+    if not source.are_backlogs_complete:
+        problem = f"{names[0]} could not count the unreplicated changes of every bucket"
+        yield direction.report("lag", problem, command, run_in=names[0])
+    if source.accounts_digest != target.accounts_digest:
+        problem = f"users, access keys or bucket settings differ between {' and '.join(sorted(names))}"
+        yield direction.report("accounts", problem, command, run_in=names[0])
 
 
 def find_capacity_obstacles(

@@ -12,18 +12,21 @@ import pytest
 from pydantic import SecretStr
 
 from dwd.api.admin.kinds.handler import Entry, Secret
-from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused, Unavailable
 from dwd.base.failovers import Failover, FailoverKind
 from dwd.base.ids import ClusterId, RegionId
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.features.readiness.collection import digest_entry
-from dwd.regions.accounts.messages import KeyState, KeyStates
+from dwd.regions.accounts.messages import KeyState, KeyStates, OfferAccounts
 from dwd.regions.failover.core import differences, obstacles
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Inventory, limit_size
 from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.unplanned import FenceKind
-from tests.support.fakes.regions import federation
+from dwd.regions.membership.messages import Application
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.regions import USER, federation
+from tests.support.regions.failover import hold_objects
 
 EU, US, AP = (
     Region(number=RegionId(number), name=name, cluster=ClusterId(name), endpoints=(), authorities="")
@@ -223,3 +226,42 @@ async def test_slow_write_does_not_replace_the_inventory_of_a_later_check(tmp_pa
             await asyncio.wait([tasks.create_task(us.check())], timeout=0.3)  # it should wait for the write
             may_write.set()
         assert "pager" not in repr((await us._stored.find("eu")).value)
+
+
+@pytest.mark.slow
+async def test_readiness_measures_backlogs_accounts_and_the_majority_when_asked(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us", "ap", witness="ap") as world:
+        eu, us, _ = world.sites
+        for site in (eu, us):
+            site.parts.failover.readiness.collect = AsyncMock(return_value=build())
+
+        async def check() -> tuple[set[str], str]:
+            with patch("dwd.regions.failover.facts_reader.MEASURE_SECONDS", 30):
+                report = await us.parts.failover.readiness.check("eu", "us")
+            warnings = {finding.check for finding in report.findings if finding.is_warning}
+            return warnings, report.losses[0].buckets[0].verdict.outcome
+
+        def hold_accounts(_source: str, _target: str, request: Any) -> Any:
+            if isinstance(request, OfferAccounts):
+                raise Unavailable("test.held", "held back")
+            return request
+
+        assert await check() == (set(), "serves")
+        hold_objects(world, "eu")
+        await eu.put("unsent", b"x")
+        assert await check() == (set(), "lost")
+        hold_objects(world)
+        await world.converge()
+        world.wires.meddle = hold_accounts
+        await eu.objects.create_bucket(USER, "new", deadline=soon())
+        world.wires.cut("us", "ap")
+        assert await check() == ({"accounts", "buckets", "majority"}, "unknown")
+
+
+async def test_older_release_cannot_join_while_automatic_failover_has_a_lag_limit(tmp_path: Path) -> None:
+    async with federation(tmp_path, "eu", "us") as world:
+        eu = world.sites[0]
+        await eu.parts.failover.change_config(lambda config: replace(config, auto_failover_lag_seconds_max=30))
+        older = Application(cluster="f" * 32, endpoints=("ap:1",), authorities=eu.region.authorities, has_buckets=False)
+        with pytest.raises(SafetyRefused, match="limit on lag"):
+            await eu.parts.enrolment.admit("token", older)
