@@ -146,9 +146,9 @@ class World:
             self.dwctl(f"dev link cut {scenario.source} {scenario.target}")
         elif scenario.history == THROTTLED:
             for region in set(self.s3) - {scenario.source}:
-                self.dwctl(f"geo bandwidth {region} 20KB/s", scenario.source)
+                self.dwctl(f"geo bandwidth {region} 100KB/s", scenario.source)
         if scenario.history != SETTLED:
-            for number in range(8 if scenario.history == THROTTLED else 1):
+            for number in range(16 if scenario.history == THROTTLED else 1):
                 assert not self.put(scenario.source, "local", f"late{number}", 2_000_000)
 
     def destroy_source(self):

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.daemons.clients import content
 from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import until
 
@@ -34,9 +35,9 @@ def test_broken_protection_is_not_ready_and_lag_holds_automatic_failover(tmp_pat
         run("us", "geo bucket shop --rpo 3600 --rpo-guard refuse")
         run("us", "failover auto --after-seconds 10")
         assert run("eu", "failover auto --max-lag-seconds 1")["after_seconds"] == 10
-        run("eu", "geo bandwidth us 1KB/s")
-        for number in range(4):
-            world.s3["eu"].put_object(Bucket="shop", Key=str(number), Body=bytes([number]) * 1_000_000)
+        run("eu", "geo bandwidth us 100KB/s")
+        for number in range(16):
+            world.s3["eu"].put_object(Bucket="shop", Key=str(number), Body=content(str(number), 2_000_000))
         until("us knows that it lags", lambda: _read_lag(run("us", "region health")) > 1)
         assert ("automatic_failover", "warning") in list_checks()
         world.dev("kill", "eu")
