@@ -20,7 +20,7 @@ from dwd.base.ids import parse_hex_id
 from dwd.base.policy import Goal
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.verdict import Outcome
-from dwd.cluster.survival.core.what_if import WhatIf
+from dwd.cluster.survival.core.what_if import REINSTALL, WhatIf
 from dwd.meta.core.control.rows import DeviceState
 from dwd.raft.core.types import MemberRole
 from dwd.raft.quorum_loss.plan import GroupMember, NodeReport, ReplicaReport, make_plan
@@ -80,22 +80,30 @@ async def check_claim(world, verdict, stopped, disks, *, is_settled):
     for device in world.list_readable():
         if world.disks[device] in disks:
             after.set_device_state(device, DeviceState.FAILED)
-    running, readable = after.list_running(), after.list_readable()
-    has_data = all(after.is_readable(row, readable) for row in after.rows) and can_recover(after, running)
-    has_quorums = all(after.find_leader(group, running) for group in after.groups)
+    running = after.list_running()
+    has_metadata, has_quorums = can_recover(after, running), all(after.find_leader(g, running) for g in after.groups)
+    is_readable = has_quorums and has_fragments(after)
+    for name in (command.rpartition(" ")[2] for command in verdict.commands if command.startswith(REINSTALL)):
+        after.start_node(int(name.removeprefix("n")))
+    has_data = has_metadata and has_fragments(after)
     if verdict.outcome in {Outcome.SERVES, Outcome.RECOVERABLE} and not has_data:
         return "data is lost"
-    if verdict.reads_continue and not (has_data and has_quorums):
+    if verdict.reads_continue and not is_readable:
         return "reads stop"
     if verdict.outcome is Outcome.SERVES:
         return "" if await can_write(after) else "writes fail"
     if verdict.outcome is Outcome.RECOVERABLE:
-        if is_settled and has_quorums and await can_write(after):
+        if is_settled and is_readable and after.list_running() == running and await can_write(after):
             return "it keeps serving"
         return await run_commands(after, verdict.commands, has_quorums=has_quorums)
     if is_settled and verdict.outcome is Outcome.UNKNOWN:
         return "everything is known"
     return "no data is lost" if is_settled and has_data else ""
+
+
+def has_fragments(world):
+    readable = world.list_readable()
+    return all(world.is_readable(row, readable) for row in world.rows)
 
 
 async def can_write(world):
@@ -147,6 +155,8 @@ async def run_commands(world, commands, *, has_quorums):
         match shlex.split(command, comments=True)[1:]:
             case ["cluster", "recover", "plan"]:
                 has_quorums = True
+            case ["help", "reinstall-one-of-several-nodes"]:
+                pass  # the node is back already
             case ["node", "join-token"]:
                 for number in range(NEW_NODES_MAX):
                     world.add_node("abc"[number % 3], [1])

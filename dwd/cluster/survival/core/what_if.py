@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Set
 
 from dwd.base.escaping import quote_for_shell
 from dwd.base.ids import DeviceId, NodeId
+from dwd.base.units import join_first_few
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.cluster.survival.core.fragment_check import FragmentCheck
 from dwd.cluster.survival.core.loss import Hardware, Loss
@@ -20,6 +21,8 @@ from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome, Verdict, rank_outcome
 from dwd.cluster.survival.core.write_check import WriteCheck
 from dwd.meta.core.absences import AbsenceKind, list_absences
+
+REINSTALL = "dwctl help reinstall-one-of-several-nodes"
 
 
 class WhatIf:
@@ -58,8 +61,9 @@ class WhatIf:
         """Judges the loss of exactly these nodes, devices and directories."""
         verdict = Verdict(findings=tuple(self._check_without(loss, loss.stopped)))
         if (damaged := loss.stopped - loss.nodes) and verdict.outcome in {Outcome.UNKNOWN, Outcome.LOST}:
-            restored = Verdict(findings=tuple(self._check_after_restoring(loss, damaged)))
-            verdict = min(verdict, restored, key=lambda candidate: rank_outcome(candidate.outcome))
+            remedies = (self._check_after_restoring(loss, damaged), self._check_after_reinstalling(loss, damaged))
+            candidates = (verdict, *(Verdict(findings=findings) for findings in map(tuple, remedies) if findings))
+            verdict = min(candidates, key=lambda candidate: rank_outcome(candidate.outcome))
         if unidentified := self.hardware.list_unidentified(loss):
             text = f"{self.hardware.format_nodes(unidentified)} did not report which directories share a disk"
             verdict = Verdict(
@@ -76,14 +80,26 @@ class WhatIf:
             yield from self._check_serving_nodes(stopped)
             yield from self.writes.check(Loss(nodes=frozenset(stopped)), gone)
 
+    def _check_after_reinstalling(self, loss: Loss, damaged: Set[NodeId]) -> Iterator[Finding]:
+        """Checks the needs once the `damaged` nodes have joined again as new nodes, with their other devices."""
+        gone = loss.devices | self.hardware.list_devices(loss.nodes)
+        yield from (*self._metadata.check(loss.stopped), *self._check_keys(loss.stopped))
+        names = self.hardware.list_names(damaged)
+        yield Finding(
+            outcome=Outcome.RECOVERABLE,
+            need=Need.FRAGMENTS,
+            text=f"the other devices of {join_first_few(names)} would be needed, and come back with a reinstallation",
+            commands=tuple(f"{REINSTALL} # for {name}" for name in names),
+        )
+        yield from self._fragments.check(gone)
+        yield from self.writes.check(Loss(nodes=loss.nodes), gone)
+
     def _check_after_restoring(self, loss: Loss, damaged: Set[NodeId]) -> Iterator[Finding]:
-        """Checks the needs once the `damaged` nodes run again on a new metadata disk, with their other devices."""
-        restorable = {node for node in damaged if self._has_surviving_copy(node, loss)}
-        if restorable != damaged or len(damaged) > 1:
-            yield from self._check_without(loss, loss.stopped)
+        """Checks the needs once the `damaged` node is restored from its metadata copy. Yields nothing without one."""
+        node, *others = damaged
+        if others or node not in self._reports or self._reports[node].copy_devices <= loss.devices:
             return
-        (node,) = restorable
-        (name,) = self.hardware.list_names(restorable)
+        (name,) = self.hardware.list_names(damaged)
         if node in loss.identity_dirs:
             text = f"{name} can be restored from the copy on its devices only with a sealing.key that you have saved"
             outcome, command = Outcome.UNKNOWN, f"dwd restore-metadata --key sealing.key # on {name}"
@@ -92,9 +108,6 @@ class WhatIf:
             outcome, command = Outcome.RECOVERABLE, f"dwd restore-metadata # on {name}"
         yield Finding(outcome=outcome, need=Need.METADATA, text=text, commands=(command,))
         yield from self._check_without(loss, loss.nodes)
-
-    def _has_surviving_copy(self, node: NodeId, loss: Loss) -> bool:
-        return node in self._reports and bool(self._reports[node].copy_devices - loss.devices)
 
     def _check_keys(self, stopped: Set[NodeId]) -> Iterator[Finding]:
         survivors = self.running - stopped

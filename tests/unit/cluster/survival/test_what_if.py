@@ -120,6 +120,12 @@ async def test_metadata_disk_of_one_node_is_recoverable_only_with_a_current_copy
     assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, ("dwd restore-metadata # on n1",))
 
 
+async def test_devices_outlive_the_metadata_disk_of_their_node():
+    model = WhatIf((await build_world(3, profile="none")).take_snapshot())
+    assert model.ask(Loss(), data_dirs=[1]).commands == ("dwctl help reinstall-one-of-several-nodes # for n1",)
+    assert model.ask(Loss(), devices=[100], data_dirs=[1]).outcome is Outcome.LOST
+
+
 async def test_rebuilt_blocks_count_only_once_they_are_scanned():
     world = await build_world(5, profile="rs-2-1")
     world.set_device_state(500, DeviceState.FAILED)
