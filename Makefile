@@ -211,6 +211,9 @@ $(SIMULATORS:%=sim-%): sim-%: $(READY) ## run another simulator in the same way
 ## NAME: $(SIMULATORS)
 	$(PY) -m tests.sim.$*.run $(if $(SEEDS),--seeds $(SEEDS))
 
+sim-survival: $(READY) ## compare what-if with the truth in 3,000 drawn clusters
+	$(PY) -m tests.sim.survival.run $(if $(SEEDS),--seeds $(SEEDS))
+
 MUTANTS ?=
 mutants: $(READY) ## check that the simulator finds planted bugs
 ## MUTANTS="name name" selects some
@@ -223,6 +226,10 @@ ROUNDS ?= 20
 SEED ?= 1
 power-loss: $(READY) ## test real daemons under power loss (ROUNDS, SEED)
 	$(PY) -m tests.power_loss.campaign --rounds $(ROUNDS) --seed $(SEED)
+
+claims: $(READY) ## destroy what real clusters say they can lose (SEEDS, SEED)
+## needs root; COMMIT=hash tests another release
+	$(PY) -m tests.claims.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(COMMIT),--commit $(COMMIT))
 
 ageing: $(READY) ## take real daemons through 400 days with disk accidents
 ## needs root; NODES=1 DAYS=0 ONLY="hung-disk" is short

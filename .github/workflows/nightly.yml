@@ -73,6 +73,16 @@ jobs:
           persist-credentials: false
       - run: make setup && sudo make ageing SEED=${{ github.run_number }}
 
+  claims:
+    # The campaign skips these tests where it does not run as root.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: make setup && sudo make claims SEED=${{ github.run_number }}00
+
   others:
     runs-on: ubuntu-24.04
     timeout-minutes: 120

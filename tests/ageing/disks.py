@@ -41,14 +41,14 @@ class Disk:
 
     path: Path
 
-    def __init__(self, pool: Path, *, copy_of: Disk | None = None) -> None:
+    def __init__(self, pool: Path, *, copy_of: Disk | None = None, size_bytes: int = DISK_BYTES) -> None:
         self._pool, self._image = pool, pool / "image"
         pool.mkdir(parents=True)
         execute("mount", "-t", "tmpfs", "-o", f"size={2 * DISK_BYTES},huge=never", "pool", pool)
         if copy_of:
             execute("cp", "--sparse=always", copy_of._image, self._image)
         else:
-            execute("truncate", "-s", DISK_BYTES, self._image)
+            execute("truncate", "-s", size_bytes, self._image)
             execute("mkfs.ext4", "-q", "-m0", "-b", BLOCK_BYTES, "-E", "lazy_itable_init=0", self._image)
 
     def mount(self, path: Path | None = None, mode: str = "rw") -> Disk:

@@ -38,7 +38,7 @@ def faults(rule: Rule) -> Iterator[str]:
     yield from (f"it has no label {name}" for name in {*used, *rule.group_by} - {*rule.condition.labels})
     message = getattr(getattr(rule.condition, "first", rule.condition), "says", "")
     fields = {name for _, name, _, _ in Formatter().parse(message) if name}
-    yield from (f"its message cannot use {name}" for name in fields - {"value", "limit"})
+    yield from (f"its message cannot use {name}" for name in fields - {"value"})
     for one in rule.inhibits:
         if not {*one.equal} <= {*rule.condition.labels} & {*RULE[one.rule].condition.labels}:
             yield f"it does not share {one.equal} with {one.rule}"

@@ -1,0 +1,34 @@
+"""Runs `make claims` in the campaign, and shows that it finds the false claims of release 1.3.0."""
+
+import subprocess
+import sys
+
+import pytest
+
+from perf.upgrade.wheels import tagged_commit
+from tests.claims.run import find_missing
+
+SEEDS_PER_TEST = 6
+TWO_NODES = "2"
+"""A seed that draws two nodes, and loses the one with the metadata."""
+
+pytestmark = [
+    pytest.mark.campaign,
+    pytest.mark.skipif(bool(find_missing()), reason=f"this needs {', '.join(find_missing())}"),
+]
+
+
+def run_claims(*options):
+    command = [sys.executable, "-m", "tests.claims.run", "--jobs", "1", *options]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
+
+
+@pytest.mark.parametrize("first", range(1, 61, SEEDS_PER_TEST))
+def test_cluster_survives_what_it_claims_to_survive(first):
+    ran = run_claims("--seed", str(first), "--seeds", str(SEEDS_PER_TEST))
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+
+
+def test_false_claim_of_release_1_3_is_found():
+    ran = run_claims("--only", TWO_NODES, "--commit", tagged_commit("1.3.0"))
+    assert "1 with false claims" in ran.stdout, ran.stdout + ran.stderr
