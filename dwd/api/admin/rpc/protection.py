@@ -29,6 +29,7 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
         unconverted_buckets=sorted(protection.unconverted_buckets)[:BUCKETS_NAMED_MAX],
         recounting=protection.is_recounting or (layout is not None and _is_layout_change_pending(context, layout)),
         layout_epoch=0 if layout is None else layout.epoch,
+        suspect_devices=sorted(map(hex_id, context.healing.walker.list_suspect_devices())),
         down_devices=[hex_id(v.device) for v in context.topology.devices().values() if v.health is not DeviceHealth.UP],
         devices_changed_ms=max((view.changed_ms for view in context.topology.devices().values()), default=0),
     )
