@@ -24,7 +24,10 @@ TIE_BREAKS = {
     f"{TRANSLATION}.translator:translated does not take checks_quotients",
 }
 """With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
-EXTENDED_METHODS: set[str] = set()
+EXTENDED_METHODS = {
+    # Only programs call it. dwd never does.
+    "AdminMethods.set_auto_failover",
+}
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """
 LIMIT, OTHER = 1, 2
