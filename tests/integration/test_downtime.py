@@ -18,9 +18,9 @@ from dwd.features.slo.core.uptime import SAMPLE_SECONDS
 from dwd.runtime.clock import SystemClock
 from tests.console.visitor import Visitor
 from tests.integration.faulty import Faulty
-from tests.integration.test_slo import DOCUMENT, apply, standing
 from tests.support import child_processes
 from tests.support.daemons.harness import Cluster, running, until
+from tests.support.daemons.slos import DOCUMENT, apply, standing
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 CLOCK = SystemClock()

@@ -18,16 +18,9 @@ from tests.integration.faulty import Faulty
 from tests.support.daemons.clients import bucket, catch_up, client_at, content
 from tests.support.daemons.harness import Cluster, running, until
 from tests.support.daemons.install import Node
+from tests.support.daemons.slos import DOCUMENT, apply, standing
 from tests.support.fakes.vendors import Hook
 
-DOCUMENT = """\
-apiVersion: openslo/v1
-kind: SLO
-metadata: {name: %s}
-spec:
-  indicator: {spec: %s}
-  objectives: [%s]
-"""
 INSTANT = DOCUMENT % (
     "instant",
     "{thresholdMetric: {metricSource: {type: dwd, spec: {indicator: latency, class: small, bucket: timed}}}}",
@@ -42,19 +35,8 @@ NEVER_EXPOSED = DOCUMENT % (
 """One bad second spends its budget."""
 
 
-def apply(cluster: Cluster, text: str, directory: Path) -> None:
-    (file := directory / "slo.yaml").write_text(text)
-    until("the file is applied", lambda: cluster.dwctl("slo", "apply", str(file)).good())
-
-
 def explain(cluster: Cluster, name: str) -> Any:
     return cluster.dwctl("slo", "explain", name).good().json
-
-
-def standing(cluster: Cluster, name: str) -> Any:
-    return next(
-        one for one in cluster.dwctl("slo", "status").good().json["objectives"] if one["objective"]["name"] == name
-    )
 
 
 def s3_at(cluster: Cluster, node: str) -> Any:
