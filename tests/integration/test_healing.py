@@ -32,6 +32,7 @@ def test_all_is_redundant_again_and_explained_when_a_node_lost_its_devices(clust
 
         until("the ledger names repairs", healed)
         cluster.wait_whole(pages=True)
+        cluster.dwctl("wait", "heal=done", "--timeout", "1m").good()
         status = cluster.dwctl("heal", "status").json
         assert (status["degraded"], status["todo_bytes"], status["violated"]) == (0, 0, False)
         assert {node["state"] for node in status["nodes"]} == {"up"}
