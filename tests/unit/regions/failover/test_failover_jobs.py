@@ -245,7 +245,8 @@ async def test_a_lagging_region_is_not_failed_over_unasked_above_the_limit(three
     await eu.put("unsent", b"x")
 
     async def knows_the_lag() -> bool:
-        return ((await failover.read_health_matrix()).estimate_lag_at_loss_ms(eu.region, us.region) or 0) > 1_000
+        backlog = (await failover.read_health_matrix()).find_backlog(eu.region, us.region)
+        return backlog is not None and backlog.age_ms > 1_000
 
     async def has_said_why() -> bool:
         return any(event.kind == "region.failover_held" for event in us.meta.view.events(ListEvents()).events)
