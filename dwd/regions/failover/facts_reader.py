@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 
 from dwd.base.clock import Clock
@@ -26,6 +26,8 @@ from dwd.runtime.concurrency import first_error, map_concurrent
 
 MEASURE_SECONDS = 3.0
 """The time for all measurements, which run concurrently. A failover plan waits only a little longer for the facts."""
+RETURNED_SECONDS = 1.0
+"""The time in which a region that the failure detector has given up must answer, to show that it is back."""
 BACKLOGS_MAX = 5_000
 
 FindAbsentVoters = Callable[[Pact, Sequence[Region], float], Awaitable[list[Region]]]
@@ -43,11 +45,13 @@ class FactsReader:
     async def read(self, matrix: Matrix) -> RegionFacts:
         """Measures the facts now. Raises the errors of `MetaClient`."""
         federation, deadline = matrix.federation, self._clock.monotonic() + MEASURE_SECONDS
-        candidates = [region for region in federation.other_regions() if not _is_known_down(matrix, region)]
+        soon = self._clock.monotonic() + RETURNED_SECONDS
+        deadlines = {other: soon if _is_known_down(matrix, other) else deadline for other in federation.other_regions()}
+        suspects = [region for region in deadlines if _is_known_down(matrix, region)]
         try:
             async with asyncio.TaskGroup() as group:
-                reaches = group.create_task(self._list_answering(candidates, deadline))
-                absent = group.create_task(self._list_absent_voters(federation, candidates, deadline))
+                reaches = group.create_task(self._list_answering(deadlines))
+                absent = group.create_task(self._list_absent_voters(federation, suspects, deadline))
                 measured = group.create_task(self._measure_backlogs(deadline))
                 accounts = group.create_task(self._meta.read(SumAccounts(), deadline=deadline))
         except BaseExceptionGroup as failures:
@@ -63,25 +67,26 @@ class FactsReader:
             outage=self._explain_outage(federation),
         )
 
-    async def _list_answering(self, regions: list[Region], deadline: float) -> tuple[str, ...]:
+    async def _list_answering(self, deadlines: Mapping[Region, float]) -> tuple[str, ...]:
         async def answers(region: Region) -> bool:
             try:
-                await self._links.ask(region, Probe(), deadline=deadline)
+                await self._links.ask(region, Probe(), deadline=deadlines[region])
             except InvariantViolation:
                 raise
             except DwError:
                 return False
             return True
 
-        results = await map_concurrent(regions, answers)
-        return tuple(region.name for region, has_answered in zip(regions, results, strict=True) if has_answered)
+        results = await map_concurrent(deadlines, answers)
+        return tuple(region.name for region, has_answered in zip(deadlines, results, strict=True) if has_answered)
 
     async def _list_absent_voters(
-        self, federation: Federation, others: list[Region], deadline: float
+        self, federation: Federation, suspects: list[Region], deadline: float
     ) -> dict[str, tuple[str, ...]]:
         async def list_absent(pact: Pact) -> tuple[str, ...]:
-            voters = [region for region in (federation.own, *others) if region.number in pact.voters]
-            return tuple(region.name for region in await self._find_absent_voters(pact, voters, deadline))
+            voters = [region for region in federation.charter.members() if region.number in pact.voters]
+            absent = await self._find_absent_voters(pact, [each for each in voters if each not in suspects], deadline)
+            return tuple(region.name for region in voters if region in absent or region in suspects)
 
         own = federation.own.number
         pacts = [pact for pact in federation.charter.pacts if pact.state is PactState.ACTIVE and own in pact.holders]
@@ -113,6 +118,6 @@ class FactsReader:
 
 
 def _is_known_down(matrix: Matrix, region: Region) -> bool:
-    """Returns whether this region's failure detector has given the region up, so that asking it would only delay."""
+    """Returns whether this region's failure detector has given the region up."""
     observation = matrix.observations(region).get(matrix.federation.own.number)
     return observation is not None and not observation.is_reachable

@@ -238,10 +238,13 @@ class ReadinessMonitor:
 
         async def fetch_or_use_stored(region: Region) -> _Response:
             error_code = _NOT_ASKED if region.name == lost else "federation.unreachable"
-            if region.number == own.number or region.name not in {lost, *matrix.list_unreachable()}:
+            is_missing = region.name in matrix.list_unreachable()  # but it may have joined or returned a moment ago
+            may_ask = region.name != lost and (not is_missing or (not lost and seconds > HURRIED_ASK_SECONDS))
+            if region.number == own.number or may_ask:
+                patience = HURRIED_ASK_SECONDS if is_missing else seconds
                 try:
-                    async with asyncio.timeout(seconds):
-                        return _Response(await self._fetch(region, own, seconds))
+                    async with asyncio.timeout(patience):
+                        return _Response(await self._fetch(region, own, patience))
                 except InvariantViolation:
                     raise
                 except DwError as error:

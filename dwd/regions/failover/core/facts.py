@@ -39,7 +39,7 @@ class RegionFacts:
     accounts_digest: str = ""
     """A digest of the users, access keys, buckets and bucket settings. It is equal in regions that agree on them."""
     absent_voters: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    """For each strong bucket, the reachable voters that cannot vote now, for example after a restart."""
+    """For each strong bucket, the voters that cannot vote now, for example after a restart."""
     when_cut_off: str = "serve"
     """The `regions.when_cut_off` policy in force."""
     outage: str = ""
