@@ -68,9 +68,7 @@ def main() -> None:
                 print(f"{name}, {cluster.name}: {processor_ms:.1f} ms of processor time, reply in {latency_ms:.1f} ms")
             if options.against:
                 processor, latency = (ours / theirs for ours, theirs in zip(*costs, strict=True))
-                print(
-                    f"{name}: {processor:.2f} times the processor time (aim {RATIO_MAX}), {latency:.2f} times the latency"
-                )
+                print(f"{name}: processor time {processor:.2f} times (aim {RATIO_MAX}), latency {latency:.2f} times")
 
 
 if __name__ == "__main__":
