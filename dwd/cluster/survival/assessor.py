@@ -64,11 +64,12 @@ class Assessor:
         named = (
             row.epoch for row in topology.layouts if row.epoch in reports.epochs or (stock.silent and not row.retired)
         )
+        devices, layout = survey.topology.devices(), survey.layout()
         return SurvivalSnapshot(
             topology=topology,
-            devices=tuple(survey.topology.devices().values()),
-            layout=survey.layout(),
-            in_use=tuple(layout for layout in map(survey.topology.layout_of, named) if layout is not None),
+            devices=tuple(devices.values()),
+            layout=layout,
+            in_use=tuple(filter(None, map(survey.topology.layout_of, named))),
             groups=reports.groups,
             spaces=reports.spaces,
             stock=stock,
@@ -77,6 +78,7 @@ class Assessor:
             policies=survey.list_buckets_by_policy(),
             scanned=reports.scanned,
             suspect_devices=reports.suspect_devices,
+            lacks_layouts=max(reports.epochs, default=0) > (layout.epoch if layout else 0),
         )
 
     async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:

@@ -33,6 +33,7 @@ from dwd.meta.core.control.rows import (
     Liveness,
     NodeAddresses,
     NodeRow,
+    RemovedNodeRow,
     SettingRow,
 )
 from dwd.meta.core.control.shard_map import ShardMap
@@ -67,11 +68,13 @@ class World:
     """The physical disk of each device, and of each node's data_dir."""
     layouts: list = field(default_factory=list)
     settings: tuple = ()
+    removed: tuple = ()
     groups: dict = field(default_factory=dict)
     policies: list = field(default_factory=list)
     rows: list = field(default_factory=list)
     full: set = field(default_factory=set)
     scan: pb.StoredProtection | None = None
+    alarm: str = ""
     story: list = field(default_factory=list)
     _topology: Topology | None = None
 
@@ -93,6 +96,7 @@ class World:
                 layouts=tuple(self.layouts),
                 shard_map=ShardMap(epoch=1, ranges=()),
                 settings=self.settings,
+                removed=self.removed,
             )
         return self._topology
 
@@ -101,7 +105,7 @@ class World:
 
     def add_node(self, zone, disks):
         """`disks` has a number for each device; equal numbers share a disk, and 0 is the disk of data_dir."""
-        node = max((row.node for row in self.devices.values()), default=0) + 1
+        node = len(self.nodes) + len(self.removed) + 1
         self.nodes[node] = NodeRow(
             node=node,
             name=f"n{node}",
@@ -142,9 +146,10 @@ class World:
         self._note_change()
 
     def remove_node(self, node):
+        """Removes the node by force, whatever is still on its devices."""
         for device in self.list_devices({node}):
-            self.set_device_state(device, DeviceState.LOST)
-        del self.nodes[node]
+            del self.devices[device]
+        self.removed += (RemovedNodeRow(node=node, name=self.nodes.pop(node).name, removed=0),)
         self._note_change()
 
     def apply_layout(self):
@@ -298,7 +303,9 @@ class World:
         return reply
 
     def _report_group(self, group, node, leader):
-        info = pb.GroupInfo(group=group, leader=hex_id(leader) if leader else "", term=2, commit_index=COMMIT)
+        info = pb.GroupInfo(
+            alarm=self.alarm, group=group, leader=hex_id(leader) if leader else "", term=2, commit_index=COMMIT
+        )
         for member, replica in self.groups[group].items():
             reported = info.members.add(node=hex_id(member), replica=hex_id(member), role=replica.role.name.lower())
             if node == leader:

@@ -77,7 +77,12 @@ def _decode_group(message: consensus_pb2.RaftGroup) -> GroupFacts:
     working = [member for member in message.members if member.state in SOUND]
     configuration = Configuration(members=members, outgoing=outgoing)
     reported = ((member, member.own.tail_doubt) for member in working)
-    lagging, far_behind = find_lagging(reported, message.commit_index, len(configuration.voters()))
+    lagging, far_behind = find_lagging(
+        reported,
+        message.commit_index,
+        len(configuration.voters()),
+        has_alarm=any(member.own.alarm for member in message.members),
+    )
     return GroupFacts(
         group=GroupId(message.group),
         leader=NodeId(parse_hex_id(message.leader)) if message.leader else NodeId(0),

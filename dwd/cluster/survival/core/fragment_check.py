@@ -2,7 +2,7 @@
 
 Either of two proofs is enough:
 * The shards' counters, which are always current, and the layouts. They place every block that has no fragment on a
-  substitute device. Any other block loses at most one fragment for each device.
+  substitute device. Any other block loses at most one fragment for each device, if no device has left the cluster.
 * The tolerance that the shard leaders found when they last scanned their blocks. This covers blocks that repair has
   rebuilt on substitute devices.
 
@@ -36,9 +36,11 @@ class FragmentCheck:
         self._snapshot, self._readable = snapshot, readable
         self._nodes = {view.device: view.node for view in snapshot.devices}
         retired = {row.device for row in snapshot.topology.devices if row.state is DeviceState.RETIRED}
-        self._unreadable = frozenset(self._nodes.keys() - readable)
-        self._down = self._unreadable - retired
-        """The unreadable devices that can still have fragments of stored blocks."""
+        placed = {device.device for layout in snapshot.in_use for device in layout.devices}
+        self._down = frozenset(self._nodes.keys() - readable - retired)
+        self._left = frozenset(retired | (placed - self._nodes.keys()))
+        """The devices that have left the cluster. After a forced removal, blocks can still have fragments on them."""
+        self._has_lost_members = bool(self._left or snapshot.topology.removed)
         self._marked: dict[Profile, list[Holding]] = {}
         for holding in snapshot.stock.marked:
             self._marked.setdefault(parse_scheme(holding.profile), []).append(holding)
@@ -51,7 +53,10 @@ class FragmentCheck:
         if stock.silent:
             text = f"{counted(len(stock.silent), 'shard')} did not report stored data"
             yield Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=text)
-        doubtful = gone | self._snapshot.suspect_devices
+        if self._snapshot.lacks_layouts:
+            text = "the responding node does not have the newest layout yet"
+            yield Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=text)
+        doubtful = gone | (self._snapshot.suspect_devices & self._readable)
         for scheme in stock.blocks:
             if not self._is_proven_by_layouts(scheme, doubtful) and not self._is_proven_by_scan(scheme, doubtful):
                 yield self._describe_risk(scheme, gone)
@@ -61,7 +66,7 @@ class FragmentCheck:
         if self._has_regular_blocks(scheme) and not self._fits(scheme, snapshot.list_layouts(scheme), gone, 0):
             return False
         return all(
-            holding.missing + len(gone) <= scheme.parity
+            not self._has_lost_members and holding.missing + len(gone) <= scheme.parity
             if holding.lent
             else self._fits(scheme, snapshot.in_use, gone, holding.missing)
             for holding in self._marked.get(scheme, ())
@@ -134,7 +139,7 @@ class FragmentCheck:
             self._tables[key] = {layout.devices[index].device: mask for index, mask in masks.items()}
         table = self._tables[key]
         at_least = [0] * (scheme.parity + 1)  # entry n has a bit for each partition that lacks over n fragments
-        for device in gone | (self._unreadable - self._down):
+        for device in gone | self._left:
             if mask := table.get(device, 0):
                 for count in range(scheme.parity, 0, -1):
                     at_least[count] |= at_least[count - 1] & mask

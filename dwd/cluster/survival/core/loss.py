@@ -98,7 +98,7 @@ class Hardware:
         reports = self._snapshot.nodes
         if reports is None:
             return frozenset()
-        working = (device for device in loss.devices if device in self._snapshot.spaces)
+        working = (device for device in loss.devices if device in self._snapshot.spaces and device in self._views)
         without_disks = {self._views[device].node for device in working if not self._get_disks(device)}
         without_disks.update(node for node in loss.data_dirs if node in reports and not reports[node].data_disks)
         return frozenset(without_disks) - loss.nodes
@@ -137,7 +137,8 @@ class Hardware:
                 users[disk] = users[disk].merge(user) if disk in users else user
 
         for device, space in self._snapshot.spaces.items():
-            add(space.disks, Loss(devices=frozenset({device})))
+            if device in self._views:  # a node reports a new device before the control group has it
+                add(space.disks, Loss(devices=frozenset({device})))
         for node, report in (self._snapshot.nodes or {}).items():
             add(report.data_disks, Loss(data_dirs=frozenset({node})))
             add(report.identity_disks, Loss(identity_dirs=frozenset({node})))

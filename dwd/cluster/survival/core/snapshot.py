@@ -112,6 +112,8 @@ class SurvivalSnapshot:
     """None unless every shard was scanned since the devices last changed."""
     suspect_devices: frozenset[DeviceId] = frozenset()
     """The devices that lack fragments which the metadata still places on them."""
+    lacks_layouts: bool = False
+    """Whether blocks use a layout that is newer than `layout`."""
 
     def list_running_nodes(self) -> frozenset[NodeId]:
         up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)

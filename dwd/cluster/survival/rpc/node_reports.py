@@ -120,7 +120,9 @@ def _decode_group(group: GroupId, views: Mapping[str, pb.GroupInfo]) -> GroupFac
         if (own := views.get(info.node)) and (info.state in SOUND or not is_led) and _is_sound(own, info.replica)
     ]
     configuration = Configuration(members=members, outgoing=outgoing)
-    lagging, far_behind = find_lagging(working, newest.commit_index, len(configuration.voters()))
+    lagging, far_behind = find_lagging(
+        working, newest.commit_index, len(configuration.voters()), has_alarm=any(view.alarm for view in views.values())
+    )
     return GroupFacts(
         group=group,
         leader=NodeId(parse_hex_id(reporter) if is_led else 0),
@@ -132,12 +134,16 @@ def _decode_group(group: GroupId, views: Mapping[str, pb.GroupInfo]) -> GroupFac
 
 
 def find_lagging(
-    members: Iterable[tuple[pb.MemberInfo | consensus_pb2.RaftMember, bool]], commit_index: int, voters: int
+    members: Iterable[tuple[pb.MemberInfo | consensus_pb2.RaftMember, bool]],
+    commit_index: int,
+    voters: int,
+    *,
+    has_alarm: bool,
 ) -> tuple[frozenset[NodeId], frozenset[NodeId]]:
     """Returns the members that lag, and those of them that are far behind (see `GroupFacts`).
 
     Each member comes as its leader reports it, and with whether the end of its log is unverified. A sole voter's
-    mirror lags unless it is in sync.
+    mirror lags unless it is in sync. With an alarm, such as differing states, no follower is known to be right.
     """
     lagging, far_behind = set[NodeId](), set[NodeId]()
     for member, is_unverified in members:
@@ -146,7 +152,7 @@ def find_lagging(
             continue
         if is_unverified or member.state == "snapshot" or lacking > FAR_BEHIND_ENTRIES:
             far_behind.add(node)
-        elif not (member.in_sync if voters == 1 else member.caught_up or lacking <= 0):
+        elif has_alarm or not (member.in_sync if voters == 1 else member.caught_up or lacking <= 0):
             lagging.add(node)
     return frozenset(lagging | far_behind), frozenset(far_behind)
 

@@ -126,6 +126,30 @@ async def test_devices_outlive_the_metadata_disk_of_their_node():
     assert model.ask(Loss(), devices=[100], data_dirs=[1]).outcome is Outcome.LOST
 
 
+async def test_fragments_on_a_node_that_was_removed_by_force_do_not_count():
+    world = await build_world(5, profile="rs-2-1")
+    world.remove_node(5)
+    world.apply_layout()
+    world.choose_members()
+    assert judge(world.take_snapshot(), 1).outcome is Outcome.LOST
+
+
+async def test_device_that_only_its_node_knows_yet_is_ignored():
+    snapshot = (await build_world(3)).take_snapshot()
+    joining = replace(snapshot, spaces={**snapshot.spaces, 199: snapshot.spaces[100]}, suspect_devices=frozenset({199}))
+    assert judge_single_losses(WhatIf(joining)) == judge_single_losses(WhatIf(snapshot))
+
+
+async def test_blocks_in_a_layout_that_this_node_lacks_are_unknown():
+    assert judge(replace((await build_world(3)).take_snapshot(), lacks_layouts=True), 1).outcome is Outcome.UNKNOWN
+
+
+async def test_mirror_whose_state_differs_is_not_counted_on():
+    world = await build_world(2)
+    world.alarm = "the only voter and its mirror have different states"
+    assert judge(world.take_snapshot(), 1).outcome is Outcome.UNKNOWN
+
+
 async def test_rebuilt_blocks_count_only_once_they_are_scanned():
     world = await build_world(5, profile="rs-2-1")
     world.set_device_state(500, DeviceState.FAILED)
