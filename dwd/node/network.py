@@ -153,14 +153,13 @@ class Network:
         checks: list[Callable[[], Awaitable[str | None]]] = [self.telling.find_own_twin, self.require_single_instance]
         try:
             twin, _ = await map_concurrent(checks, lambda check: check())
-            if twin and twin not in self._list_own_addresses():
-                record_superseded(files, paths, node_id, twin)
-            require_not_superseded(files, paths, node_id)
             if twin:
                 raise build_twin_error(node_id, twin)
-        except Conflict:
-            node_context.starts.mark_all_outdated()
+        except Conflict as error:
+            self._keep_out(node_context, str(error.fields["address"]))
+            require_not_superseded(files, paths, node_id)
             raise
+        require_not_superseded(files, paths, node_id)
 
     async def require_address_free(self) -> None:
         """Raises Conflict if the peers know a running twin, so that this daemon must not commit its own address."""
@@ -172,7 +171,13 @@ class Network:
         error = build_twin_error(self.whereabouts.node, address)
         _log.critical("another daemon runs as this node", error=error.message, hint=error.hint)
         node_context.on_fatal(error)
+        self._keep_out(node_context, address)
+
+    def _keep_out(self, node_context: NodeContext, twin_address: str) -> None:
+        """Marks this machine's copy of the node as outdated, and keeps it from taking over when the twin restarts."""
         node_context.starts.mark_all_outdated()
+        if twin_address != str(node_context.settings.advertise):
+            record_superseded(node_context.files, node_context.paths, self.whereabouts.node, twin_address)
 
     def _list_own_addresses(self) -> list[str]:
         committed = self.membership.get_committed_addresses().get(self.whereabouts.node, "")

@@ -47,7 +47,7 @@ def test_old_machine_of_a_moved_node_stays_out(make_cluster: Callable[..., Clust
     config, address = copy_node(cluster, "n3", tmp_path / "moved")
     with Daemon(config, tmp_path / "moved.log"):
         until("the node has moved", lambda: read_address(cluster, "n3") == address, seconds=120)
-        assert f"has moved to {address}" in run_until_refused(cluster.config("n3"), tmp_path / "old.log")
+        assert f"running at {address}" in run_until_refused(cluster.config("n3"), tmp_path / "old.log")
         assert any("a copy of node n3" in reason for reason in cluster.status()["reasons"])
         until("the alert fires", lambda: "NodeRunsTwice" in cluster.dwctl("alert", "list").good().out, seconds=120)
         s3.put_object(Bucket="twins", Key="new", Body=bytes(200_000))
@@ -58,6 +58,21 @@ def test_old_machine_of_a_moved_node_stays_out(make_cluster: Callable[..., Clust
     cluster.act("start", "n3")
     until("the node has moved back", lambda: read_address(cluster, "n3") == cluster.node("n3")["grpc"], seconds=120)
     cluster.wait_whole()
+
+
+@pytest.mark.campaign
+def test_refused_copy_does_not_take_over_when_the_original_restarts(
+    make_cluster: Callable[..., Cluster], tmp_path: Path
+) -> None:
+    cluster = make_cluster(3)
+    cluster.act("stop", "n3")
+    config, _ = copy_node(cluster, "n3", tmp_path / "copy")
+    cluster.act("start", "n3")
+    assert "already running" in run_until_refused(config, tmp_path / "copy.log")
+    cluster.act("stop", "n3")
+    assert "superseded" in run_until_refused(config, tmp_path / "again.log")
+    cluster.act("start", "n3")
+    cluster.wait_healthy()
 
 
 @pytest.mark.campaign

@@ -40,4 +40,5 @@ def build_twin_error(node: NodeId, address: str) -> Conflict:
         RUNS_ELSEWHERE,
         f"node {hex_id(node)} is already running at {address}; this machine has a copy of its identity",
         hint="to move the node here, stop the other daemon; to add a node, run `dwd join` with empty directories",
+        address=address,
     )

@@ -1,7 +1,7 @@
-"""Keeps the old machine of a moved node out, also while the new machine is briefly down.
+"""Keeps a copy of a node out, also while the machine that serves as that node is briefly down.
 
 A supervisor keeps restarting a daemon that was refused as a twin. It would take the node over, with outdated data, as
-soon as the serving daemon restarts. A daemon that finds its node at an address that it has never known therefore writes
+soon as the serving daemon restarts. A daemon that finds its node running at another address therefore writes
 this file, and refuses to start while the file exists:
 
     identity_dir/superseded   the node id and the other daemon's address, separated by a space
@@ -17,21 +17,21 @@ from dwd.runtime.files import Files
 
 
 def record_superseded(files: Files, paths: Paths, node: NodeId, address: str) -> None:
-    """Durably records that the node has moved to `address`. Raises StorageFailed."""
+    """Durably records that the node runs at `address`. Raises StorageFailed."""
     files.write_durably(paths.superseded_marker, f"{hex_id(node)} {address}\n".encode())
 
 
 def require_not_superseded(files: Files, paths: Paths, node: NodeId) -> None:
-    """Raises Conflict if this node was found to have moved to another machine. Ignores another node's record."""
+    """Raises Conflict if this node was found running on another machine. Ignores another node's record."""
     if not files.exists(paths.superseded_marker):
         return
     recorded, _, address = files.read(paths.superseded_marker).decode(errors="replace").strip().partition(" ")
     if recorded == hex_id(node):
         raise Conflict(
             RUNS_ELSEWHERE,
-            f"node {recorded} has moved to {address}; this machine has an outdated copy of it",
+            f"node {recorded} is already running at {address}, or last ran there; this machine has an outdated copy",
             hint=(
-                "switch this machine off, or empty its directories and run `dwd join` to add it as a new node. "
+                "switch this machine off, or run `dwd join` with empty directories to add it as a new node. "
                 f"If the other machine is gone for good, delete {paths.superseded_marker} and start again"
             ),
         )
