@@ -7,7 +7,8 @@ space:
 * below 10 % free otherwise.
 
 While a whole zone is down, a second fragment in another zone adds protection only if the block survives no node
-failure. In a cluster of one node, every fragment adds protection.
+failure. In a cluster of one node, every fragment adds protection. So does any fragment of a block that survives no
+device failure, unless a node that should have a fragment is down.
 """
 
 from __future__ import annotations
@@ -84,12 +85,14 @@ class SpaceRules:
         """Returns the rule for a block with readable fragments on `held`, which the newest layout assigns `homes`."""
         views = [self.views[device] for device in held if device in self.views]
         nodes = _measure_spread((view.node for view in views), scheme)
-        can_wait_for_node = len(views) > scheme.data and not self.in_away_nodes.isdisjoint(homes)
+        awaits_node = not self.in_away_nodes.isdisjoint(homes)
+        can_wait_for_node = len(views) > scheme.data and awaits_node
+        is_exposed = len(views) == scheme.data and not awaits_node
         return BlockSpaceRule(
             views=self.views,
             limit=FreeSpace.LOW if can_wait_for_node else FreeSpace.SCARCE,
             survives_node_failure=nodes.tolerated > 0,
-            is_exempt=self.is_single_node or len(views) < scheme.data,
+            is_exempt=self.is_single_node or is_exposed or len(views) < scheme.data,
             nodes=None if nodes.tolerated and not self.in_away_zones.isdisjoint(homes) else nodes,
             zones=_measure_spread((view.zone for view in views), scheme),
         )
@@ -115,7 +118,8 @@ class BlockSpaceRule:
 
     def withholds(self, device: DeviceId) -> bool:
         """Returns whether the device keeps its remaining space for clients instead of taking the fragment."""
-        return self.views[device].free_space >= self.limit and not self.adds_protection(device)
+        view = self.views.get(device)  # a device can join after these views were taken
+        return view is not None and view.free_space >= self.limit and not self.adds_protection(device)
 
 
 def has_low_space(views: Mapping[DeviceId, DeviceView]) -> bool:

@@ -7,7 +7,9 @@ import pytest
 
 from dwd.blocks.devices.device_facts import DeviceState, DeviceStats
 from dwd.blocks.healing.space_budget import DeviceSpace, SpaceBudget
-from dwd.blocks.placement.topology import DeviceHealth, FreeSpace
+from dwd.blocks.placement.client_space import SpaceRules
+from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView, FreeSpace
 from dwd.node.blocks.free_space import FreeSpaceWorker
 from tests.support.blocks.healing import BIG, NODE, Heal
 from tests.support.fakes.manual_clock import ManualClock
@@ -165,3 +167,16 @@ async def test_node_reports_each_change_of_a_device_once_and_ignores_foreign_fil
         local.stats = AsyncMock(return_value=(usage,))
         await worker.work()
     assert reported == ["low", "scarce", "low", ""]
+
+
+@pytest.mark.parametrize(("held", "is_withheld"), [((1, 2, 5, 6), False), ((1, 2, 3, 5, 6), True)])
+def test_block_that_survives_no_device_failure_gets_the_last_space(held, is_withheld):
+    views = {
+        device: DeviceView(
+            device=device, node=device // 5, zone="", rack="", weight=1, health=DeviceHealth.UP, free_space=SCARCE
+        )
+        for device in range(1, 9)
+    }
+    rule = SpaceRules.of(views).for_block(held, parse_scheme("rs-4-2"), homes=(1, 2, 3, 5, 6, 7))
+    assert rule.withholds(8) == is_withheld
+    assert not rule.withholds(99), "a device that has just joined has space"
