@@ -152,6 +152,7 @@ class Background:
             jobs = JobStore(meta=metadata.client, kinds=(), clock=node_context.clock)
             failover = build_failover_context(node_context, network, metadata, topology)
             failover.assessor.survey.ask_pins = context.pins.ask_cluster
+            dead_after_ms = int(node_context.settings.blocks.dead_after_seconds * 1000)
             yield cls(
                 node_context=node_context,
                 network=network,
@@ -162,7 +163,9 @@ class Background:
                 router=router,
                 catalogue=catalogue,
                 healing=healing,
-                disks=build_device_membership(storage, metadata.client, topology, router, node_context.clock),
+                disks=build_device_membership(
+                    storage, metadata.client, topology, router, node_context.clock, dead_after_ms
+                ),
                 reports=_build_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=ObjectService(context),

@@ -43,6 +43,8 @@ class RebuildChecker:
         self._devices: object = None
         self._failed: dict[frozenset[DeviceId], tuple[float, float]] = {}
         """For each set of absent devices, the time of the last negative result and the seconds to wait after it."""
+        self._needless: dict[DeviceId, set[DeviceId]] = {}
+        """For each retired device that was found to be of no use, the devices that were gone at that time."""
 
     async def can_do_without(self, device: DeviceId, dead_after_ms: int) -> bool:
         """Returns whether a retired device is of no use: neither its own loss nor any other has cost a block.
@@ -56,7 +58,11 @@ class RebuildChecker:
         while (layout := self._topology.layout_of(epoch)) is not None:  # for the devices of removed nodes
             gone.update(placed.device for placed in layout.devices if placed.device not in views)
             epoch = LayoutEpoch(epoch - 1)
-        return await self.can_rebuild(gone)
+        if self._needless.get(device) != gone:  # the answer changes only with the devices that are gone
+            if not await self.can_rebuild(gone):
+                return False
+            self._needless[device] = gone
+        return True
 
     async def can_rebuild(self, absent: Set[DeviceId]) -> bool:
         """Returns whether the data on the `absent` devices can be rebuilt.

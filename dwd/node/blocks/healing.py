@@ -210,7 +210,12 @@ def scrub_days(view: ControlView, node: NodeId) -> float:
 
 
 def build_device_membership(
-    storage: Storage, meta: MetaClient, topology: Topology, router: FragmentRouter, clock: Clock
+    storage: Storage,
+    meta: MetaClient,
+    topology: Topology,
+    router: FragmentRouter,
+    clock: Clock,
+    dead_after_ms: int = DEAD_AFTER_MS,
 ) -> DeviceMembership:
     recount = Recount(topology=topology, fragments=router, clock=clock)
     checker = RebuildChecker(shards=meta, topology=topology, recount=recount, clock=clock)
@@ -219,6 +224,6 @@ def build_device_membership(
         meta=meta,
         monitor=storage.monitor,
         can_rebuild=checker.can_rebuild,
-        can_do_without=partial(checker.can_do_without, dead_after_ms=DEAD_AFTER_MS),
+        can_do_without=partial(checker.can_do_without, dead_after_ms=dead_after_ms),
         clock=clock,
     )
