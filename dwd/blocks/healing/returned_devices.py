@@ -58,8 +58,9 @@ class ReturnedDevices:
         if not asking or layout is None:
             return False
         rows: dict[BlockId, OwnedBlock] = {}
-        for partition in sorted({partition for device in asking for partition in _choose_partitions(layout, device)}):
-            rows.update((owned.stored.block, owned) for owned in await self._read_rows(layout, partition))
+        shift = self._clock.unix_ms()  # an earlier leader's sample has been repaired, so this one must differ
+        for partition in sorted({p for device in asking for p in _choose_partitions(layout, device, shift)}):
+            rows.update((owned.stored.block, owned) for owned in await self._read_sample(layout, partition, shift))
         page = list(rows.values())
         changed = await self._presence.check(self._group, page, asking)
         self._sampled.update(asking)  # `check` has removed the devices that did not respond
@@ -75,12 +76,18 @@ class ReturnedDevices:
         """Records that a scan has checked all of the shard's fragments on these devices."""
         self._suspects.difference_update(devices)
 
-    async def _read_rows(self, layout: Layout, partition: int) -> Sequence[OwnedBlock]:
+    async def _read_sample(self, layout: Layout, partition: int, shift: int) -> Sequence[OwnedBlock]:
+        """Reads the partition's rows from a place that `shift` selects, or from its start if too few follow."""
         places = (1 << PLACEMENT_BITS) // layout.partitions
+        first, last = partition * places, (partition + 1) * places - 1
+        rows = await self._read_rows(first + shift % places, last)
+        return rows if len(rows) == SAMPLED_ROWS else await self._read_rows(first, last)
+
+    async def _read_rows(self, first: int, last: int) -> Sequence[OwnedBlock]:
         page = await self._catalogue.block_page(
             self._group,
-            first=partition * places,
-            last=(partition + 1) * places - 1,
+            first=first,
+            last=last,
             after=FROM_THE_START,
             limit=SAMPLED_ROWS,
             deadline=self._clock.monotonic() + CALL_SECONDS,
@@ -88,9 +95,9 @@ class ReturnedDevices:
         return page.blocks
 
 
-def _choose_partitions(layout: Layout, device: DeviceId) -> list[int]:
+def _choose_partitions(layout: Layout, device: DeviceId, shift: int) -> list[int]:
     """Returns evenly spread partitions in which the device comes first, so that it has a fragment of every block."""
     number = next((number for number, placed in enumerate(layout.devices) if placed.device == device), None)
     partitions = [partition for partition, first in enumerate(layout.slots[:: layout.width]) if first == number]
     step = max(1, len(partitions) // SAMPLED_PARTITIONS)
-    return partitions[::-step][:SAMPLED_PARTITIONS]
+    return partitions[-1 - shift % step :: -step][:SAMPLED_PARTITIONS]
