@@ -11,6 +11,7 @@ from dwd.api.admin.rpc.status import group_info
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, Stamp, hex_id
 from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
+    explain_degraded_blocks,
     explain_not_caught_up,
     explain_pending_repair,
     explain_quorum_loss,
@@ -39,7 +40,9 @@ def told(node: NodeId, *, leads: bool, applied: int = 9, term: int = 2, short: i
     )
 
 
-def seen(first: pb.NodeStatusReply | None, second: pb.NodeStatusReply) -> ClusterSnapshot:
+def seen(
+    first: pb.NodeStatusReply | None, second: pb.NodeStatusReply, third_device=DeviceState.LOST
+) -> ClusterSnapshot:
     control = MemoryMachine(CONTROL_GROUP)
     for node in (N1, N2):
         control.send(admission(node), None, unix_ms=0)
@@ -54,7 +57,7 @@ def seen(first: pb.NodeStatusReply | None, second: pb.NodeStatusReply) -> Cluste
             reason="",
             rack="",
         )
-        for number, node, state in ((1, N1, DeviceState.ACTIVE), (2, N2, DeviceState.ACTIVE), (3, N2, DeviceState.LOST))
+        for number, node, state in ((1, N1, DeviceState.ACTIVE), (2, N2, DeviceState.ACTIVE), (3, N2, third_device))
     )
     replies = {N2: second} | ({N1: first} if first else {})
     return build_snapshot(replace(control.topology(), devices=devices), (CONTROL_GROUP, SHARD), replies)
@@ -106,10 +109,21 @@ def test_witnesses_count_toward_a_quorum_that_includes_a_data_voter(roles: str, 
     for number, role in enumerate(roles.split(), start=1):
         control.send(admission(NodeId(number)), None, unix_ms=0)
         member = Member(node=NodeId(number), replica=ReplicaId(number), role=MemberRole[role.upper()])
-        members.append(Mock(member=member, match=1, state="replicate", last_contact_seconds=0))
+        members.append(
+            Mock(member=member, match=1, state="replicate", last_contact_seconds=0, caught_up=True, in_sync=False)
+        )
     ones = dict.fromkeys(("replica", "leader", "leader_node", "term", "commit", "applied", "last", "log_bytes"), 1)
-    absent = dict.fromkeys(("quarantined", "alarm", "hibernating", "failed"))
-    info = group_info(Mock(group=SHARD, role=Role.LEADER, members=members, **ones, **absent))
+    absent = dict.fromkeys(("quarantined", "alarm", "hibernating", "failed", "tail_doubt"))
+    info = group_info(
+        Mock(group=SHARD, role=Role.LEADER, members=members, configuration=Mock(outgoing=()), **ones, **absent)
+    )
     assert [member.role for member in info.members] == roles.split()
     replies = {row.node: pb.NodeStatusReply(groups=[info]) for row in control.topology().nodes}
     assert bool(explain_quorum_loss(build_snapshot(control.topology(), [SHARD], replies), going.split())) == stops
+
+
+@pytest.mark.parametrize(("state", "waits"), [(DeviceState.LOST, True), (DeviceState.RETIRED, False)])
+def test_upgrade_waits_for_a_new_count_only_if_a_device_is_lost(state: DeviceState, waits: bool) -> None:
+    leader = told(N1, leads=True)
+    leader.uncounted_shards.append(SHARD)
+    assert bool(explain_degraded_blocks(seen(leader, told(N2, leads=False), state))) == waits
