@@ -114,6 +114,11 @@ class _Loss:
         names = {seen_from.name, *self.facts[seen_from.name].reaches}
         return [region for region in self.list_survivors() if region.name in names]
 
+    def list_doubtful(self, server: Region) -> list[Region]:
+        """Returns the other data regions that the server reaches, but that are not known to serve their data."""
+        others = (region for region in self.list_live(server) if region != server and not region.witness)
+        return [region for region in others if region.name not in self.facts or self.facts[region.name].outage]
+
     def list_down(self, seen_from: Region) -> list[Region]:
         live = self.list_live(seen_from)
         return [region for region in self.list_survivors() if region not in live]
@@ -181,7 +186,9 @@ def _judge_bucket(loss: _Loss, bucket: Bucket, target: Region | None) -> BucketV
         *(_check_strong(loss, pact, server) if pact else _check_quorum(loss, bucket.name, settings, server)),
         *_check_rpo_guard(loss, bucket.name, settings, server),
     )
-    live_copies = [region for region in copies if region in loss.list_live(server)]
+    live_copies = [
+        region for region in copies if region in loss.list_live(server) and region not in loss.list_doubtful(server)
+    ]
     outage = [_find(Outcome.UNKNOWN, f"it depends on {server.name}, which {facts.outage}")] if facts.outage else []
     return BucketVerdict(
         bucket=bucket.name,
@@ -225,6 +232,9 @@ def _check_quorum(loss: _Loss, bucket: str, settings: Replication, server: Regio
     if 2 * len(usable) <= len(replicas):
         text = f"its quorum is {len(replicas) // 2 + 1} regions, but only {_join(usable)} can answer"
         yield _find(Outcome.RECOVERABLE, text, f"dwctl geo bucket {bucket} --consistency local")
+    elif 2 * len(certain := [r for r in usable if r not in loss.list_doubtful(server)]) <= len(replicas):
+        doubtful = _join(region for region in usable if region not in certain)
+        yield _find(Outcome.UNKNOWN, f"its quorum needs {doubtful}, which is not known to serve all its data")
 
 
 def _check_strong(loss: _Loss, pact: Pact, server: Region) -> Iterator[Finding]:
@@ -267,7 +277,8 @@ def _lacks_second_copy(loss: _Loss, pact: Pact, server: Region) -> bool:
     """Returns whether a strong bucket's writes need a copy in another region, and none can take it."""
     others = [region for region in _list_open_holders(loss, pact) if region != server]
     usable = (region for region in loss.list_live(server) if region != server and region.number in pact.holders)
-    return bool(others) and not any(_exchanges(server, region) for region in usable)
+    doubtful = loss.list_doubtful(server)
+    return bool(others) and not any(_exchanges(server, region) and region not in doubtful for region in usable)
 
 
 def _list_open_holders(loss: _Loss, pact: Pact) -> list[Region]:

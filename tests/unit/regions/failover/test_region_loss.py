@@ -274,3 +274,12 @@ def test_lag_limit_counts_the_time_after_the_last_report(backlog, unreported_ms,
         return Matrix(federation, Outlook(now_unix_ms=now, reports=reports)).find_lag_hold(eu)
 
     assert (hold in explain(10), bool(explain(10)), explain(0)) == (True, bool(hold), "")
+
+
+@pytest.mark.parametrize("settings", [QUORUM, STRONG])
+def test_third_region_that_cannot_serve_its_data_is_not_counted_on(settings):
+    config = federate("eu us ap")
+    facts, lost = report_facts(config), [config.region_by_name("eu")]
+    facts["ap"] = replace(facts["ap"], outage="has shards without a leader")
+    report = judge_loss(config, [make_bucket(config, settings)], facts, lost, config.region_by_name("us"))
+    assert report.buckets[0].service.outcome is Outcome.UNKNOWN
