@@ -14,6 +14,7 @@ from dwd.meta.core.control.slo_counters.commands import MINUTE, QUARTER, TallySp
 START_SECONDS = 2 * MINUTE
 """A new cluster counts its first events at most this long before its log of outages begins."""
 UNKNOWN_SHOWN_MAX = 3
+NOT_MEASURED_YET = "it was not measured yet"
 
 
 @frozen
@@ -36,6 +37,11 @@ class Downtime:
     @property
     def unknown_seconds(self) -> int:
         return count_seconds(unite((entry.start, entry.end) for entry in self.unknown))
+
+    @property
+    def doubtful_seconds(self) -> int:
+        """The unknown time since downtime was first measured. It may have been an outage, such as a paused machine."""
+        return count_seconds(unite((entry.start, entry.end) for entry in self.unknown if entry.why != NOT_MEASURED_YET))
 
     @property
     def uptime(self) -> float | None:
@@ -96,7 +102,7 @@ def describe_downtime(downtime: Downtime, period: Period) -> Iterator[str]:
 
 def _iter_unknown(log: OutageLog, counted_since: int, now: int) -> Iterator[UnknownTime]:
     if 0 < counted_since < log.since - START_SECONDS:
-        yield UnknownTime(start=counted_since, end=log.since, why="it was not measured yet")
+        yield UnknownTime(start=counted_since, end=log.since, why=NOT_MEASURED_YET)
     yield from log.unknown
     if log.is_paused:
         yield UnknownTime(start=log.until, end=max(now, log.until), why="the cluster was rolled back")

@@ -59,5 +59,12 @@ def verdict_of(standing: BudgetStatus) -> str:
 
 
 def lacks_downtime(standing: BudgetStatus) -> bool:
-    """Returns whether downtime may still be added to the status."""
-    return standing.downtime is not None and standing.downtime.is_incomplete
+    """Returns whether downtime may still be added to the status, or unknown time could have used up its budget."""
+    return standing.downtime is not None and (standing.downtime.is_incomplete or is_budget_in_doubt(standing))
+
+
+def is_budget_in_doubt(standing: BudgetStatus) -> bool:
+    """Returns whether the time for which downtime is unknown exceeds what is left of the error budget."""
+    if standing.downtime is None or standing.budget_left is None:
+        return False
+    return standing.downtime.doubtful_seconds > max(0.0, standing.budget_left * (standing.budget_seconds or 0.0))

@@ -8,8 +8,9 @@ import pytest
 
 from dwd.base.slo.objectives import Indicator, Objective
 from dwd.features.slo.core.budgets import State, list_downtime_notes
-from dwd.features.slo.core.outages import CONFIRM_SECONDS, VERSION, Outage, OutageLog
+from dwd.features.slo.core.outages import CONFIRM_SECONDS, VERSION, Outage, OutageLog, UnknownTime
 from dwd.features.slo.core.periods import Exclusion
+from dwd.features.slo.core.report import verdict_of
 from dwd.features.slo.core.uptime import Moment, Uptime
 from dwd.features.slo.months import MonthlyReports, ReportWorker
 from dwd.features.slo.outage_recorder import QUIET_SECONDS, OutageRecorder, open_outage_log
@@ -40,6 +41,17 @@ async def test_outage_consumes_its_length_without_any_request(site: Site) -> Non
     assert await read_consumed(site) == pytest.approx(58 * 60)
     assert (status.state, status.burning) == (State.BURNING, ("fast", "medium", "slow"))
     assert (await site.standing("latency-small")).downtime is None
+
+
+@pytest.mark.parametrize(("skipped_seconds", "verdict"), [(60, "met"), (24 * HOUR, "no data")])
+async def test_objective_is_not_met_if_skipped_time_exceeds_the_budget(site: Site, skipped_seconds, verdict) -> None:
+    site.go_to("2023-11-10T00:00Z")
+    await site.count(100)
+    site.go_to("2023-11-15T00:00Z")
+    skipped = UnknownTime(start=site.reader.now - skipped_seconds, end=site.reader.now, why="the clock jumped")
+    log = OutageLog(since=SINCE, until=site.reader.now, unknown=(skipped,))
+    await open_outage_log(site.meta, site.clock).put("log", log)
+    assert verdict_of(await site.standing()) == verdict
 
 
 async def test_store_without_requests_or_outages_has_no_data(site: Site) -> None:

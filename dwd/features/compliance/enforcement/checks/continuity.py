@@ -19,6 +19,7 @@ from dwd.features.compliance.enforcement.safeguards import Safeguards
 from dwd.features.compliance.enforcement.self_test_client import SelfTestClient
 from dwd.features.drills.archive import Archive
 from dwd.features.drills.core.report import Result
+from dwd.features.slo.core.report import is_budget_in_doubt
 from dwd.features.slo.core.slo_settings import HOLD_RISKY_WORK
 from dwd.features.slo.reader import SloReader
 
@@ -75,6 +76,9 @@ class ContinuityChecks:
                 why = f"objective {objective.name} was missed over the last 30 days"
                 if slo.downtime and slo.downtime.seconds:
                     why += ", in which there was downtime"
+                return violation(why, f"see `dwctl slo explain {objective.name}`")
+            if concerned and is_budget_in_doubt(slo):
+                why = f"objective {objective.name} may have been missed, because downtime is unknown for too long"
                 return violation(why, f"see `dwctl slo explain {objective.name}`")
         return None
 
