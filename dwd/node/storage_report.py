@@ -8,7 +8,7 @@ from typing import Any
 
 from dwd.base.disk_sets import DiskSet
 from dwd.base.ids import hex_id
-from dwd.cluster.survival.rpc.node_reports import encode_disk_sets
+from dwd.cluster.decommission.rpc.node_reports import encode_disk_sets
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.copy_status import CopyStatus
 from dwd.runtime.disks import find_disk_sets, read_machine_id

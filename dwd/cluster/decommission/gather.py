@@ -21,7 +21,7 @@ from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
-from dwd.cluster.survival.core.snapshot import NodeReports
+from dwd.cluster.decommission.core.node_reports import NodeReports
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
 from dwd.meta.view import ControlView

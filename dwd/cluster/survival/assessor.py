@@ -15,9 +15,10 @@ from typing import TypeVar
 from dwd.base.ids import CONTROL_GROUP, GroupId, LayoutEpoch
 from dwd.base.policy import Goal
 from dwd.blocks.placement.goals import policy_of
+from dwd.cluster.decommission.core.node_reports import NodeReports
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalStatus
-from dwd.cluster.survival.core.snapshot import BlockCounts, NodeReports, SurvivalSnapshot, sum_block_counts
+from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot, sum_block_counts
 from dwd.meta.core import absences
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow
@@ -56,11 +57,15 @@ class Assessor:
         groups, reports, (stock, epochs) = await asyncio.gather(
             survey.read_stable_groups(), survey.fleet.reports(), self._read_block_counts()
         )
-        return self.build_snapshot(replace(reports, groups=groups, stock=stock, epochs=epochs))
+        return self.build_snapshot(replace(reports, groups=groups, epochs=epochs), stock)
 
-    def build_snapshot(self, reports: NodeReports) -> SurvivalSnapshot:
-        """Combines the nodes' reports with this node's copy of the topology and the buckets."""
-        survey, topology, stock = self.survey, self._meta.view.topology(), reports.stock
+    def build_snapshot(self, reports: NodeReports, stock: BlockCounts | None = None) -> SurvivalSnapshot:
+        """Combines the nodes' reports with this node's copy of the topology and the buckets.
+
+        `stock` replaces the block counts of the reports.
+        """
+        survey, topology = self.survey, self._meta.view.topology()
+        stock = stock or sum_block_counts(reports.holdings, reports.silent_shards)
         named = (
             row.epoch for row in topology.layouts if row.epoch in reports.epochs or (stock.silent and not row.retired)
         )

@@ -22,8 +22,8 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.substitutes import choose_substitute
 from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
-from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
-from dwd.cluster.survival.rpc.node_reports import decode_node_reports
+from dwd.cluster.decommission.rpc.node_reports import decode_node_reports
+from dwd.cluster.survival.core.snapshot import SurvivalSnapshot, sum_block_counts
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import (
     DeviceRow,
@@ -261,7 +261,7 @@ class World:
     def take_snapshot(self):
         running = self.list_running()
         reports = decode_node_reports({node: self._report(node, running) for node in running}, list(self.groups))
-        epochs = reports.epochs if not reports.stock.silent else range(1, len(self.layouts) + 1)
+        epochs = reports.epochs if not reports.silent_shards else range(1, len(self.layouts) + 1)
         return SurvivalSnapshot(
             topology=self.topology(),
             devices=tuple(self.blocks.devices().values()),
@@ -269,7 +269,7 @@ class World:
             in_use=tuple(map(self.blocks.layout_of, sorted(epochs))),
             groups=reports.groups,
             spaces=reports.spaces,
-            stock=reports.stock,
+            stock=sum_block_counts(reports.holdings, reports.silent_shards),
             now_ms=0,
             nodes=reports.nodes,
             policies={policy: [f"b{number}"] for number, policy in enumerate(self.policies)},

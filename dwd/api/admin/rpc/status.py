@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 
-from dwd.api.admin.context import AdminContext, CertificateStatus
+from dwd.api.admin.context import AdminContext, CertificateStatus, DeviceReport
 from dwd.api.admin.operators import list_operator_warnings
 from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
 from dwd.api.admin.regions import summarize_regions
@@ -20,11 +20,11 @@ from dwd.api.plugins.access import role_name
 from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
 from dwd.base.units import format_time_left
 from dwd.blocks.healing.core.heal_settings import FULLY_REDUNDANT
+from dwd.cluster.decommission.rpc.node_reports import decode_node_reports
 from dwd.cluster.survival.core.single_losses import NODE, WorstLoss, judge_single_losses
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.verdict import Need, Outcome
 from dwd.cluster.survival.core.what_if import WhatIf
-from dwd.cluster.survival.rpc.node_reports import decode_node_reports
 from dwd.cluster.survival.rpc.verdicts import encode_worst_loss
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.queries import Topology
@@ -91,24 +91,7 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
     if (full := context.host.full()) is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
     reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
-    reply.devices.extend(
-        pb.DeviceInfo(
-            id=hex_id(device.device),
-            node=hex_id(context.node),
-            path=device.path,
-            weight=device.weight,
-            state=describe_device_state(device)[0],
-            used_bytes=device.used,
-            free_bytes=device.free,
-            total_bytes=device.total,
-            reserve_bytes=device.reserve,
-            file_system_id=device.file_system_id,
-            fragments=device.fragments,
-            reason=describe_device_state(device)[1],
-            full_since_unix_ms=full_since_unix_ms(device, now_ms),
-        )
-        for device in await context.blocks.devices()
-    )
+    reply.devices.extend(_describe_device(context.node, device, now_ms) for device in await context.blocks.devices())
     exposure = context.blocks.exposure()
     reply.redundancy.blocks_degraded = exposure.degraded
     reply.redundancy.blocks_at_risk = exposure.at_risk
@@ -118,6 +101,25 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
         add(context, reply)
     await add_local_stats(context, reply)
     return reply
+
+
+def _describe_device(node: NodeId, device: DeviceReport, now_ms: int) -> pb.DeviceInfo:
+    state, reason = describe_device_state(device)
+    return pb.DeviceInfo(
+        id=hex_id(device.device),
+        node=hex_id(node),
+        path=device.path,
+        weight=device.weight,
+        state=state,
+        used_bytes=device.used,
+        free_bytes=device.free,
+        total_bytes=device.total,
+        reserve_bytes=device.reserve,
+        file_system_id=device.file_system_id,
+        fragments=device.fragments,
+        reason=reason,
+        full_since_unix_ms=full_since_unix_ms(device, now_ms),
+    )
 
 
 async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:

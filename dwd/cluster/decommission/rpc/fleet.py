@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, parse_hex_id
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
-from dwd.cluster.survival.core.snapshot import NodeReports
-from dwd.cluster.survival.rpc.node_reports import SOUND, decode_node_reports, decode_spaces, find_lagging
+from dwd.cluster.decommission.core.node_reports import NodeReports
+from dwd.cluster.decommission.rpc.node_reports import SOUND, decode_node_reports, decode_spaces, find_lagging
 from dwd.meta.core.audit.commands import FOUNDED_KIND
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.view import ControlView

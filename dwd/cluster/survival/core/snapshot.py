@@ -6,9 +6,8 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 
-from dwd.base.disk_sets import DiskSet
 from dwd.base.frozen import frozen
-from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId
+from dwd.base.ids import DeviceId, GroupId, NodeId
 from dwd.base.policy import Policy
 from dwd.base.units import counted
 from dwd.blocks.placement.core.layout import Layout
@@ -17,21 +16,10 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.blocks.placement.topology import DeviceView
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
+from dwd.cluster.decommission.core.node_reports import NodeFacts, ScannedTolerance
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.shard.queries import Holding
-
-
-@frozen
-class ScannedTolerance:
-    """How many more devices or nodes the weakest block could lose, when the shard leaders last scanned their blocks.
-
-    The devices in `down` were down during every scan, so the two numbers already allow for them.
-    """
-
-    devices: int
-    nodes: int
-    down: frozenset[DeviceId]
 
 
 @frozen
@@ -56,37 +44,6 @@ class BlockCounts:
         if self.silent:
             reasons.append(f"{counted(len(self.silent), 'shard')} did not report stored data")
         return reasons
-
-
-@frozen
-class NodeFacts:
-    """What a node reports about itself. Release 1.3 reports no machine, disks, keyring version or copies."""
-
-    machine: str = ""
-    data_disks: tuple[DiskSet, ...] = ()
-    identity_disks: tuple[DiskSet, ...] = ()
-    keyring_version: int = 0
-    copy_devices: frozenset[DeviceId] = frozenset()
-    """The devices that have a current copy of the node's metadata."""
-    can_lead: bool = True
-    is_full: bool = False
-    """Whether the disk with the node's metadata is full."""
-
-
-@frozen
-class NodeReports:
-    """What the nodes that responded report together. The fields are those of `SurvivalSnapshot`.
-
-    `epochs` are the layouts that still have blocks.
-    """
-
-    nodes: Mapping[NodeId, NodeFacts]
-    spaces: Mapping[DeviceId, Space]
-    groups: tuple[GroupFacts, ...]
-    stock: BlockCounts
-    epochs: frozenset[LayoutEpoch]
-    scanned: ScannedTolerance | None
-    suspect_devices: frozenset[DeviceId] = frozenset()
 
 
 @frozen

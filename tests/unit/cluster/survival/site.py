@@ -20,6 +20,7 @@ from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import layout_devices
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
+from dwd.cluster.decommission.core.node_reports import NodeFacts, NodeReports
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.decommission.remove import RemoveKind
 from dwd.cluster.failover.context import LocalContext
@@ -29,7 +30,7 @@ from dwd.cluster.failover.leader import LeaderFailover
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.cluster.survival.assessor import Assessor
-from dwd.cluster.survival.core.snapshot import BlockCounts, NodeFacts, NodeReports, SurvivalSnapshot
+from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.meta.core.control.commands import AddDevice, ApplyLayout, UpdateNode
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import Topology
@@ -137,7 +138,7 @@ class Site:
         nodes = dict.fromkeys(self._up(), NodeFacts())
         spaces, groups = self._spaces(), self._groups()
         return NodeReports(
-            nodes=nodes, spaces=spaces, groups=groups, stock=self.stock, epochs=frozenset(), scanned=None
+            nodes=nodes, spaces=spaces, groups=groups, holdings=(), silent_shards=(), epochs=frozenset(), scanned=None
         )
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dwd.base.disk_sets import DiskSet
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId, ReplicaId, group_kind, parse_hex_id
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
-from dwd.cluster.survival.core.snapshot import NodeFacts, NodeReports, ScannedTolerance, sum_block_counts
+from dwd.cluster.decommission.core.node_reports import NodeFacts, NodeReports, ScannedTolerance
 from dwd.meta.core.shard.queries import Holding
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import consensus_pb2
@@ -40,7 +40,8 @@ def decode_node_reports(replies: Mapping[NodeId, pb.NodeStatusReply], groups: Se
         nodes={node: _decode_node(reply) for node, reply in replies.items()},
         spaces=decode_spaces(replies.values(), only_readable=True),
         groups=_decode_groups(replies, groups),
-        stock=sum_block_counts(holdings, (shard for shard in shards if shard not in stored)),
+        holdings=tuple(holdings),
+        silent_shards=tuple(shard for shard in shards if shard not in stored),
         epochs=frozenset(LayoutEpoch(epoch) for blocks in stored.values() for epoch in blocks.layout_epochs),
         scanned=_decode_scanned_tolerance(replies.values(), shards),
         suspect_devices=frozenset(

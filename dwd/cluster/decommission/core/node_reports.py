@@ -1,0 +1,56 @@
+"""The facts that the nodes report about themselves, from which the outcome of a loss is judged."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dwd.base.disk_sets import DiskSet
+from dwd.base.frozen import frozen
+from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId
+from dwd.cluster.decommission.core.facts import GroupFacts, Space
+from dwd.meta.core.shard.queries import Holding
+
+
+@frozen
+class ScannedTolerance:
+    """How many more devices or nodes the weakest block could lose, when the shard leaders last scanned their blocks.
+
+    The devices in `down` were down during every scan, so the two numbers already allow for them.
+    """
+
+    devices: int
+    nodes: int
+    down: frozenset[DeviceId]
+
+
+@frozen
+class NodeFacts:
+    """What a node reports about itself. Release 1.3 reports no machine, disks, keyring version or copies."""
+
+    machine: str = ""
+    data_disks: tuple[DiskSet, ...] = ()
+    identity_disks: tuple[DiskSet, ...] = ()
+    keyring_version: int = 0
+    copy_devices: frozenset[DeviceId] = frozenset()
+    """The devices that have a current copy of the node's metadata."""
+    can_lead: bool = True
+    is_full: bool = False
+    """Whether the disk with the node's metadata is full."""
+
+
+@frozen
+class NodeReports:
+    """What the nodes that responded report together.
+
+    `spaces` has the readable devices. `holdings` counts the blocks of all shards except `silent_shards`, and `epochs`
+    are the layouts that those blocks use. `scanned` is None unless every shard was scanned since the devices changed.
+    """
+
+    nodes: Mapping[NodeId, NodeFacts]
+    spaces: Mapping[DeviceId, Space]
+    groups: tuple[GroupFacts, ...]
+    holdings: tuple[Holding, ...]
+    silent_shards: tuple[GroupId, ...]
+    epochs: frozenset[LayoutEpoch]
+    scanned: ScannedTolerance | None
+    suspect_devices: frozenset[DeviceId] = frozenset()
