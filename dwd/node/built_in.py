@@ -1,7 +1,7 @@
 """Declares the storage system's own services, jobs and settings as a `Feature`, the type that plugins also use."""
 
 from dwd.api.admin.kinds.declaration import KINDS
-from dwd.api.admin.points import NODE_STATUS
+from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
 from dwd.api.admin.services import BUILT_IN_SERVICES
 from dwd.api.admin.settings.catalogue import BUILT_IN_SETTINGS
 from dwd.api.plugins.access import ADMINS, CONTENTS, RUNNING
@@ -48,6 +48,7 @@ BUILT_IN = Feature(
     ),
     extensions=(
         KINDS.add("dwd.api.admin.kinds.built_in:KINDS"),
+        CLUSTER_STATUS.add("dwd.api.admin.rpc.leaderless:explain_leaderless_groups"),
         NODE_STATUS.add("dwd.node.storage_report:add_storage"),
     ),
 )

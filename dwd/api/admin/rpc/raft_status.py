@@ -45,6 +45,17 @@ async def fetch_raft_status(context: AdminContext, groups: Collection[GroupId], 
     return reply
 
 
+async def fetch_groups(
+    context: AdminContext, groups: Collection[GroupId], nodes: Collection[NodeId]
+) -> list[pb.RaftGroup]:
+    """Returns the status of `groups`, as far as `nodes` report it."""
+    replicas: dict[int, list[pb.RaftReplica]] = {group: [] for group in groups}
+    for answer in (await _fetch_node_statuses(context, groups, nodes)).values():
+        for replica in answer.replicas:
+            replicas[replica.group].append(replica)
+    return [_describe_group(group, replicas[group]) for group in groups]
+
+
 async def count_missing_groups(
     context: AdminContext, groups: frozenset[GroupId], nodes: Iterable[NodeId]
 ) -> tuple[int, bool]:

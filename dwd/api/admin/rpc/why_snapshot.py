@@ -87,6 +87,8 @@ def snapshot_of(
                 members=tuple((names.get(member.node, member.node), member.state) for member in group.members),
                 quarantined=group.quarantined,
                 alarm=group.alarm,
+                waits_for=group.waits_for,
+                next=group.next,
             )
             for group in found.groups
         ),

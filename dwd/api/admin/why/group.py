@@ -31,11 +31,8 @@ def list_group_wait_reasons(snapshot: ClusterSnapshot, number: int) -> tuple[Rea
 
 def list_wait_reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterator[Reason]:
     """Yields what the group and its replicas are waiting for."""
-    silent = [name for name, _ in group.members if not snapshot.is_up(name)]
     if not group.leader:
-        cause = f" while {', '.join(silent)} {'is' if len(silent) == 1 else 'are'} unreachable" if silent else ""
-        advice = f"start the unreachable nodes; {RECOVER}" if silent else "dwctl raft status"
-        yield Reason(about=group.name, waits_for=f"a leader{cause}", next=advice)
+        yield _explain_missing_leader(snapshot, group)
     elif not snapshot.is_up(group.leader):
         yield Reason(about=group.name, waits_for=f"its leader {group.leader} to respond, or for a new leader")
     for name, state in group.members:
@@ -52,3 +49,12 @@ def list_wait_reasons(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Iterat
             yield Reason(about=f"{about} {state},", waits_for="the leader to re-create it")
     if group.alarm:
         yield Reason(about=group.name, waits_for=f"an operator: {group.alarm}", next="dwctl raft status")
+
+
+def _explain_missing_leader(snapshot: ClusterSnapshot, group: GroupSnapshot) -> Reason:
+    if group.waits_for:
+        return Reason(about=group.name, waits_for=f"a leader, which needs {group.waits_for}", next=group.next)
+    silent = [name for name, _ in group.members if not snapshot.is_up(name)]
+    cause = f" while {', '.join(silent)} {'is' if len(silent) == 1 else 'are'} unreachable" if silent else ""
+    advice = f"start the unreachable nodes; {RECOVER}" if silent else "dwctl raft status"
+    return Reason(about=group.name, waits_for=f"a leader{cause}", next=advice)

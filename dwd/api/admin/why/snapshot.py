@@ -60,6 +60,9 @@ class GroupSnapshot:
     members: tuple[tuple[str, str], ...] = ()
     quarantined: str = ""
     alarm: str = ""
+    waits_for: str = ""
+    """What a group without a leader waits for, if that is known. `next` says what the operator can do."""
+    next: str = ""
 
     @property
     def name(self) -> str:

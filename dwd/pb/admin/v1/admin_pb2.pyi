@@ -702,6 +702,8 @@ class GroupInfo(_message.Message):
     ALARM_FIELD_NUMBER: _builtins.int
     HIBERNATING_FIELD_NUMBER: _builtins.int
     TAIL_DOUBT_FIELD_NUMBER: _builtins.int
+    WAITS_FOR_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
     """The type of the group: "control", "shard" or "audit"."""
@@ -722,6 +724,10 @@ class GroupInfo(_message.Message):
     """True if the group is idle and sends no messages."""
     tail_doubt: _builtins.bool
     """True if the reporting replica may have lost the end of its log."""
+    waits_for: _builtins.str
+    """What the group waits for, if it has no leader. Set only in the cluster status."""
+    next: _builtins.str
+    """What the operator can do about `waits_for`."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberInfo]: ...
     def __init__(
@@ -740,10 +746,12 @@ class GroupInfo(_message.Message):
         alarm: _builtins.str = ...,
         hibernating: _builtins.bool = ...,
         tail_doubt: _builtins.bool = ...,
+        waits_for: _builtins.str = ...,
+        next: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "quarantined", b"quarantined", "tail_doubt", b"tail_doubt", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "next", b"next", "quarantined", b"quarantined", "tail_doubt", b"tail_doubt", "term", b"term", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
