@@ -137,7 +137,7 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
         raise SafetyRefused(
             "dwctl.only_fenced",
             f"all reachable nodes were fenced by a quorum recovery ({', '.join(fenced)})",
-            hint="their data is out of date: wipe them, and connect to a surviving node",
+            hint="their data is out of date: connect to a surviving node, and run `dwd rejoin` on them",
         )
     if identity is None:
         raise Unavailable(

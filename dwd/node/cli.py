@@ -32,6 +32,7 @@ from dwd.node.commands.common import ConfigOption, JsonFlag, print_line, transla
 from dwd.node.commands.formats import about, examine, migrate, trial
 from dwd.node.commands.pod import pod
 from dwd.node.commands.quickstart import quickstart
+from dwd.node.commands.rejoin import rejoin
 from dwd.node.commands.restore_metadata import restore_metadata
 from dwd.runtime.importing import speed_up_imports
 
@@ -54,6 +55,7 @@ app.command()(trial)
 app.command()(examine)
 app.command()(migrate)
 app.command()(restore_metadata)
+app.command()(rejoin)
 app.add_typer(slot.app)
 app.add_typer(pod)
 

@@ -64,7 +64,9 @@ class NodeContext(ProcessContext):
     """The middleware chain, whose checks and observers apply to all APIs."""
 
 
-def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseException], None]) -> NodeContext:
+def load_context(
+    settings: Settings, ports: Ports, on_fatal: Callable[[BaseException], None], *, although_fenced: bool = False
+) -> NodeContext:
     """Loads this node's identity and locks its data directory.
 
     Raises NotFound if this machine is not a node yet, and Conflict if the node is already running. An invalid identity
@@ -82,7 +84,8 @@ def load_context(settings: Settings, ports: Ports, on_fatal: Callable[[BaseExcep
         starts.drop_tokens(paths.data)
     try:
         epochs = Epochs(files, paths.recovery, clock)
-        epochs.require_unfenced()
+        if not although_fenced:
+            epochs.require_unfenced()
     except BaseException:
         claim.release()
         raise

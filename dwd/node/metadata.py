@@ -29,6 +29,7 @@ from dwd.node.config.client_limits import choose_shard_processes
 from dwd.node.context import NodeContext
 from dwd.node.interpreter import build_process_options
 from dwd.node.network import Network
+from dwd.node.set_aside import SetAsideReplicas
 from dwd.node.shard_processes.lanes import SeparateLanes
 from dwd.node.shard_processes.pool import ShardProcesses
 from dwd.raft.core.types import NO_REPLICA
@@ -106,7 +107,9 @@ class Metadata:
             clock=node_context.clock,
             rng=node_context.rng,
         )
-        recovery = Execution(node_context.identity.node_id, host, node_context.epochs)
+        recovery = Execution(
+            node_context.identity.node_id, host, node_context.epochs, SetAsideReplicas(node_context, host)
+        )
         node_context.epochs.set_callbacks(
             holds=lambda: bool(host.groups()), obey=recovery.obey, on_fenced=node_context.on_fatal
         )

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
+from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
 from dwd.raft.core.types import ZERO_TERM, Configuration, Member, Role
 from dwd.raft.ports import StateHash
 
@@ -101,3 +101,5 @@ class GroupStatus:
     """The group is idle and sends no heartbeats (`dwd.raft.host.hibernation`)."""
     version: int = 0
     """The version of the command set that the group currently uses. It is 0 on a witness, or if unknown."""
+    last_stamp: Stamp = Stamp(0)
+    """When the last log entry was proposed. It is 0 if that is unknown."""

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from tests.integration.test_quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, writing
+from tests.integration.test_quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
 from tests.support.daemons.clients import client_at, content
-from tests.support.daemons.harness import Cluster, until
+from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.install import Node
 
 OBJECT_BYTES = 300_000
@@ -50,14 +50,18 @@ def plan_without_quorum(cluster: Cluster) -> dict[str, Any]:
 
 @pytest.mark.campaign
 def test_mirror_has_every_acknowledged_write_when_the_voter_dies(make_cluster, tmp_path) -> None:
+    started_ms = clock.unix_ms()
     cluster = make_cluster(2)
     fill(cluster)
     wait_for_mirror(cluster)
     with writing(cluster) as acknowledged:
         until("writes are going on", lambda: len(acknowledged) >= RUNNING)
         kill_at_once(cluster, ["n1"])
-    assert apply(cluster, plan_without_quorum(cluster)["hash"]).good().json["finished"]
+    plan = plan_without_quorum(cluster)
+    assert all(started_ms <= group["kept_until_unix_ms"] <= clock.unix_ms() for group in plan["groups"])
+    assert apply(cluster, plan["hash"]).good().json["fenced"] == ["n1"]
     check_serves(cluster, "n2", tuple(acknowledged))
+    cluster.dwctl("wait", "node/n1=down", "--timeout", "1m").good()
     cluster.dwctl("node", "remove", "n1", "--force", "--yes").good()
     s3 = connect(cluster, "n2")
     until("a block is written", lambda: s3.put_object(Bucket=BUCKET, Key="large", Body=bytes(OBJECT_BYTES)))
@@ -100,3 +104,32 @@ def test_two_nodes_are_a_mirror_after_a_dead_third_is_removed(make_cluster: Call
     kill_at_once(cluster, [voter])
     apply(cluster, plan_without_quorum(cluster)["hash"]).good()
     check_serves(cluster, "n1" if voter == "n2" else "n2")
+
+
+@pytest.mark.campaign
+def test_shard_that_only_the_fenced_node_has_is_taken_back(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(2)
+    fill(cluster)
+    wait_for_mirror(cluster)
+    cluster.dwctl("raft", "member", "remove", "1", "n2", "--yes").good()
+    until("n2 has dropped the shard", lambda: not list(cluster.data("n2").glob("groups/group-*01/CURRENT")))
+    rejoin = ("rejoin", "--config", str(cluster.config("n1")))
+    kill_at_once(cluster, ["n1"])
+    assert "node.not_fenced" in dwd(*rejoin).err
+    plan = plan_without_quorum(cluster)
+    assert "no surviving node has group 1" in plan["refusal"]
+    refused = apply(cluster, plan["hash"])
+    assert (refused.code, cluster.status()["recovery_epoch"]) == (4, 0), refused.err
+    forced = cluster.dwctl("cluster", "recover", "apply", "--hash", plan["hash"], "--force", "--yes", json_out=False)
+    assert forced.good().out.startswith("partly recovered")
+    assert cluster.dwctl("node", "remove", "n1", "--force", "--yes").code != 0, "it has the last copy of the shard"
+    start_fenced(cluster, "n1")
+    dwd(*rejoin).good()
+    cluster.act("start", "n1")
+    plan = plan_without_quorum(cluster)
+    assert [(group["group"], group["set_aside"]) for group in plan["groups"]] == [(1, True)]
+    assert apply(cluster, plan["hash"]).good().json["unrecovered"] == []
+    check_serves(cluster, "n2")
+    cluster.act("kill", "n1")
+    cluster.act("start", "n1")
+    check_serves(cluster, "n1")

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.support.daemons.clients import Anywhere, client_at
-from tests.support.daemons.harness import COMMAND_SECONDS, POLL_SECONDS, Cluster, empty, until
+from tests.support.daemons.harness import COMMAND_SECONDS, POLL_SECONDS, Cluster, dwd, empty, until
 
 BUCKET = "survivors"
 SETTLED = 8
@@ -133,7 +133,7 @@ def start_fenced(cluster: Cluster, name: str) -> None:
         process.communicate(timeout=COMMAND_SECONDS)
         assert process.returncode != 0
         assert "node.fenced" in said()
-        assert "empty" in said()
+        assert "dwd rejoin" in said()
 
 
 @pytest.mark.slow
@@ -148,9 +148,9 @@ def test_survivor_of_three_goes_on_when_two_are_destroyed(make_cluster: Callable
     assert apply(cluster, found["hash"]).good().json["finished"]
     check_kept(cluster, settled, running)
     start_fenced(cluster, "n2")
-    empty(cluster.data("n2"))
+    dwd("rejoin", "--config", str(cluster.config("n2"))).good()
     cluster.act("start", "n2")
-    until("the wiped node votes again", voters(cluster, 2))
+    until("the fenced node votes again", voters(cluster, 2))
     check_kept(cluster, settled, running)
     (record,) = cluster.dwctl("cluster", "recover", "history").good().json["recoveries"]
     assert (record["plan"], record["groups"]) == (found["hash"], 3)

@@ -11,8 +11,8 @@ from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwctl.views.raft_page import format_recovery_epoch
-from dwd.base.errors import Conflict, Unavailable
-from dwd.base.units import counted
+from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.units import counted, join_first_few
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import consensus_pb2
@@ -21,7 +21,7 @@ app = typer.Typer(
     name="recover",
     help=(
         "Recover from the permanent loss of a group's quorum. Run `plan` first, which changes nothing, then "
-        "`apply` with the plan's hash. Nodes that do not take part are fenced until they are wiped."
+        "`apply` with the plan's hash. Nodes that do not take part are fenced until `dwd rejoin` runs on them."
     ),
     no_args_is_help=True,
 )
@@ -57,10 +57,12 @@ def plan(sink: Output, at: AtOption = None, context: ContextOption = None) -> No
     if not any(group.chosen for group in recovery.groups):
         sink.note("no intact replica answers; start a node that has one, or restore a backup: dwctl help backups")
         return
-    sink.note(
-        "nothing was changed. If the missing nodes are permanently lost, run: dwctl cluster recover apply "
-        f"--hash {recovery.hash}"
-    )
+    command = f"dwctl cluster recover apply --hash {recovery.hash}"
+    if recovery.refusal:
+        sink.note(f"warning: {recovery.refusal}")
+        command += " --force"
+    condition = "If the missing nodes are permanently lost" if recovery.gone else "To apply this plan"
+    sink.note(f"nothing was changed. {condition}, run: {command}")
 
 
 @app.command(epilog="Example: dwctl cluster recover apply --hash 3f0c... --dry-run")
@@ -73,6 +75,9 @@ def apply(
     at: AtOption = None,
     yes: YesFlag = False,
     context: ContextOption = None,
+    force: Annotated[
+        bool, typer.Option("--force", help="Recover the other groups although no survivor has some shard.")
+    ] = False,
 ) -> None:
     """Apply a recovery plan, provided that nothing has changed since.
 
@@ -89,10 +94,12 @@ def apply(
                     f"the current plan is {recovery.hash}, not {plan_hash}",
                     hint="review the plan above: the state of the surviving nodes has changed, or the hash is wrong",
                 )
+            if recovery.refusal and not force:
+                raise SafetyRefused("recover.incomplete", recovery.refusal, hint="start those nodes, or add --force")
             return
-        confirm("Remove the lost voters and permanently fence their nodes?", yes=yes, name="recover")
+        confirm("Remove the lost voters and fence their nodes?", yes=yes, name="recover")
         last = client.raft_pb.RecoveryProgress()
-        request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_list_addresses(client, at))
+        request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_list_addresses(client, at), force=force)
         with sink.report_steps() as step:
             step("contacting all nodes")
             for last in client.stream(client.raft.ApplyRecovery, request, seconds=APPLY_SECONDS):
@@ -101,17 +108,31 @@ def apply(
             save_discovered_nodes(client.cluster, (), recovery_epoch=last.epoch)
     if not last.finished:
         raise Unavailable("recover.unfinished", "the recovery was interrupted", hint="rerun the same command")
-    groups = len(last.groups)
-    sink.print_result(
-        as_document(last),
-        f"recovered {counted(groups, 'group')}, recovery epoch {format_recovery_epoch(last.epoch)}",
-    )
-    for warning in last.warnings:
+    _print_outcome(last, sink)
+    if last.unrecovered and not force:
+        raise typer.Exit(1)
+
+
+def _print_outcome(outcome: consensus_pb2.RecoveryProgress, sink: Output) -> None:
+    """Prints what a finished recovery has brought back, what it has not, and the next commands."""
+    summary = f"{counted(len(outcome.groups), 'group')}, recovery epoch {format_recovery_epoch(outcome.epoch)}"
+    if outcome.unrecovered:
+        shards = join_first_few([f"shard {group}" for group in outcome.unrecovered])
+        sink.print_result(as_document(outcome), f"partly recovered: {summary}; still unavailable: {shards}")
+    else:
+        sink.print_result(as_document(outcome), f"recovered {summary}")
+    for warning in outcome.warnings:
         sink.note(f"warning: {warning}")
-    sink.note(
-        "next: add nodes (`dwctl node join-token`), or wipe and restart the old ones; replicas and fragments "
-        "are rebuilt automatically, see `dwctl raft status --watch` and `dwctl cluster verify`"
-    )
+    if outcome.fenced:
+        sink.note("next, if a lost node returns: run `dwd rejoin` on it, and start it")
+    if outcome.unrecovered:
+        sink.note("next, to take a shard from a node that has it: dwctl cluster recover plan")
+        return
+    if outcome.fenced:
+        sink.note("next, for each node that is gone for good (writes may be refused until then):")
+    for name in outcome.fenced:
+        sink.note(f"  dwctl node remove {name} --force")
+    sink.note("then add nodes with `dwctl node join-token`, and check the objects with `dwctl cluster verify`")
 
 
 @app.command(epilog="Example: dwctl cluster recover history --json")
@@ -154,7 +175,7 @@ def print_recovery_plan(found: consensus_pb2.RecoveryPlan, sink: Output) -> None
     lines = (
         f"{counted(groups, 'group')} without quorum, {alive} with quorum",
         f"survivors: {_join_names(found.nodes)}",
-        f"lost, and fenced until wiped: {_join_names(found.gone)}",
+        f"lost, and fenced until `dwd rejoin`: {_join_names(found.gone)}",
     )
     sink.page(lines, [_build_survivors_table(found)], as_document(found))
     if sink.as_json:
@@ -162,6 +183,11 @@ def print_recovery_plan(found: consensus_pb2.RecoveryPlan, sink: Output) -> None
     print_line("")
     for group in found.groups:
         print_line(f"group {group.group} ({group.kind}): {outcome_text(group)}")
+    if any(group.chosen and group.losses_possible and group.kind == "shard" for group in found.groups):
+        print_line("")
+        if all(len(group.voters) == 1 and not group.set_aside for group in found.groups):
+            print_line("a mirror that was in sync until its voter stopped has every acknowledged write")
+        print_line("if writes are lost, objects that they deleted or replaced reappear, and may be unreadable")
     print_line("")
     print_line(f"plan {found.hash}")
 
@@ -171,7 +197,8 @@ def outcome_text(group: consensus_pb2.LostGroup) -> str:
     if not group.chosen:
         return "no surviving node has its data intact, so none of it can be recovered"
     name = next((s.name or s.node for s in group.survivors if s.chosen), group.chosen)
-    parts = [f"recovers from {name}, whose log ends at {group.kept_index}"]
+    source = f"the replica that was set aside on {name}" if group.set_aside else name
+    parts = [f"recovers from {source}, whose log ends at {group.kept_index}"]
     unsure = group.kept_index - group.committed_index
     if unsure > 0:
         parts.append(
@@ -189,6 +216,8 @@ def outcome_text(group: consensus_pb2.LostGroup) -> str:
         if any(s.last_term > kept_end[0] for s in group.survivors):
             confirmed = next((s.commit_index for s in group.survivors if s.chosen), 0)
             parts.append(f"a later leader existed, so entries committed after {confirmed} may be lost too")
+        elif group.kept_until_unix_ms:
+            parts.append(f"only writes acknowledged after {format_utc(group.kept_until_unix_ms)} can be missing")
     else:
         parts.append("too few voters were lost for any acknowledged write to be missing")
     if group.kind == "audit" and (group.losses_possible or group.committed_index > group.kept_index):

@@ -51,6 +51,7 @@ def restore_metadata(
             "complete_until_unix_ms": manifest.unix_ms if result.data else SystemClock().unix_ms(),
             "key_file": str(key_file),
             "warnings": result.warnings,
+            "mirror_may_be_newer": result.data and len(manifest.nodes) > 1,
         }
         print_line(json.dumps(facts))
         return
@@ -71,4 +72,6 @@ def restore_metadata(
     print_line(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
     for warning in result.warnings:
         print_line(f"warning: {warning}")
+    if result.data and len(manifest.nodes) > 1:
+        print_line(f"warning: {restore.MIRROR_ADVICE}")
     print_line(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")

@@ -1,41 +1,40 @@
-"""Discards the metadata copies on a node's devices if the cluster was recovered from quorum loss without this node.
+"""Sets aside the metadata copies on a node's devices if the cluster was recovered from quorum loss without this node.
 
-Such a node is called fenced, and must rejoin with an empty data_dir. But a node with an empty data_dir refuses to start
-while one of its devices has a metadata copy that could be restored.
+Such a node is called fenced, and rejoins without its replicas. But a node without replicas refuses to start while one
+of its devices has a metadata copy that could be restored. The copy is renamed, because it may be the last of a group.
 """
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 import structlog
 
-from dwd.base.errors import SafetyRefused
 from dwd.node.context import NodeContext
 from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
-from dwd.node.metadata_copy.manifest import read_manifest, write_manifest
+from dwd.node.metadata_copy.manifest import DIRECTORY, read_manifest
 from dwd.node.metadata_copy.search import ask_devices
 
 _log = structlog.get_logger("dwd.node")
 
 
 def discard_copies_if_fenced(context: NodeContext) -> None:
-    """Marks this node's metadata copies as unusable if the cluster was recovered without this node.
+    """Takes this node's metadata copies out of use if the cluster was recovered without this node. Deletes nothing.
 
     This call blocks. Call it only after the copy worker has stopped.
     """
-    try:
-        context.epochs.require_unfenced()
-    except SafetyRefused:
+    if context.epochs.fenced_by:
         devices = (device.path for device in context.settings.devices)
-        _, faults = ask_devices(devices, partial(_mark_copy_superseded, context), CALL_SECONDS)
+        _, faults = ask_devices(devices, partial(_set_copy_aside, context), CALL_SECONDS)
         for fault in faults:
-            _log.warning("cannot discard the metadata copy", error=fault)
+            _log.warning("cannot set the metadata copy aside", error=fault)
 
 
-def _mark_copy_superseded(context: NodeContext, device: Path) -> None:
+def _set_copy_aside(context: NodeContext, device: Path) -> None:
     manifest = read_manifest(context.files, device)
     if manifest is not None and manifest.node == context.identity.node_id and not manifest.superseded:
-        write_manifest(context.files, device, replace(manifest, superseded=True, node_files=b"", groups=(), log=()))
+        target = device / f"{DIRECTORY}-set-aside-{context.clock.unix_ms()}"
+        context.files.rename(device / DIRECTORY, target)
+        context.files.sync_directory(device)
+        _log.warning("metadata copy set aside", path=str(target))

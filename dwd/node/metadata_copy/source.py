@@ -189,6 +189,6 @@ class CopySource:
 def _is_only_voter(status: GroupStatus) -> bool:
     """Returns whether this replica is the group's only voter.
 
-    Learners do not count as replication, because the group acknowledges writes without waiting for them.
+    Learners do not count as replication, because the group goes on without a learner that is slow or down.
     """
     return [peer.replica for peer in status.configuration.members if peer.role is MemberRole.VOTER] == [status.replica]

@@ -280,6 +280,7 @@ class MetadataCopy:
         if self.status.complete_at is not None:
             self.status.complete_at = max([self.status.complete_at, *(target.committed_at for target in targets)])
         self.status.has_copy = any(target.has_copy for target in targets)
+        self.status.committed_at = {target.device: target.committed_at for target in targets if target.has_copy}
         self.status.errors = tuple(f"{target.path}: {target.error.message}" for target in targets if target.error)
         for reached, condition in self._waiters.items():
             if condition():

@@ -128,9 +128,9 @@ class AdminMethods(ABC):
         'Replaces the applied objectives with the objectives in an OpenSLO file. Errors: InvalidArgument, NotFound (bucket).\n\nopenslo: YAML documents of kind SLO. If there are none, only the objectives of the tier remain.\n\ndry_run: If true, only reports what would change.'
         return self._call('slos', 'Slos', 'ApplyObjectives', {'openslo': openslo, 'dry_run': dry_run}, changing=True)
 
-    def apply_recovery(self, *, hash: str | None = None, places: Iterable[str] | None = None) -> Iterator[consensus_pb2.RecoveryProgress]:
-        'Applies a recovery plan. The call can be repeated until the recovery has finished. Errors: SafetyRefused (a quorum still exists), Conflict (the plan is stale).\n\nplaces: Additional addresses to try, as in PlanRecoveryRequest.'
-        return self._call('consensus', 'Consensus', 'ApplyRecovery', {'hash': hash, 'places': places}, changing=True)
+    def apply_recovery(self, *, hash: str | None = None, places: Iterable[str] | None = None, force: bool | None = None) -> Iterator[consensus_pb2.RecoveryProgress]:
+        'Applies a recovery plan. The call can be repeated until the recovery has finished. Errors: SafetyRefused (a quorum still exists), Conflict (the plan is stale).\n\nplaces: Additional addresses to try, as in PlanRecoveryRequest.\n\nforce: Applies the plan even if a node that it fences may have the only current copy of a group.'
+        return self._call('consensus', 'Consensus', 'ApplyRecovery', {'hash': hash, 'places': places, 'force': force}, changing=True)
 
     def approve_region_weight(self, *, region: str | None = None, percent: int | None = None) -> region_upgrades_pb2.RegionUpgrade:
         'Approves the traffic weight that a region is waiting for. Errors: NotFound, Conflict (the region is not waiting for this approval).\n\npercent: The weight to approve, in percent. It prevents a repeated call from approving the next weight.'

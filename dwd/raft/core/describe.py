@@ -40,6 +40,7 @@ def build_status(state: State) -> NodeStatus:
         first=LogIndex(state.log.base.index + 1),
         last=state.log.last_index,
         last_term=state.log.last_term,
+        last_stamp=state.log.last_stamp,
         configuration=state.configuration,
         configuration_index=state.configurations.index,
         configuration_pending=state.configurations.index > state.commit,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, LogIndex, ReplicaId, Term
+from dwd.base.ids import GroupId, LogIndex, ReplicaId, Stamp, Term
 from dwd.raft.core.types import Configuration, Role
 
 
@@ -53,6 +53,7 @@ class NodeStatus:
     """The first index the log still has."""
     last: LogIndex
     last_term: Term
+    last_stamp: Stamp = Stamp(0)
     configuration: Configuration
     configuration_index: LogIndex = LogIndex(0)
     configuration_pending: bool = False

@@ -193,7 +193,7 @@ class Lifecycle:
             raise Conflict(
                 "raft.log_missing",
                 f"group {group} has a database at index {position.index}, but its log is missing",
-                hint="restore the log directory, or empty the data directory to reset this node",
+                hint="restore the log directory, or move everything but `devices` out of data_dir and keep it",
                 group=group,
             )
 

@@ -57,6 +57,7 @@ def build_group_status(
         applied=replica.applier.applied,
         last=status.last,
         last_term=status.last_term,
+        last_stamp=status.last_stamp,
         witness=status.witness,
         first=status.first,
         log_bytes=log.bytes_held(group),

@@ -9,7 +9,7 @@ The state is kept in this file:
 
     data_dir/recovery.json   {"format": 1, "epoch": N, "fenced_by": N, "order": {...} or null, "done": {...} or null}
 
-Emptying the data directory deletes the file, and so allows a fenced node to start again.
+`dwd rejoin` sets the replicas of a fenced node aside, and allows it to start again (`dwd.node.set_aside`).
 
 Invariant: the epoch never decreases, and is durable before any message carries it.
 """
@@ -110,6 +110,15 @@ class Epochs:
     def last_executed_order(self) -> RecoveryOrder | None:
         return self._record.done
 
+    @property
+    def fenced_by(self) -> int:
+        """The epoch of the recovery that excluded this node, or 0 if it is not fenced."""
+        return self._record.fenced_by
+
+    async def lift_fence(self) -> None:
+        """Adopts the epoch that fenced this node. Call it only once the node has no replicas in use."""
+        await self._save(Record(epoch=max(self._record.epoch, self._record.fenced_by)))
+
     def require_unfenced(self) -> None:
         """Raises SafetyRefused if this node is fenced."""
         if self._record.fenced_by:
@@ -127,7 +136,7 @@ class Epochs:
             if epoch == record.epoch:
                 return EpochAction.ACCEPT
             if epoch < record.epoch:
-                self._log_refusal(peer, epoch, "rejected a node from an older recovery epoch: that node must be wiped")
+                self._log_refusal(peer, epoch, "rejected a node from an older recovery epoch: run `dwd rejoin` on it")
                 return EpochAction.REFUSE_OLD
             if record.order is None or record.order.epoch != epoch:
                 if self._has_replicas():
@@ -201,9 +210,8 @@ def make_fenced_error(own: int, by: int, path: Path) -> SafetyRefused:
             f"{epoch_name(by)}, local epoch {epoch_name(own)}); local data may have diverged from the cluster"
         ),
         hint=(
-            "do not serve this data again. To inspect what was lost, copy the directory first. To rejoin, empty "
-            f"{path.parent} (move `devices` aside and back to keep its fragments), keep node.identity_dir, and "
-            "start dwd. The node then gets its replicas from the cluster"
+            f"run `dwd rejoin`, then start dwd. That sets the replicas in {path.parent} aside and keeps the fragments. "
+            "Do not empty the directory: it may have the last copy of a shard"
         ),
     )
 

@@ -10,15 +10,25 @@ step is idempotent.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Collection
 from typing import Protocol
 
 import structlog
 
 from dwd.base.errors import Conflict
-from dwd.base.ids import GroupId, LogIndex, NodeId, Term
-from dwd.raft.core.types import Member, MemberRole, Role
+from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term, stamp_ms
+from dwd.raft.core.types import Configuration, Member, MemberRole, Role
 from dwd.raft.quorum_loss.epochs import Epochs, epoch_name
-from dwd.raft.quorum_loss.plan import BROKEN, GroupMember, NodeReport, RecoveryOrder, ReplicaReport
+from dwd.raft.quorum_loss.plan import (
+    BROKEN,
+    GroupMember,
+    GroupPlan,
+    Installation,
+    LastEntry,
+    NodeReport,
+    RecoveryOrder,
+    ReplicaReport,
+)
 from dwd.raft.quorum_loss.sole_voter import make_sole_voter
 from dwd.raft.status import GroupStatus
 
@@ -55,10 +65,23 @@ class Reseating(_GroupHost, Protocol):
         ...
 
 
+class SetAside(Protocol):
+    """The replicas that this node stopped using when it rejoined after a recovery (`dwd.node.set_aside`)."""
+
+    def list_replicas(self) -> list[tuple[ReplicaReport, LastEntry]]: ...
+
+    async def take_back(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None:
+        """Starts the group's replica as its only voter."""
+        ...
+
+
 class Execution:
     """Executes recovery orders on one node."""
 
-    def __init__(self, node: NodeId, host: RecoveryHost | Reseating, epochs: Epochs) -> None:
+    def __init__(
+        self, node: NodeId, host: RecoveryHost | Reseating, epochs: Epochs, set_aside: SetAside | None = None
+    ) -> None:
+        self._set_aside = set_aside
         self._node = node
         self._host = host
         self._epochs = epochs
@@ -75,9 +98,20 @@ class Execution:
         )
 
     def report(self) -> NodeReport:
-        replicas = tuple(_build_report(self._host.status(group)) for group in self._host.groups())
-        heard = self._host.heard_within(HEARD_SECONDS)
-        return NodeReport(node=self._node, epoch=self._epochs.current, replicas=replicas, heard=heard)
+        statuses = [self._host.status(group) for group in self._host.groups()]
+        last_entries = [LastEntry(group=s.group, replica=s.replica, unix_ms=stamp_ms(s.last_stamp)) for s in statuses]
+        # Taking a replica back deletes the one in use, so that one must be empty. A failed one may not be.
+        occupied = {status.group for status in statuses if status.last or status.failed is not None}
+        available = self._set_aside.list_replicas() if self._set_aside is not None else []
+        set_aside = [(replica, last_entry) for replica, last_entry in available if replica.group not in occupied]
+        return NodeReport(
+            node=self._node,
+            epoch=self._epochs.current,
+            replicas=tuple(map(_build_report, statuses)),
+            heard=self._host.heard_within(HEARD_SECONDS),
+            set_aside=tuple(replica for replica, _ in set_aside),
+            last_entries=(*last_entries, *(last_entry for _, last_entry in set_aside)),
+        )
 
     async def prepare(self, order: RecoveryOrder) -> None:
         """Stores the recovery instructions. Raises Conflict if the local replicas changed since the plan was made."""
@@ -93,15 +127,11 @@ class Execution:
             if order is None:
                 return
             installations = {item.group: item for item in order.get_installations(self._node)}
+            set_aside = {(replica.group, replica.replica) for replica in self.report().set_aside}
             for plan in order.plan.groups:
                 installation = installations.get(plan.group)
                 if installation is not None:
-                    voter = make_sole_voter(self._node, installation.replica)
-                    force = (
-                        self._host.force_sole_voter if hasattr(self._host, "force_sole_voter") else self._host.reseat
-                    )
-                    await force(plan.group, last=plan.kept, voter=voter, term=installation.term)
-                    _log.warning("group restarted with this node as its only voter", group=plan.group, kept=plan.kept)
+                    await self._install(plan, installation, set_aside)
                 elif plan.chosen:
                     self._host.give_up(plan.group)
             await self._epochs.commit(order)
@@ -112,8 +142,23 @@ class Execution:
                 ordered_by=order.ordered_by,
             )
 
+    async def _install(
+        self, plan: GroupPlan, installation: Installation, set_aside: Collection[tuple[GroupId, ReplicaId]]
+    ) -> None:
+        """Restarts the group with this node as its only voter."""
+        restart = self._host.force_sole_voter if hasattr(self._host, "force_sole_voter") else self._host.reseat
+        is_set_aside = any((plan.group, s.replica) in set_aside for s in plan.survivors if s.node == self._node)
+        if is_set_aside and self._set_aside is not None:
+            restart = self._set_aside.take_back
+        voter = make_sole_voter(self._node, installation.replica)
+        await restart(plan.group, last=plan.kept, voter=voter, term=installation.term)
+        _log.warning("group restarted with this node as its only voter", group=plan.group, kept=plan.kept)
+
     def _check_replicas_unchanged(self, order: RecoveryOrder) -> None:
-        local = {replica.group: replica for replica in self.report().replicas}
+        report = self.report()
+        planned_ids = {(plan.group, s.replica) for plan in order.plan.groups for s in plan.survivors}
+        taken_back = [replica for replica in report.set_aside if (replica.group, replica.replica) in planned_ids]
+        local = {replica.group: replica for replica in (*report.replicas, *taken_back)}
         new_ids = {item.group: item.replica for item in order.get_installations(self._node)}
         for plan in order.plan.groups:
             survivor = next((s for s in plan.survivors if s.node == self._node), None)
@@ -153,15 +198,19 @@ def _build_report(status: GroupStatus) -> ReplicaReport:
         leads=status.role is Role.LEADER and not status.hibernating and status.failed is None,
         doubtful=status.tail_doubt,
         unfit=_explain_unfit(status),
-        members=tuple(
-            GroupMember(
-                node=member.node,
-                replica=member.replica,
-                votes=member.role is not MemberRole.LEARNER and member.replica not in configuration.leaving,
-            )
-            for member in configuration.members
-        ),
+        members=list_group_members(configuration),
         outgoing=configuration.outgoing,
+    )
+
+
+def list_group_members(configuration: Configuration) -> tuple[GroupMember, ...]:
+    return tuple(
+        GroupMember(
+            node=member.node,
+            replica=member.replica,
+            votes=member.role is not MemberRole.LEARNER and member.replica not in configuration.leaving,
+        )
+        for member in configuration.members
     )
 
 

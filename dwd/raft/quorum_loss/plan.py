@@ -3,7 +3,8 @@
 A group is *alive* if it has a leader or its reachable voters could elect one. An election needs either all voters, or a
 majority whose logs are known to be complete (`dwd.raft.core.unverified_tail`). Any other group is *lost*. Its most
 up-to-date replica, by (last term, last index), becomes the only voter under a new ID. New members are then added as
-usual. That replica's whole log is kept, committed or not, and everything else is lost.
+usual. That replica's whole log is kept, committed or not, and everything else is lost. A replica that was
+set aside is chosen only if the group has no other.
 
 The plan cannot tell exactly what is lost, because the missing voters may have committed entries that no survivor has.
 `GroupPlan.losses_possible` says whether an acknowledged entry can be missing.
@@ -18,7 +19,7 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Any
 
 from dwd.base.errors import Corrupt
@@ -58,12 +59,26 @@ class ReplicaReport:
 
 
 @frozen
+class LastEntry:
+    """When the last entry of a replica's log was proposed. Every entry that the replica lacks was proposed later."""
+
+    group: GroupId
+    replica: ReplicaId
+    unix_ms: int
+
+
+@frozen
 class NodeReport:
+    """A node's report. Older releases ignore new fields here, but reject them in a `ReplicaReport` or in a plan."""
+
     node: NodeId
     epoch: int
     replicas: tuple[ReplicaReport, ...]
     heard: tuple[NodeId, ...] = ()
     """The nodes that this one heard from recently."""
+    set_aside: tuple[ReplicaReport, ...] = ()
+    """The replicas that the node stopped using when it rejoined after a recovery."""
+    last_entries: tuple[LastEntry, ...] = ()
 
 
 @frozen
@@ -110,7 +125,7 @@ class RecoveryPlan:
     nodes: tuple[NodeId, ...]
     """The nodes that responded and remain in the cluster."""
     gone: tuple[NodeId, ...]
-    """The nodes that did not respond or have an older recovery epoch. They cannot rejoin until their data is wiped."""
+    """The nodes that did not respond or have an older recovery epoch. They are fenced until `dwd rejoin` runs."""
     alive: tuple[GroupId, ...]
     """The groups that need no recovery."""
     groups: tuple[GroupPlan, ...]
@@ -128,16 +143,24 @@ def make_plan(reports: Iterable[NodeReport], known: Iterable[NodeId], groups: It
     epoch = max((report.epoch for report in by_node.values()), default=0)
     current = {node: report for node, report in by_node.items() if report.epoch == epoch}
     by_group: dict[GroupId, list[tuple[NodeId, ReplicaReport]]] = {group: [] for group in groups}
+    set_aside: dict[GroupId, list[tuple[NodeId, ReplicaReport]]] = {group: [] for group in by_group}
     for node, report in sorted(current.items()):
         for replica in report.replicas:
             by_group.setdefault(replica.group, []).append((node, replica))
+        for replica in report.set_aside:
+            if replica.group in set_aside:  # any other was split or merged since
+                set_aside[replica.group].append((node, replica))
     alive = tuple(group for group in sorted(by_group) if _is_alive(by_group[group]))
     return RecoveryPlan(
         epoch=epoch,
         nodes=tuple(sorted(current)),
         gone=tuple(sorted({*known, *by_node} - current.keys())),
         alive=alive,
-        groups=tuple(_plan_group(group, by_group[group]) for group in sorted(by_group) if group not in alive),
+        groups=tuple(
+            _plan_from_any_replica(group, by_group[group], set_aside.get(group, ()))
+            for group in sorted(by_group)
+            if group not in alive
+        ),
     )
 
 
@@ -187,6 +210,18 @@ BROKEN = "broken"
 
 def _find_most_up_to_date(replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> ReplicaReport:
     return max((report for _, report in replicas), key=lambda r: (r.last_term, r.last_index, r.commit))
+
+
+def _plan_from_any_replica(
+    group: GroupId, in_use: Sequence[tuple[NodeId, ReplicaReport]], set_aside: Sequence[tuple[NodeId, ReplicaReport]]
+) -> GroupPlan:
+    """Plans from the replicas in use, or else from those set aside. The group may have gone on without the latter."""
+    plan = _plan_group(group, in_use)
+    if plan.chosen or not set_aside:
+        return plan
+    replaced = {node for node, _ in set_aside}
+    others = [(node, replica) for node, replica in in_use if node not in replaced]
+    return replace(_plan_group(group, [*others, *set_aside]), losses_possible=True)
 
 
 def _plan_group(group: GroupId, replicas: Sequence[tuple[NodeId, ReplicaReport]]) -> GroupPlan:
@@ -274,24 +309,21 @@ def decode_report(encoded: bytes) -> NodeReport:
     """Decodes the result of `encode_report`. Raises Corrupt."""
     try:
         document = json.loads(encoded)
-        replicas = (
-            ReplicaReport(
-                **{
-                    **replica,
-                    "members": tuple(GroupMember(**member) for member in replica["members"]),
-                    "outgoing": tuple(replica["outgoing"]),
-                }
-            )
-            for replica in document["replicas"]
-        )
         return NodeReport(
             node=NodeId(document["node"]),
             epoch=int(document["epoch"]),
-            replicas=tuple(replicas),
-            heard=tuple(map(NodeId, document.get("heard", ()))),  # older releases omit this field
+            replicas=tuple(map(_decode_replica, document["replicas"])),
+            heard=tuple(map(NodeId, document.get("heard", ()))),  # older releases omit this field and the next
+            set_aside=tuple(map(_decode_replica, document.get("set_aside", ()))),
+            last_entries=tuple(LastEntry(**fields) for fields in document.get("last_entries", ())),
         )
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("raft.recovery_report", "a node's report cannot be read") from error
+
+
+def _decode_replica(document: Any) -> ReplicaReport:
+    members = tuple(GroupMember(**member) for member in document["members"])
+    return ReplicaReport(**{**document, "members": members, "outgoing": tuple(document["outgoing"])})
 
 
 def encode_order(order: RecoveryOrder) -> bytes:

@@ -138,7 +138,7 @@ class RaftService:
                 f"the caller is at recovery epoch {epoch_name(epoch)}, but this node is at "
                 f"{epoch_name(self._epochs.current)}"
             ),
-            hint="wipe the node with the older epoch",
+            hint="run `dwd rejoin` on the node with the older epoch",
         )
 
     async def fetch_snapshot(

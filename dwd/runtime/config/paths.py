@@ -23,6 +23,7 @@ data_dir/      node.json           the cluster and node that own this data, and 
                downtimes.json      when the node seemed to be down before each start with disks missing; used to detect
                                    a rolled-back data_dir later (dwd.node.metadata_copy.downtimes)
                recovery.json       counts the cluster's recoveries from quorum loss (dwd.raft.quorum_loss.epochs)
+               set-aside/          the replicas that `dwd rejoin` took out of use (dwd.node.set_aside)
                outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
                images/             working copies for trials and dry runs (dwd.features.upgrade.offline.images)
@@ -136,6 +137,10 @@ class Paths:
     @property
     def recovery(self) -> Path:
         return self.data / "recovery.json"
+
+    @property
+    def set_aside(self) -> Path:
+        return self.data / "set-aside"
 
     @property
     def ballast(self) -> Path:

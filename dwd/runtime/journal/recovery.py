@@ -97,7 +97,7 @@ class Recovery:
             raise Corrupt(
                 "journal.headers",
                 f"none of the {len(self._segments)} segments has a valid header",
-                hint="this copy is unreadable; wipe it so that it is rebuilt from its peers",
+                hint="this copy is unreadable; move it aside, and keep it until it is rebuilt from its peers",
             )
         self.tail = FIRST_TAIL
         self.torn: Damage | None = None

@@ -349,15 +349,20 @@ async def test_copy_is_refused_when_nodes_have_joined_since(node: CopiedNode) ->
         await node.restore()
 
 
-async def test_fenced_node_starts_with_an_empty_data_dir(node: CopiedNode) -> None:
+async def test_fenced_node_starts_with_an_empty_data_dir_and_keeps_its_copy_aside(node: CopiedNode) -> None:
     async with node.run():
         await node.catch_up()
         node.epochs.set_callbacks(holds=lambda: True, obey=lambda: asyncio.sleep(0), on_fenced=lambda _: None)
         await node.epochs.check_peer_epoch(NodeId(2), 1)
     shutil.rmtree(node.paths.data)
     search.require_nothing_to_restore(node.settings, FILES)
-    with pytest.raises(NotFound, match="stopped keeping"):
+    with pytest.raises(NotFound, match="no device has a copy"):
         await node.restore()
+    for disk in node.disks:
+        for aside in disk.glob("metadata-set-aside-*"):
+            aside.rename(disk / "metadata")
+    await node.restore()
+    assert list(node.paths.groups.iterdir())
 
 
 @pytest.mark.parametrize("is_outdated", [True, False])

@@ -53,7 +53,9 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
         self, request: pb.ApplyRecoveryRequest, context: Context
     ) -> AsyncIterator[pb.RecoveryProgress]:
         ordered_by = str(peer_of(context))
-        updates = recovery.apply_recovery(self._context, request.hash, request.places, ordered_by=ordered_by)
+        updates = recovery.apply_recovery(
+            self._context, request.hash, request.places, ordered_by=ordered_by, force=request.force
+        )
         async for progress in updates:
             yield progress
 

@@ -22,8 +22,9 @@ from dwd.api.admin.recoveries import build_audit_gap_event, build_record_command
 from dwd.api.admin.rpc.leaders import stub_of
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP, ID_BITS, NodeId, ReplicaId, Term, group_kind, hex_id
-from dwd.base.units import counted
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, Term, group_kind, hex_id
+from dwd.base.units import counted, join_first_few
+from dwd.meta.core.control.queries import GetTopology
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -81,15 +82,16 @@ async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.Reco
     plan = _build_plan(context, answers)
     _require_lost_quorum(context, plan)
     _require_lost_nodes_down(context, plan, answers, discovered)
-    return _describe_plan(context, plan)
+    return _describe_plan(context, plan, answers)
 
 
 async def apply_recovery(
-    context: AdminContext, wanted: str, places: Sequence[str], *, ordered_by: str
+    context: AdminContext, wanted: str, places: Sequence[str], *, ordered_by: str, force: bool = False
 ) -> AsyncIterator[pb.RecoveryProgress]:
     """Applies the plan with the hash `wanted`, and yields progress. An interrupted call can be retried.
 
-    Raises SafetyRefused, Conflict or Unavailable.
+    Without `force`, it refuses to fence a node that may have the only current copy of a group. Raises SafetyRefused,
+    Conflict or Unavailable.
     """
     discovered = await _discover_nodes(context, places)
     answers = await _inspect_all_nodes(context)
@@ -99,6 +101,9 @@ async def apply_recovery(
         _require_lost_quorum(context, plan)
         _require_lost_nodes_down(context, plan, answers, discovered)
         order = _create_order(context, plan, wanted, ordered_by)
+        if not force and (refusal := _explain_refusal(context, plan, answers)):
+            hint = "start the missing nodes instead; if they are permanently lost, add --force. Nothing was changed"
+            raise SafetyRefused("recover.incomplete", refusal, hint=hint)
     elif context.node not in order.plan.nodes:
         raise _make_excluded_error()
     names = _map_node_names(context)
@@ -119,9 +124,16 @@ async def apply_recovery(
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
     await _record_recovery(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
-    groups = [installation.group for installation in order.installations]
-    warnings = [gap.detail] if gap else []
-    yield pb.RecoveryProgress(step="recovered", finished=True, epoch=order.epoch, groups=groups, warnings=warnings)
+    unrecovered = await _list_unrecovered_shards(context)
+    yield pb.RecoveryProgress(
+        step="partly recovered" if unrecovered else "recovered",
+        finished=True,
+        epoch=order.epoch,
+        groups=[installation.group for installation in order.installations],
+        warnings=[gap.detail] if gap else [],
+        unrecovered=unrecovered,
+        fenced=sorted(names[node] for node in order.plan.gone if node in names),
+    )
 
 
 def list_recoveries(context: AdminContext) -> pb.ListRecoveriesReply:
@@ -218,7 +230,7 @@ def _make_excluded_error() -> SafetyRefused:
     return SafetyRefused(
         "recover.not_a_survivor",
         "this node was excluded from an earlier recovery of the cluster",
-        hint="wipe this node, and use --context to connect to a surviving node",
+        hint="use --context to connect to a surviving node, and run `dwd rejoin` on this one",
     )
 
 
@@ -234,6 +246,45 @@ def _require_lost_quorum(context: AdminContext, plan: RecoveryPlan) -> None:
             f"all {len(plan.alive)} groups have a leader, or voters that can elect one{text}",
             hint="no recovery is needed; if nodes were just lost, retry in a few seconds; see `dwctl raft status`",
         )
+
+
+def _explain_refusal(context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer]) -> str:
+    """Returns why the plan needs --force, or an empty string.
+
+    The audit log does not count, because the cluster can start a new one.
+    """
+    needed = {CONTROL_GROUP} if context.meta.view.topology_or_none() is None else set(context.meta.groups())
+    groups = [group for group in plan.groups if group.group in needed and group.group != AUDIT_GROUP]
+    if not plan.gone:
+        return ""
+    names = _map_node_names(context)
+    gone = join_first_few(sorted(names.get(node, hex_id(node)) for node in plan.gone))
+    if missing := [f"group {group.group}" for group in groups if not group.chosen]:
+        return f"no surviving node has {join_first_few(missing)}, and this would fence {gone}, which may have the data"
+    if old := [f"group {group.group}" for group in groups if _is_set_aside(group, answers)]:
+        return f"{join_first_few(old)} would come from a replica that was set aside, but {gone} may have a newer one"
+    return ""
+
+
+def _get_chosen_replica(plan: GroupPlan) -> tuple[GroupId, ReplicaId]:
+    return plan.group, next((s.replica for s in plan.survivors if s.node == plan.chosen), ReplicaId(0))
+
+
+def _is_set_aside(plan: GroupPlan, answers: Sequence[_Answer]) -> bool:
+    chosen = _get_chosen_replica(plan)
+    reports = (answer.report for answer in answers if answer.report.node == plan.chosen)
+    return any((replica.group, replica.replica) == chosen for report in reports for replica in report.set_aside)
+
+
+async def _list_unrecovered_shards(context: AdminContext) -> list[GroupId]:
+    """Returns the shards that cannot elect a leader after a recovery.
+
+    The recovered control group may list shards that the plan did not know of, so this asks the survivors again.
+    """
+    topology = await context.meta.read(GetTopology(), deadline=context.deadline())
+    shards = [span.group for span in topology.shard_map.ranges]
+    plan = make_plan((answer.report for answer in await _inspect_all_nodes(context)), (), shards)
+    return sorted(set(shards) - set(plan.alive))
 
 
 # -- ordering --------------------------------------------------------------------------------------------------------
@@ -263,7 +314,7 @@ def _create_order(context: AdminContext, plan: RecoveryPlan, plan_hash: str, ord
         raise SafetyRefused(
             "recover.nothing_left",
             "no surviving node has any data from the lost groups",
-            hint="bring back a node that had a replica, or restore from another source",
+            hint="start a node that had a replica, after `dwd rejoin` if it is fenced; or restore a backup",
         )
     return RecoveryOrder(
         epoch=next_epoch(plan.epoch, secrets.randbits(EPOCH_CHANCE_BITS)),
@@ -354,12 +405,18 @@ def _map_node_names(context: AdminContext) -> dict[NodeId, str]:
     return {} if topology is None else {row.node: row.name or hex_id(row.node) for row in topology.nodes}
 
 
-def _describe_plan(context: AdminContext, plan: RecoveryPlan) -> pb.RecoveryPlan:
+def _describe_plan(context: AdminContext, plan: RecoveryPlan, answers: Sequence[_Answer]) -> pb.RecoveryPlan:
     names = _map_node_names(context)
     reply = pb.RecoveryPlan(hash=plan.hash, epoch=plan.epoch, alive=plan.alive)
     reply.nodes.extend(pb.RaftNode(id=hex_id(n), name=names.get(n, ""), state="survives") for n in plan.nodes)
     reply.gone.extend(pb.RaftNode(id=hex_id(n), name=names.get(n, ""), state="gone") for n in plan.gone)
-    reply.groups.extend(_describe_group(group, names) for group in plan.groups)
+    reply.refusal = _explain_refusal(context, plan, answers)
+    times = {(entry.group, entry.replica): entry.unix_ms for answer in answers for entry in answer.report.last_entries}
+    for group in plan.groups:
+        described = _describe_group(group, names)
+        described.kept_until_unix_ms = times.get(_get_chosen_replica(group), 0)
+        described.set_aside = _is_set_aside(group, answers)
+        reply.groups.append(described)
     return reply
 
 

@@ -23,7 +23,7 @@ steps:
     say: >-
       ${{ size(result.groups) }} groups have no quorum, and
       ${{ size(result.groups.filter(g, g.losses_possible)) }} of them may lose acknowledged writes.
-      Make sure that ${{ result.gone.map(n, n.name) }} never start again. Then run
+      Make sure that ${{ result.gone.map(n, n.name) }} stay off. Then run
       `dwctl cluster recover apply --hash ${{ result.hash }}`.
   - id: recovered
     title: Recover

@@ -661,9 +661,12 @@ class RecoveryPlan(_message.Message):
     GONE_FIELD_NUMBER: _builtins.int
     ALIVE_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
+    REFUSAL_FIELD_NUMBER: _builtins.int
     hash: _builtins.str
     epoch: _builtins.int
     """The current recovery epoch."""
+    refusal: _builtins.str
+    """Why the plan is applied only with `force`. Empty if it needs none."""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[Global___RaftNode]:
         """The surviving nodes."""
@@ -687,10 +690,11 @@ class RecoveryPlan(_message.Message):
         gone: _abc.Iterable[Global___RaftNode] | None = ...,
         alive: _abc.Iterable[_builtins.int] | None = ...,
         groups: _abc.Iterable[Global___LostGroup] | None = ...,
+        refusal: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alive", b"alive", "epoch", b"epoch", "gone", b"gone", "groups", b"groups", "hash", b"hash", "nodes", b"nodes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alive", b"alive", "epoch", b"epoch", "gone", b"gone", "groups", b"groups", "hash", b"hash", "nodes", b"nodes", "refusal", b"refusal"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -708,6 +712,8 @@ class LostGroup(_message.Message):
     COMMITTED_INDEX_FIELD_NUMBER: _builtins.int
     KEPT_INDEX_FIELD_NUMBER: _builtins.int
     LOSSES_POSSIBLE_FIELD_NUMBER: _builtins.int
+    KEPT_UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
+    SET_ASIDE_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
     chosen: _builtins.str
@@ -718,6 +724,12 @@ class LostGroup(_message.Message):
     """The index of the last entry in the chosen log."""
     losses_possible: _builtins.bool
     """True if acknowledged entries after `kept_index` may be lost."""
+    kept_until_unix_ms: _builtins.int
+    """The time of the last entry in the chosen log. Only writes acknowledged after it can be missing, unless a later leader
+    existed. It is 0 if unknown.
+    """
+    set_aside: _builtins.bool
+    """True if the chosen replica was set aside when its node rejoined."""
     @_builtins.property
     def voters(self) -> _containers.RepeatedCompositeFieldContainer[Global___LostVoter]: ...
     @_builtins.property
@@ -733,10 +745,12 @@ class LostGroup(_message.Message):
         committed_index: _builtins.int = ...,
         kept_index: _builtins.int = ...,
         losses_possible: _builtins.bool = ...,
+        kept_until_unix_ms: _builtins.int = ...,
+        set_aside: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["chosen", b"chosen", "committed_index", b"committed_index", "group", b"group", "kept_index", b"kept_index", "kind", b"kind", "losses_possible", b"losses_possible", "survivors", b"survivors", "voters", b"voters"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["chosen", b"chosen", "committed_index", b"committed_index", "group", b"group", "kept_index", b"kept_index", "kept_until_unix_ms", b"kept_until_unix_ms", "kind", b"kind", "losses_possible", b"losses_possible", "set_aside", b"set_aside", "survivors", b"survivors", "voters", b"voters"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -823,7 +837,10 @@ class ApplyRecoveryRequest(_message.Message):
 
     HASH_FIELD_NUMBER: _builtins.int
     PLACES_FIELD_NUMBER: _builtins.int
+    FORCE_FIELD_NUMBER: _builtins.int
     hash: _builtins.str
+    force: _builtins.bool
+    """Applies the plan even if a node that it fences may have the only current copy of a group."""
     @_builtins.property
     def places(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Additional addresses to try, as in PlanRecoveryRequest."""
@@ -833,10 +850,11 @@ class ApplyRecoveryRequest(_message.Message):
         *,
         hash: _builtins.str = ...,
         places: _abc.Iterable[_builtins.str] | None = ...,
+        force: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["hash", b"hash", "places", b"places"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "hash", b"hash", "places", b"places"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -851,6 +869,8 @@ class RecoveryProgress(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     GROUPS_FIELD_NUMBER: _builtins.int
     WARNINGS_FIELD_NUMBER: _builtins.int
+    UNRECOVERED_FIELD_NUMBER: _builtins.int
+    FENCED_FIELD_NUMBER: _builtins.int
     step: _builtins.str
     finished: _builtins.bool
     epoch: _builtins.int
@@ -863,6 +883,14 @@ class RecoveryProgress(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Warnings from the recovery. Set when `finished` is true."""
 
+    @_builtins.property
+    def unrecovered(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The shards that still have no replica. Set when `finished` is true."""
+
+    @_builtins.property
+    def fenced(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes that did not take part. Set when `finished` is true."""
+
     def __init__(
         self,
         *,
@@ -871,10 +899,12 @@ class RecoveryProgress(_message.Message):
         epoch: _builtins.int = ...,
         groups: _abc.Iterable[_builtins.int] | None = ...,
         warnings: _abc.Iterable[_builtins.str] | None = ...,
+        unrecovered: _abc.Iterable[_builtins.int] | None = ...,
+        fenced: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "finished", b"finished", "groups", b"groups", "step", b"step", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "fenced", b"fenced", "finished", b"finished", "groups", b"groups", "step", b"step", "unrecovered", b"unrecovered", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

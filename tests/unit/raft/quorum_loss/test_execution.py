@@ -33,6 +33,7 @@ def status(replica: ReplicaId, *members: ReplicaId) -> Any:
         term=Term(2),
         last_term=Term(2),
         last=10,
+        last_stamp=0,
         commit=8,
         role=Role.FOLLOWER,
         hibernating=False,

@@ -204,3 +204,13 @@ def test_group_is_lost_when_no_replica_has_usable_data() -> None:
     for reports in ((corrupt,), (corrupt, empty), (corrupt, *voters_without_data)):
         (lost,) = plan(*reports).groups
         assert (lost.group, lost.chosen) == (GROUP, 0)
+
+
+def test_replica_that_was_set_aside_is_chosen_only_when_the_group_has_no_other() -> None:
+    newer = report(2, last=(5, 99), members=seats([2]))
+    rejoined = replace(newer, replicas=(), set_aside=newer.replicas)
+    assert decode_report(encode_report(rejoined)) == rejoined
+    assert plan(report(1), rejoined).groups[0].chosen == 1
+    (group,) = plan(rejoined).groups
+    assert (group.chosen, group.kept, group.losses_possible) == (2, 99, True)
+    assert plan(rejoined, groups=()).groups == (), "a shard that was split or merged since stays aside"
