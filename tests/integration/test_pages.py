@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from tests.integration.reader import Machines, Reader
+from tests.integration.reader import CONFIG, SETTINGS, Machines, Reader
 from tests.support.daemons.harness import until
 from tests.support.fakes.mail_server import MailServer
 from tests.support.fakes.vendors import Hook, OpsGenie, PagerDuty, Slack
@@ -191,8 +191,69 @@ def test_page_about_a_lost_quorum_works_as_it_is_written(three: Machines) -> Non
     )
     page = Reader(three, "how-to/quorum")
     page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
+    page.through("recover history")
+    assert "node.fenced" in three.run(f"dwd run --config {CONFIG} 2>&1 || true", "n2")
     page.through()
-    assert len(ask(three, "object list photos")["objects"]) == 4
+    require_pictures(three)
+
+
+def install_with_data_disk(machines: Machines, nodes: int) -> None:
+    """Installs a cluster whose devices are outside /var/lib/dwd, and stores the pictures."""
+    for number in range(1, nodes + 1):
+        name = f"n{number}"
+        machines.configure(name, SETTINGS.format(number=number) + '[[device]]\npath = "/srv/disk1"\n')
+        machines.path(name, "/srv/disk1").mkdir(parents=True)
+        config = machines.path(name, CONFIG)  # the test has only one file system
+        config.write_text(config.read_text().replace("[blocks]\n", '[blocks]\nmetadata_copy = "always"\n'))
+        first = f"dwd init --config {CONFIG} --operator-dir {machines.root}/operator && dwctl context use operator"
+        machines.run(first if number == 1 else f"dwctl node join-token | dwd join - --config {CONFIG}", name)
+        machines.run("systemctl start dwd", name)
+    until("the layout has the devices", lambda: len(ask(machines, "layout show")["devices"]) == nodes)
+    machines.run("dwctl wait cluster=healthy layout=ready heal=done")
+    machines.run(f"{PICTURES} && dwctl bucket create photos && dwctl object cp -r pictures dwd://photos/2019")
+
+
+def lose_system_disk(machines: Machines, number: signal.Signals) -> None:
+    machines.daemons.pop("n1").end(number)
+    shutil.rmtree(machines.path("n1", "/var/lib/dwd"))
+
+
+def test_page_about_reinstalling_the_only_node_works_as_it_is_written(machines: Machines) -> None:
+    install_with_data_disk(machines, 1)
+    machines.run("cp /var/lib/dwd/identity/sealing.key .", "n1")
+    lose_system_disk(machines, signal.SIGTERM)
+    Reader(machines, "reinstall-the-only-node").through()
+    require_pictures(machines)
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_page_about_reinstalling_one_of_several_nodes_works_as_it_is_written(machines: Machines, nodes: int) -> None:
+    install_with_data_disk(machines, nodes)
+    until(
+        "every node has every group",
+        lambda: all(
+            len(group["members"]) == nodes
+            and not group["doing"]
+            and all(m["caught_up"] or m["state"] == "leader" for m in group["members"])
+            for group in ask(machines, "raft status")["groups"]
+        ),
+    )
+    devices = {device["id"] for device in ask(machines, "device list")["devices"]}
+    lose_system_disk(machines, signal.SIGKILL)
+    page = Reader(machines, "reinstall-one-of-several-nodes")
+    if nodes == 2:
+        until("the quorum is lost", lambda: "3 groups without" in machines.run("dwctl cluster recover plan || true"))
+        page.values["3f0c9a7e"] = re.findall(r"--hash (\w+)", page.through("recover plan"))[0]
+    else:
+        page.skip_to("wait node/n1=down")
+    config = machines.path("n1", CONFIG)
+    config.write_text(config.read_text().replace('name = "n1"', 'name = "n1b"'))
+    page.through()
+    assert {
+        device["id"] for device in ask(machines, "device list")["devices"] if device["state"] == "active"
+    } == devices
+    require_pictures(machines)
+    machines.run("dwctl object cp pictures/a/1.jpg dwd://photos/new.jpg")
 
 
 def test_pages_about_settings_and_history_work_as_they_are_written(three: Machines) -> None:
