@@ -43,6 +43,7 @@ from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, upg
 from dwd.node.setup.initialise import load_bootstrap
 from dwd.node.storage import Storage
 from dwd.node.upgrade.offline import run_offline_migrations
+from dwd.raft.rpc.epoch_check import require_current_epoch
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
 from dwd.runtime.tasks import Tasks
@@ -104,7 +105,7 @@ class Daemon:
         await network.require_compatible_peers(node_context)
         await stack.enter_async_context(run_offline_migrations(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
-        _require_current_metadata(node_context, storage)
+        await _require_current_metadata(node_context, network, storage)
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         lag.pulse = metadata.host.pulse
         window = await stack.enter_async_context(guard_version(node_context, metadata))
@@ -195,11 +196,13 @@ class Daemon:
             await asyncio.sleep(self._notifier.ping_seconds)
 
 
-def _require_current_metadata(context: NodeContext, storage: Storage) -> None:
-    """Checks that the metadata in the data directory is not outdated.
+async def _require_current_metadata(context: NodeContext, network: Network, storage: Storage) -> None:
+    """Checks that the metadata in the data directory is not outdated by a recovery, or by its copy on the devices.
 
     The check waits for slow disks only if the directory is already known to be an old copy.
     """
+    peers = network.membership.get_committed_addresses().keys() - {context.identity.node_id}
+    await require_current_epoch(network.channels, peers, context.epochs, storage.log.recovered().values())
     lacks_disks = any(slot.device is None for slot in storage.devices.slots)
     require_not_behind(
         context.settings,

@@ -123,7 +123,9 @@ def test_shard_that_only_the_fenced_node_has_is_taken_back(make_cluster: Callabl
     forced = cluster.dwctl("cluster", "recover", "apply", "--hash", plan["hash"], "--force", "--yes", json_out=False)
     assert forced.good().out.startswith("partly recovered")
     assert cluster.dwctl("node", "remove", "n1", "--force", "--yes").code != 0, "it has the last copy of the shard"
-    start_fenced(cluster, "n1")
+    with cluster.logged("n1") as said:
+        start_fenced(cluster, "n1")
+        assert '"serving"' not in said(), "it would have acknowledged writes that the cluster never sees"
     dwd(*rejoin).good()
     cluster.act("start", "n1")
     plan = plan_without_quorum(cluster)

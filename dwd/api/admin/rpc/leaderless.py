@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.raft_status import fetch_groups
 from dwd.base.ids import GroupId, NodeId, parse_hex_id
-from dwd.base.units import counted, join_first_few
+from dwd.base.units import join_first_few
 from dwd.pb.admin.v1 import admin_pb2, consensus_pb2
 
 PLAN = "dwctl cluster recover plan"
@@ -49,8 +49,8 @@ def explain_missing_leader(group: consensus_pb2.RaftGroup, nodes: Mapping[str, a
         if names[member.node] not in silent:
             faults += (f"{names[member.node]} {fault}" for fault in _list_faults(member, nodes[member.node]))
     if group.leader or not faults:
-        return "an election among its voters, which all respond", "if this lasts, check the network: dwctl node links"
-    quorum = "its only voter" if len(voters) == 1 else f"{len(voters) // 2 + 1} of its {counted(len(voters), 'voter')}"
+        return "an election among the voters, which all respond", "if this lasts, check the network: dwctl node links"
+    quorum = "the only voter" if len(voters) == 1 else f"{len(voters) // 2 + 1} of {len(voters)} voters"
     if silent:
         advice = f"start {join_first_few(silent)}; if permanently lost: {PLAN}"
     else:

@@ -23,8 +23,8 @@ def explain(*voters: Replica | str) -> tuple[str, str]:
 @pytest.mark.parametrize(
     ("voters", "cause", "advice"),
     [
-        ((Replica(), Replica(tail_doubt=True), DOWN), "2 of its 3 voters (n3 does not respond; n2 has a torn", "n3"),
-        ((DOWN,), "its only voter (n1 does not respond)", "start n1; if permanently lost: dwctl cluster recover plan"),
+        ((Replica(), Replica(tail_doubt=True), DOWN), "2 of 3 voters (n3 does not respond; n2 has a torn", "n3"),
+        ((DOWN,), "the only voter (n1 does not respond)", "start n1; if permanently lost: dwctl cluster recover plan"),
         ((WIPED,), "n1 has lost its replica", "dwctl cluster recover plan"),
         ((Replica(failed="bad page"),), "n1 has a failed replica: bad page", "dwctl raft status 1"),
         ((Replica(), Replica(), Replica()), "an election", "dwctl node links"),

@@ -1,0 +1,48 @@
+"""Asks the peers of a starting node whether the cluster was recovered without it.
+
+A replica that needs other votes learns this from its first message, before it can serve. A group's only voter needs no
+vote, so it would serve outdated metadata and acknowledge writes until a peer's message arrives.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from contextlib import suppress
+
+from dwd.base.errors import DwError
+from dwd.base.ids import NodeId
+from dwd.net.rpc.calls import call
+from dwd.net.rpc.channels import Channels
+from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
+from dwd.raft.host.recovery import list_configurations
+from dwd.raft.ports import RecoveredLog
+from dwd.raft.quorum_loss.epochs import Epochs
+from dwd.raft.quorum_loss.plan import decode_report
+from dwd.runtime.concurrency import for_each_concurrent
+
+ASK_SECONDS = 2.0
+ASKED_AT_ONCE = 16
+
+
+async def require_current_epoch(
+    channels: Channels, peers: Collection[NodeId], epochs: Epochs, logs: Iterable[RecoveredLog]
+) -> None:
+    """Fences this node and raises SafetyRefused if it is a sole voter, and a peer reports a recovery without it."""
+
+    async def check_peer(peer: NodeId) -> None:
+        with suppress(DwError):
+            async with channels.once(channels.address(peer), peer) as channel:
+                inspect = consensus_pb2_grpc.ConsensusStub(channel).Inspect
+                reply = await call(inspect, consensus_pb2.InspectRequest(), seconds=ASK_SECONDS, mutation=False)
+            if (epoch := decode_report(reply.report).epoch) > epochs.current:
+                await epochs.check_peer_epoch(peer, epoch)
+
+    if peers and any(map(_is_sole_voter, logs)):
+        await for_each_concurrent(list(peers), check_peer, at_once=ASKED_AT_ONCE)
+        epochs.require_unfenced()
+
+
+def _is_sole_voter(log: RecoveredLog) -> bool:
+    last = log.entries[-1].index if log.entries else log.compacted.index
+    _, configuration = list_configurations(log, last)[-1]
+    return [voter.replica for voter in configuration.voters()] == [log.replica]
