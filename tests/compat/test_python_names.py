@@ -25,7 +25,8 @@ TIE_BREAKS = {
 }
 """With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
 EXTENDED_METHODS = {
-    # Only programs call it. dwd never does.
+    # Only programs call these. dwd never does.
+    "AdminMethods.apply_recovery",
     "AdminMethods.set_auto_failover",
 }
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from tests.integration.test_quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.install import Node
+from tests.support.daemons.quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
 
 OBJECT_BYTES = 300_000
 KEYS = ("a", "k", "z")

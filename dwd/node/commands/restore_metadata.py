@@ -42,6 +42,7 @@ def restore_metadata(
     result = restore.restore_metadata(settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force)
     manifest, key_file = result.manifest, settings.node.identity_dir / SEALING_FILE
     restored = ["identity_dir"] * result.identity + ["data_dir"] * result.data
+    has_mirror = result.data and len(manifest.nodes) > 1
     if as_json:
         facts = {
             "cluster_id": manifest.cluster,
@@ -51,7 +52,7 @@ def restore_metadata(
             "complete_until_unix_ms": manifest.unix_ms if result.data else SystemClock().unix_ms(),
             "key_file": str(key_file),
             "warnings": result.warnings,
-            "mirror_may_be_newer": result.data and len(manifest.nodes) > 1,
+            "mirror_may_be_newer": has_mirror,
         }
         print_line(json.dumps(facts))
         return
@@ -70,8 +71,6 @@ def restore_metadata(
     else:
         print_line("  lost      nothing")
     print_line(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
-    for warning in result.warnings:
+    for warning in (*result.warnings, restore.MIRROR_ADVICE) if has_mirror else result.warnings:
         print_line(f"warning: {warning}")
-    if result.data and len(manifest.nodes) > 1:
-        print_line(f"warning: {restore.MIRROR_ADVICE}")
     print_line(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")

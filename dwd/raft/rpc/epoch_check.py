@@ -14,7 +14,8 @@ from dwd.base.ids import NodeId
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import consensus_pb2, consensus_pb2_grpc
-from dwd.raft.host.recovery import list_configurations
+from dwd.raft.core.configuration_codec import decode_configuration
+from dwd.raft.core.types import EntryKind
 from dwd.raft.ports import RecoveredLog
 from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.quorum_loss.plan import decode_report
@@ -43,6 +44,6 @@ async def require_current_epoch(
 
 
 def _is_sole_voter(log: RecoveredLog) -> bool:
-    last = log.entries[-1].index if log.entries else log.compacted.index
-    _, configuration = list_configurations(log, last)[-1]
+    change = next((entry for entry in reversed(log.entries) if entry.kind is EntryKind.CONFIGURATION), None)
+    configuration = log.compacted.configuration if change is None else decode_configuration(change.payload)
     return [voter.replica for voter in configuration.voters()] == [log.replica]
