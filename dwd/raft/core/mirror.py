@@ -24,12 +24,13 @@ def limit_commit(state: State, agreed: LogIndex) -> LogIndex:
     """Returns the last index up to `agreed` that every awaited mirror has stored."""
     if not has_mirrors(state):
         return agreed
-    return min([agreed, *(peer.match for peer in state.progress.values() if _is_awaited(state, peer))])
+    return min([agreed, *(peer.match for peer in state.progress.values() if _is_awaited(peer))])
 
 
 def is_in_sync(state: State, progress: Progress) -> bool:
     """Returns whether the peer is a mirror that has every committed entry, and that the next commit will wait for."""
-    return has_mirrors(state) and _is_awaited(state, progress) and progress.match >= max(state.commit, state.term_start)
+    has_all = progress.is_responsive(state.options) and progress.match >= max(state.commit, state.term_start)
+    return has_mirrors(state) and _is_awaited(progress) and has_all
 
 
 def await_all(state: State) -> None:
@@ -60,5 +61,6 @@ def tick(state: State) -> None:
                 progress.awaited = False
 
 
-def _is_awaited(state: State, progress: Progress) -> bool:
-    return progress.awaited and progress.is_responsive(state.options) and progress.state is not ProgressState.SNAPSHOT
+def _is_awaited(progress: Progress) -> bool:
+    """Returns whether commits wait for the peer. Silence does not end that, since the voter itself may have paused."""
+    return progress.awaited and progress.state is not ProgressState.SNAPSHOT

@@ -63,6 +63,14 @@ def test_voter_goes_on_at_the_next_tick_when_the_connection_breaks() -> None:
     assert (count_uncommitted(leader), is_in_sync(leader)) == (0, False)
 
 
+def test_voter_still_waits_for_the_mirror_after_a_pause_of_its_own() -> None:
+    leader = lead()
+    leader.propose()
+    leader.node.tick(missed=10 * OPTIONS.election_ticks_min)
+    leader.settle()
+    assert count_uncommitted(leader) == 1
+
+
 def test_voter_waits_again_when_the_mirror_has_caught_up() -> None:
     leader = lead()
     fall_behind(leader)
