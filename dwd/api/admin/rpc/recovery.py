@@ -24,12 +24,14 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, U
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, Term, group_kind, hex_id
 from dwd.base.units import counted, join_first_few
-from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.queries import GetTopology, Topology
+from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
 from dwd.raft.quorum_loss.epochs import epoch_name
 from dwd.raft.quorum_loss.plan import (
+    BROKEN,
     EPOCH_CHANCE_BITS,
     GroupPlan,
     Installation,
@@ -255,9 +257,13 @@ def _explain_refusal(context: AdminContext, plan: RecoveryPlan, answers: Sequenc
     """
     needed = {CONTROL_GROUP} if context.meta.view.topology_or_none() is None else set(context.meta.groups())
     groups = [group for group in plan.groups if group.group in needed and group.group != AUDIT_GROUP]
+    names = _map_node_names(context)
+    for group in groups:
+        if _is_set_aside(group, answers) and (unfit := [s.node for s in group.survivors if s.unfit.startswith(BROKEN)]):
+            holders = join_first_few(sorted(names.get(node, hex_id(node)) for node in unfit))
+            return f"group {group.group} would come from an old replica, and replace the failed one on {holders}"
     if not plan.gone:
         return ""
-    names = _map_node_names(context)
     gone = join_first_few(sorted(names.get(node, hex_id(node)) for node in plan.gone))
     if missing := [f"group {group.group}" for group in groups if not group.chosen]:
         return f"no surviving node has {join_first_few(missing)}, and this would fence {gone}, which may have the data"
@@ -284,7 +290,21 @@ async def _list_unrecovered_shards(context: AdminContext) -> list[GroupId]:
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
     shards = [span.group for span in topology.shard_map.ranges]
     plan = make_plan((answer.report for answer in await _inspect_all_nodes(context)), (), shards)
-    return sorted(set(shards) - set(plan.alive))
+    return sorted({*(set(shards) - set(plan.alive)), *await _list_stranded_parents(context, topology, plan)})
+
+
+async def _list_stranded_parents(context: AdminContext, topology: Topology, plan: RecoveryPlan) -> list[GroupId]:
+    """Returns the shards that have closed for a split or merge whose new shards lack a majority of their voters.
+
+    The new shards are created with those voters all the same, and need a recovery of their own.
+    """
+    stranded = []
+    for change in topology.shard_map.reshardings:
+        if not change.published and 2 * len(set(change.voters) & set(plan.nodes)) <= len(change.voters):
+            for parent in set(change.parents) & set(plan.alive):
+                state = await context.meta.read_group(parent, GetShardStanding(), deadline=context.deadline())
+                stranded += [parent] if state.closed_for else []
+    return stranded
 
 
 # -- ordering --------------------------------------------------------------------------------------------------------

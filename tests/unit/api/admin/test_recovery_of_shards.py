@@ -1,0 +1,34 @@
+"""A recovery does not replace a newer replica unasked, and does not call a closed shard recovered."""
+
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from dwd.api.admin.rpc import recovery
+from dwd.meta.core.control.shard_map import Resharding
+from dwd.raft.quorum_loss.plan import BROKEN, GroupMember
+from tests.support.node.recovery import ASKED, GONE, MOVED, Finder, context, report
+
+
+async def test_replica_that_was_set_aside_replaces_a_failed_one_only_by_force(monkeypatch):
+    node, old, failed = context(monkeypatch, Finder(), tells=False), report(ASKED), report(MOVED)
+    node.known_nodes = lambda: (ASKED, MOVED)
+    answers = [
+        recovery._Answer(report=replace(old, replicas=(), set_aside=old.replicas), orders=()),
+        recovery._Answer(report=replace(failed, replicas=(replace(failed.replicas[0], unfit=BROKEN),)), orders=()),
+    ]
+    assert "replace the failed one" in recovery._explain_refusal(node, recovery._build_plan(node, answers), answers)
+
+
+@pytest.mark.parametrize(("closed_for", "unrecovered"), [(0, []), (7, [1])])
+async def test_shard_that_closed_for_a_split_on_the_lost_voter_is_not_recovered(monkeypatch, closed_for, unrecovered):
+    node, held = context(monkeypatch, Finder(), tells=False), report(ASKED)
+    parent = replace(held.replicas[0], group=1, leads=True, members=(GroupMember(node=ASKED, replica=101, votes=True),))
+    node.recovery.report, node.deadline = lambda: replace(held, replicas=(parent,)), float
+    split = Resharding(id=7, job=1, parents=(1,), start=b"", cut=b"m", end=b"", voters=(GONE,))
+    shard_map = SimpleNamespace(ranges=[SimpleNamespace(group=1)], reshardings=[split])
+    node.meta.read = AsyncMock(return_value=SimpleNamespace(shard_map=shard_map))
+    node.meta.read_group = AsyncMock(return_value=SimpleNamespace(closed_for=closed_for))
+    assert await recovery._list_unrecovered_shards(node) == unrecovered
