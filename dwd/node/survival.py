@@ -13,6 +13,7 @@ from dwd.cluster.failover.listener_state import ListenerState
 from dwd.cluster.failover.rpc.traffic import GrpcTraffic
 from dwd.cluster.survival.assessor import Assessor
 from dwd.cluster.survival.autopilot import Autopilot
+from dwd.cluster.survival.core.forecast import describe_node_loss_after
 from dwd.cluster.survival.maintenance import Maintenance
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.rpc.leaderships import GrpcLeaderships
@@ -27,6 +28,7 @@ def build_failover_context(
 ) -> LocalContext:
     fleet = GrpcFleet(node_context.identity.node_id, network.channels, metadata.client.view)
     survey = Survey(meta=metadata.client, topology=topology, fleet=fleet, clock=node_context.clock)
+    survey.forecast = describe_node_loss_after
     history = History(metadata.client, node_context.clock)
     leaderships = GrpcLeaderships(node_context.identity.node_id, metadata.host, network.channels, node_context.clock)
     return LocalContext(

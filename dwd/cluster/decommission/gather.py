@@ -19,7 +19,7 @@ from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import predict_drain_conversions
 from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
-from dwd.cluster.decommission.core.departure import Departure, plan_departure
+from dwd.cluster.decommission.core.departure import Departure, Forecast, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
 from dwd.cluster.decommission.core.node_reports import NodeReports
 from dwd.meta.client import MetaClient
@@ -61,6 +61,8 @@ class Survey:
 
     ask_pins: AskPins | None = None
     """A callback that asks all nodes which blocks their downloads still need. It is None until the daemon sets it."""
+    forecast: Forecast | None = None
+    """The survival model's forecast for the plans of departures. It is None until the daemon sets it."""
 
     def __init__(self, *, meta: MetaClient, topology: Topology, fleet: Fleet, clock: Clock) -> None:
         self.meta = meta
@@ -71,7 +73,9 @@ class Survey:
     async def departure(self, node: NodeRow, *, dead: bool, successor: NodeRow | None = None) -> Departure:
         """Predicts the effects of the node leaving now. Raises Unavailable or DeadlineExceeded."""
         facts = await self.collect_facts(node.node)
-        return await self.aside(partial(plan_departure, facts, node, dead=dead, successor=successor))
+        return await self.aside(
+            partial(plan_departure, facts, node, dead=dead, successor=successor, forecast=self.forecast)
+        )
 
     async def aside(self, work: Callable[[], T]) -> T:
         """Runs a long computation off the event loop."""

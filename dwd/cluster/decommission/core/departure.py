@@ -11,7 +11,7 @@ member that an operator has pinned to the node.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from dwd.base.frozen import frozen
@@ -31,6 +31,9 @@ from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 
 LISTED_MAX = 12
 """The most groups or devices that a plan lists by name. The rest are only counted."""
+
+Forecast = Callable[[Facts, NodeId, Layout], str]
+"""Describes what the cluster survives without a node, once its blocks follow a layout."""
 
 
 @frozen
@@ -70,11 +73,18 @@ class Departure:
     bytes: int
 
 
-def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor: NodeRow | None = None) -> Departure:
+def plan_departure(
+    facts: Facts,
+    node: NodeRow,
+    *,
+    dead: bool = False,
+    successor: NodeRow | None = None,
+    forecast: Forecast | None = None,
+) -> Departure:
     """Predicts the effects of removing `node`.
 
     If `dead`, the node's data is rebuilt from other nodes instead of moved. The node `successor` takes its place in the
-    layout as far as possible.
+    layout as far as possible. `forecast` adds an estimate of what the remaining cluster survives.
     """
     changes = quorum.predict_group_changes(facts, node.node)
     after = plan_layout_without(facts, node.node, successor)
@@ -91,9 +101,10 @@ def plan_departure(facts: Facts, node: NodeRow, *, dead: bool = False, successor
     ]
     if facts.held_blocks and after is None:
         refusals.append("no other device accepts data")
+    outlook = [forecast(facts, node.node, after)] if forecast and after else []
     return Departure(
         lines=tuple(_describe_plan(facts, node, changes, before, survivals, dead=dead, successor=successor)),
-        estimates=tuple(_describe_estimates(facts, arrivals, dead=dead)),
+        estimates=(*_describe_estimates(facts, arrivals, dead=dead), *outlook),
         warnings=tuple(_list_warnings(facts, node, before, survivals, dead=dead, successor=successor)),
         refusals=tuple(refusals),
         shortages=tuple(_describe_shortages(facts, arrivals)),

@@ -7,6 +7,9 @@ import pytest
 
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import Goal, Policy
+from dwd.cluster.decommission.core.departure import plan_departure
+from dwd.cluster.decommission.core.facts import Facts
+from dwd.cluster.survival.core.forecast import describe_node_loss_after
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.single_losses import judge_single_losses
@@ -174,6 +177,22 @@ async def test_writes_stop_if_a_rebuild_that_adds_protection_fills_the_survivors
     snapshot = (await build_world(nodes, profile="replica-3")).take_snapshot()
     spaces = {device: replace(space, used=used, free=1000 - used) for device, space in snapshot.spaces.items()}
     assert judge(replace(snapshot, spaces=spaces), 1).outcome is outcome
+
+
+@pytest.mark.parametrize(
+    ("nodes", "told"), [(4, "keeps serving"), (3, "recovered from the mirror"), (2, "no replica left")]
+)
+async def test_plan_of_a_drain_says_what_the_remaining_nodes_survive(nodes, told):
+    snapshot = (await build_world(nodes)).take_snapshot()
+    facts = Facts(
+        **{name: getattr(snapshot, name) for name in ("topology", "devices", "layout", "groups", "spaces")},
+        loads=(),
+        held_blocks=0,
+        held_bytes=0,
+        policies={Policy(): "b"},
+    )
+    departure = plan_departure(facts, snapshot.topology.nodes[-1], forecast=describe_node_loss_after)
+    assert told in departure.estimates[-1]
 
 
 async def test_status_names_the_worst_zone():
