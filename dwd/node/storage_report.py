@@ -44,7 +44,7 @@ def add_storage(context: FeatureContext, reply: Any) -> None:
     lookup, storage = disk_lookup(context), reply.storage
     storage.machine = lookup.machine
     storage.data_disks.extend(encode_disk_sets(lookup.find(context.paths.data)))
-    storage.identity_disks.extend(encode_disk_sets(lookup.find(context.paths.identity)))
+    storage.key_disks.extend(encode_disk_sets(lookup.find(context.paths.identity)))
     storage.keyring_version = context.keyring().active_version
     storage.metadata_copies.extend(map(hex_id, context.get(CopyStatus).list_current_devices()))
     for device in reply.devices:

@@ -1104,7 +1104,7 @@ COMMENTS = {
     'dwd.admin.v1.NodeStatusReply.usage': 'Totals for the shards that this node leads. Provided for daemons that do not read `shards`.',
     'dwd.admin.v1.NodeStorage': 'What a node has locally, beyond its devices and replicas.',
     'dwd.admin.v1.NodeStorage.data_disks': 'The disks under data_dir.',
-    'dwd.admin.v1.NodeStorage.identity_disks': 'The disks under identity_dir.',
+    'dwd.admin.v1.NodeStorage.key_disks': 'The disks under identity_dir.',
     'dwd.admin.v1.NodeStorage.keyring_version': 'The version of the newest cluster key that the node has.',
     'dwd.admin.v1.NodeStorage.machine': 'Equal for nodes that run under one kernel. Empty if unknown.',
     'dwd.admin.v1.NodeStorage.metadata_copies': "The IDs of the devices that have a current copy of the node's metadata.",

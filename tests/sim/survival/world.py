@@ -279,7 +279,7 @@ class World:
     def _report(self, node, running):
         reply, own_disk = pb.NodeStatusReply(), [pb.DiskSet(disks=[self.disks[node]])]
         reply.node.id = hex_id(node)
-        reply.storage.CopyFrom(pb.NodeStorage(machine=str(node), data_disks=own_disk, identity_disks=own_disk))
+        reply.storage.CopyFrom(pb.NodeStorage(machine=str(node), data_disks=own_disk, key_disks=own_disk))
         for device in self.list_devices({node}) & self.list_readable():
             reply.devices.add(
                 id=hex_id(device),

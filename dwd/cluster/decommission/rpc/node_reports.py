@@ -81,7 +81,7 @@ def _decode_node(reply: pb.NodeStatusReply) -> NodeFacts:
     return NodeFacts(
         machine=storage.machine,
         data_disks=_decode_disk_sets(storage.data_disks),
-        identity_disks=_decode_disk_sets(storage.identity_disks),
+        identity_disks=_decode_disk_sets(storage.key_disks),
         keyring_version=storage.keyring_version,
         copy_devices=frozenset(DeviceId(parse_hex_id(device)) for device in storage.metadata_copies),
         can_lead=not reply.node.clock_off,

@@ -316,7 +316,7 @@ class NodeStorage(_message.Message):
 
     MACHINE_FIELD_NUMBER: _builtins.int
     DATA_DISKS_FIELD_NUMBER: _builtins.int
-    IDENTITY_DISKS_FIELD_NUMBER: _builtins.int
+    KEY_DISKS_FIELD_NUMBER: _builtins.int
     KEYRING_VERSION_FIELD_NUMBER: _builtins.int
     METADATA_COPIES_FIELD_NUMBER: _builtins.int
     machine: _builtins.str
@@ -328,7 +328,7 @@ class NodeStorage(_message.Message):
         """The disks under data_dir."""
 
     @_builtins.property
-    def identity_disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
+    def key_disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
         """The disks under identity_dir."""
 
     @_builtins.property
@@ -340,13 +340,13 @@ class NodeStorage(_message.Message):
         *,
         machine: _builtins.str = ...,
         data_disks: _abc.Iterable[Global___DiskSet] | None = ...,
-        identity_disks: _abc.Iterable[Global___DiskSet] | None = ...,
+        key_disks: _abc.Iterable[Global___DiskSet] | None = ...,
         keyring_version: _builtins.int = ...,
         metadata_copies: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_disks", b"data_disks", "identity_disks", b"identity_disks", "keyring_version", b"keyring_version", "machine", b"machine", "metadata_copies", b"metadata_copies"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data_disks", b"data_disks", "key_disks", b"key_disks", "keyring_version", b"keyring_version", "machine", b"machine", "metadata_copies", b"metadata_copies"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
