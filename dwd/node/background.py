@@ -126,12 +126,13 @@ class Background:
         cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata
     ) -> AsyncIterator[Background]:
         """Builds the components and registers the fragment service, without starting any worker."""
+        clock, dead_after_ms = node_context.clock, int(node_context.settings.blocks.dead_after_seconds * 1000)
         async with AsyncExitStack() as stack:
             topology = ControlTopology(node_context.identity.node_id, metadata.client.view)
             pass_on = storage.host.pass_bulk_socket if isinstance(storage.host, ProcessHost) else None
-            FragmentServer(storage.fragments, node_context.clock).add_to(network.server, network.bulk, pass_on)
+            FragmentServer(storage.fragments, clock).add_to(network.server, network.bulk, pass_on)
             storage.host.scrub_days = partial(scrub_days, metadata.client.view, node_context.identity.node_id)
-            remote = RemoteFragments(network.channels, node_context.clock, network.dialer)
+            remote = RemoteFragments(network.channels, clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
             copy = await stack.enter_async_context(open_copy(node_context, storage, metadata, router))
@@ -146,13 +147,12 @@ class Background:
             context = await stack.enter_async_context(open_objects(node_context, metadata.client, store))
             connect_pins(node_context.identity.node_id, network, context, storage.fragments)
             tasks = await stack.enter_async_context(Tasks("workers", lambda _name, error: node_context.on_fatal(error)))
-            workers = WorkerRunner(tasks, node_context.clock, node_context.rng)
+            workers = WorkerRunner(tasks, clock, node_context.rng)
             regions = await stack.enter_async_context(NodeRegions.open(node_context, network, context, tasks, workers))
             stack.push_async_callback(tasks.close)  # workers end before the links that they use
-            jobs = JobStore(meta=metadata.client, kinds=(), clock=node_context.clock)
+            jobs = JobStore(meta=metadata.client, kinds=(), clock=clock)
             failover = build_failover_context(node_context, network, metadata, topology)
             failover.assessor.survey.ask_pins = context.pins.ask_cluster
-            dead_after_ms = int(node_context.settings.blocks.dead_after_seconds * 1000)
             yield cls(
                 node_context=node_context,
                 network=network,
@@ -163,9 +163,7 @@ class Background:
                 router=router,
                 catalogue=catalogue,
                 healing=healing,
-                disks=build_device_membership(
-                    storage, metadata.client, topology, router, node_context.clock, dead_after_ms
-                ),
+                disks=build_device_membership(storage, metadata.client, topology, router, clock, dead_after_ms),
                 reports=_build_block_reports(node_context, storage, metadata, healing, catalogue, topology),
                 regions=regions,
                 objects=ObjectService(context),
