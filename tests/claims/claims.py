@@ -7,7 +7,7 @@ import shutil
 from dataclasses import dataclass, replace
 
 from tests.claims.hosts import METADATA_DISK, FalseClaim, Shape
-from tests.support.daemons.harness import clock, until
+from tests.support.daemons.harness import clock, run, until
 
 EXIT_CODES = {"serves": 0, "recoverable": 10, "unknown": 11, "lost": 12}
 SURVIVED = ("serves", "recoverable")
@@ -113,7 +113,7 @@ def run_command(site, command, claim):
     elif command.startswith(RECOVER):
         recover(site)
     elif words == ["help", "reinstall-one-of-several-nodes"]:
-        require_success(command, site.dwctl(*words))
+        require_success(command, run("dwctl.main", *words))
         reinstall(site, site.hosts[command.rpartition("# for ")[2]])
     elif words == ["node", "join-token"]:
         add_replacements(site, claim, words)
