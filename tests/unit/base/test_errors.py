@@ -123,4 +123,4 @@ def test_exit_code_is_the_kinds_own_when_it_ends_a_command(kind: type[errors.DwE
 
 
 def test_exit_codes_are_those_promised_to_scripts() -> None:
-    assert [int(code) for code in Exit] == list(range(9))
+    assert [int(code) for code in Exit] == [*range(9), 10, 11, 12]
