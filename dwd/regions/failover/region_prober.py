@@ -47,6 +47,8 @@ from dwd.runtime.worker import Progress
 
 PROBE_SECONDS = 2.0
 ANSWER_SECONDS = 3.0
+EMPTY_SCAN_SECONDS = 5.0
+"""For how long a scan that found no backlog counts as current, however low the lag limit is."""
 
 _HEALTH = gauge(
     "dwd.region.health",
@@ -162,7 +164,11 @@ class RegionProber:
                 self._anti_entropy.start_sync_check(peer.number)
         healing = self._anti_entropy.is_sync_pending
         own_observations = tuple(
-            replace(observations[member.number], arrears=self._sum_backlog(member), healing=healing(member.number))
+            replace(
+                observations[member.number],
+                arrears=self._sum_backlog(federation, member),
+                healing=healing(member.number),
+            )
             for member in others
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
@@ -207,12 +213,14 @@ class RegionProber:
             self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
         return self._detectors[region]
 
-    def _sum_backlog(self, region: Region) -> Arrears | None:
+    def _sum_backlog(self, federation: Federation, region: Region) -> Arrears | None:
         if self._lag.age_seconds > 2 * REST_SECONDS_MAX:
             return None
-        return total_backlog(
-            (part for part in self._lag.backlogs if part.region == region.number), self._clock.unix_ms()
-        )
+        parts = (part for part in self._lag.backlogs if part.region == region.number)
+        backlog, limit = total_backlog(parts, self._clock.unix_ms()), federation.charter.auto_failover_lag_seconds_max
+        # A backlog may have grown since it was last seen empty, for as long as that scan is old.
+        is_outdated = limit and not backlog.operations and self._lag.age_seconds > max(limit, EMPTY_SCAN_SECONDS)
+        return None if is_outdated else backlog
 
     async def _serve_probe(self, asker: Region, probe: Probe) -> Outlook:
         if probe.epoch and (

@@ -133,7 +133,10 @@ class LagWatch:
             for region in federation.peers()
         }
         self._measured_at = began
-        self.idle_seconds = min(max(LOOK_SECONDS, (self._clock.monotonic() - began) * REST_FACTOR), REST_SECONDS_MAX)
+        rest = min((self._clock.monotonic() - began) * REST_FACTOR, REST_SECONDS_MAX)
+        if limit := federation.charter.auto_failover_lag_seconds_max:  # an older scan would hold a failover back
+            rest = min(rest, max(rest / REST_FACTOR, limit / 3))
+        self.idle_seconds = max(LOOK_SECONDS, rest)
         return Progress.IDLE
 
     async def _scan(self, group: GroupId) -> _Scan:

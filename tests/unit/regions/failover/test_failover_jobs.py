@@ -261,6 +261,25 @@ async def test_a_lagging_region_is_not_failed_over_unasked_above_the_limit(three
     await until(lambda: charter(us).failovers)
 
 
+async def test_empty_backlog_is_unknown_once_its_scan_is_older_than_the_lag_limit(
+    three: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    eu, us, _ = three.sites
+    failover = us.parts.failover
+
+    async def expect(*, is_known: bool) -> None:
+        async def check() -> bool:
+            return ((await failover.read_health_matrix()).find_backlog(eu.region, us.region) is not None) is is_known
+
+        await three.eventually(check)
+
+    monkeypatch.setattr(lag_watch.LagWatch, "age_seconds", 20.0)
+    await expect(is_known=True)
+    for limit, is_known in ((10, False), (30, True)):
+        await failover.change_config(partial(replace, auto_failover_lag_seconds_max=limit))
+        await expect(is_known=is_known)
+
+
 async def test_the_lag_limit_needs_every_region_to_know_it(three: World) -> None:
     us = three.sites[1]
     require = partial(require_lag_limit_support, us.meta, us.parts.links, us.meta.view.federation(), deadline=soon())
