@@ -7,6 +7,7 @@ from itertools import combinations
 from pathlib import Path
 from random import Random  # noqa: TID251 - seeded, in a test
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -170,6 +171,10 @@ async def test_retired_device_that_no_row_names_is_needed_once_the_rebuilt_copy_
         common = {"topology": NodeTopology(cluster.topology, NodeId(1)), "clock": cluster.clock}
         recount = Recount(**common, fragments=cluster.router(NodeId(1)))
         checker = RebuildChecker(**common, shards=OneShard(shard), recount=recount)
+        checker.can_rebuild = AsyncMock(wraps=checker.can_rebuild)
+        for _ in range(2):
+            assert await checker.can_do_without(retired, dead_after_ms=0)
+        assert checker.can_rebuild.await_count == 1, "the shards are read again although nothing has changed"
         if fate == "lost":
             cluster.topology.set_health(holder, DeviceHealth.LOST)
         elif fate == "removed":

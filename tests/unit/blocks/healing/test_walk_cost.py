@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -9,6 +10,7 @@ from dwd.base.blocks import StoredBlock
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import heal_queue, walker
 from dwd.blocks.healing.presence import Presence
+from dwd.blocks.healing.returned_devices import ReturnedDevices
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.passes import PassDirectory, Passes
@@ -206,3 +208,12 @@ async def test_devices_of_a_removed_node_count_as_lost(shard, is_new_leader):
     assert not shard.walker.get_failure_tolerance("b")[0].rows_tell
     await shard.walk()
     assert shard.walker.sum_counts().degraded == held
+
+
+async def test_new_leader_samples_other_blocks_of_a_returning_device(shard):
+    topology, presence = NodeTopology(shard.cluster, 1), Mock(check=AsyncMock(), count_misses=Mock(return_value=()))
+    for unix_ms in (1_000, 1_001):
+        clock = Mock(unix_ms=Mock(return_value=unix_ms), monotonic=shard.monotonic)
+        await ReturnedDevices(1, catalogue=shard, topology=topology, presence=presence, clock=clock).sample({4: 1}, 1)
+    first, second = ({row.stored.block for row in call.args[1]} for call in presence.check.await_args_list)
+    assert second - first
