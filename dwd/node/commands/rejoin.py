@@ -28,11 +28,12 @@ def rejoin(*, config: ConfigOption = None, as_json: JsonFlag = False) -> None:
         from dwd.node.set_aside import set_replicas_aside
         from dwd.raft.quorum_loss.epochs import Epochs
         from dwd.runtime.observability import logs
+        from dwd.runtime.portable import exists
 
     settings, ports = load(config, os.environ), Ports()
     logs.configure(level=logs.Level.WARNING)
     paths = paths_of(settings)
-    if paths.data.exists():
+    if exists(paths.data):
         become_owner(paths.data)
     if not Epochs(ports.disk.files, paths.recovery, ports.clock).fenced_by:
         hint = "start it; if the cluster was recovered without it, it stops with the error node.fenced"
