@@ -18,6 +18,7 @@ import structlog
 
 from dwd.base.ids import parse_hex_id
 from dwd.base.policy import Goal
+from dwd.cluster.survival.core.fragment_check import GOAL_ONLY
 from dwd.cluster.survival.core.loss import Loss
 from dwd.cluster.survival.core.verdict import Outcome
 from dwd.cluster.survival.core.what_if import REINSTALL, WhatIf
@@ -97,7 +98,8 @@ async def check_claim(world, verdict, stopped, disks, *, is_settled):
             return "it keeps serving"
         return await run_commands(after, verdict.commands, has_quorums=has_quorums)
     if is_settled and verdict.outcome is Outcome.UNKNOWN:
-        return "everything is known"
+        is_new_data_in_doubt = has_data and any(GOAL_ONLY in finding.text for finding in verdict.findings)
+        return "" if is_new_data_in_doubt else "everything is known"
     return "no data is lost" if is_settled and has_data else ""
 
 

@@ -10,6 +10,7 @@ from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
 from tests.sim.survival.run import check_seed
 
 UNKNOWN = Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text="")
+GOAL_ON_UNEVEN_NODES = 2072
 SUMMARIZE = metadata_check._summarize_group
 FAULTS = {
     "shared disks are ignored": (loss, "is_lost_with", lambda sets, lost: False),
@@ -26,7 +27,7 @@ FAULTS = {
 
 @pytest.mark.parametrize(
     "seeds",
-    [range(1, 21), pytest.param(range(21, 3001), marks=pytest.mark.campaign)],
+    [(*range(1, 21), GOAL_ON_UNEVEN_NODES), pytest.param(range(21, 3001), marks=pytest.mark.campaign)],
     ids=["first", "thousands"],
 )
 async def test_no_claim_is_false(seeds):

@@ -16,6 +16,7 @@ from collections.abc import Iterator, Set
 from functools import lru_cache
 
 from dwd.base.ids import DeviceId
+from dwd.base.policy import Goal
 from dwd.base.units import counted
 from dwd.blocks.placement.core.domains import compute_tolerance
 from dwd.blocks.placement.core.layout import Layout
@@ -27,6 +28,7 @@ from dwd.meta.core.control.rows import DeviceState
 from dwd.meta.core.shard.queries import Holding
 
 CACHED_TABLES_MAX = 64
+GOAL_ONLY = "survive as far as they were scanned, but newer ones only if their bucket has a survival goal"
 
 
 class FragmentCheck:
@@ -103,6 +105,9 @@ class FragmentCheck:
 
     def _describe_risk(self, scheme: Profile, gone: Set[DeviceId]) -> Finding:
         marked = sum(holding.blocks for holding in self._marked.get(scheme, ()))
+        if self._may_be_protected_by_goal(scheme, gone):
+            text = f"blocks of {scheme.scheme} {GOAL_ONLY}"
+            return Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=text)
         if self._is_certainly_lost(scheme, gone):
             blocks = f"blocks of {scheme.scheme}" if scheme.parity else "blocks with a single copy"
             unless = ", unless devices that are down come back" if self._down and len(gone) > len(self._down) else ""
@@ -115,6 +120,20 @@ class FragmentCheck:
         else:
             text = f"blocks of {scheme.scheme} are still moving from an earlier layout"
         return Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text=text)
+
+    def _may_be_protected_by_goal(self, scheme: Profile, gone: Set[DeviceId]) -> bool:
+        """Returns whether the scanned blocks survive this loss of one node although the layout does not.
+
+        A bucket with a survival goal writes another scheme to the partitions in which this one would miss the goal.
+        """
+        scanned = self._snapshot.scanned
+        return (
+            scanned is not None
+            and scanned.nodes > 0
+            and any(policy.goal in {Goal.NODE, Goal.ZONE} for policy in self._snapshot.policies)
+            and len({self._nodes[device] for device in gone - scanned.down}) == 1
+            and not self._layout_tolerates_node(scheme)
+        )
 
     def _is_certainly_lost(self, scheme: Profile, gone: Set[DeviceId]) -> bool:
         """Returns whether blocks are lost, if every partition has blocks of the scheme."""
