@@ -98,12 +98,12 @@ def prove(site, claim, places):
         site.read_all()
     for command in claim.commands:
         site.report(f"$ {command}")
-        run_command(site, command, claim)
+        run_command(site, command, claim, places)
     site.write()
     site.read_all()
 
 
-def run_command(site, command, claim):
+def run_command(site, command, claim, places):
     program, *words = shlex.split(command, comments=True)
     if program == "dwd":
         host = site.hosts[command.rpartition("# on ")[2]]
@@ -114,7 +114,7 @@ def run_command(site, command, claim):
         recover(site)
     elif words == ["help", "reinstall-one-of-several-nodes"]:
         require_success(command, run("dwctl.main", *words))
-        reinstall(site, site.hosts[command.rpartition("# for ")[2]])
+        reinstall(site, site.hosts[command.rpartition("# for ")[2]], places)
     elif words == ["node", "join-token"]:
         add_replacements(site, claim, words)
     else:
@@ -135,7 +135,7 @@ def recover(site):
         raise FalseClaim(str(error)) from error
 
 
-def reinstall(site, host):
+def reinstall(site, host, places):
     """Follows the how-to: the machine joins under a new name with its data disks, and the old node is removed."""
     former = host.name
     site.replace_metadata_disk(host)
@@ -145,7 +145,7 @@ def reinstall(site, host):
     token = site.dwctl("node", "join-token").good().json["token"]
     require_success("dwd join", host.dwd("join", "-", stdin=f"{token}\n"))
     host.start()
-    intact = sum(disk != METADATA_DISK for disk in host.shape.devices)
+    intact = sum(name == former and disk != METADATA_DISK for name, disk in places.values())
     until("the disks are back", lambda: sum(name == former for name, _ in site.map_devices().values()) >= intact)
     resume_repair(site)
     require_success("node remove", site.dwctl("node", "remove", former, "--force", "--yes", "--no-wait"))
