@@ -10,7 +10,7 @@ from tests.claims.run import find_missing
 
 SEEDS_PER_TEST = 6
 TWO_NODES = "2"
-"""A seed that draws two nodes, and loses the one with the metadata."""
+"""A seed that draws two nodes, and loses one of them."""
 
 pytestmark = [
     pytest.mark.campaign,
