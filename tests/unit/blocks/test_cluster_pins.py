@@ -57,8 +57,9 @@ async def test_block_lists_stay_for_a_silent_node_until_a_device_fills() -> None
 
 async def test_merge_closes_no_shard_while_a_list_is_loading() -> None:
     steps, job = Steps(Mock(), ManualClock(), AsyncMock(side_effect=[True, False, True, True])), AsyncMock()
+    steps._list_live_mirrors = AsyncMock(return_value=set())
     for closes in (False, True):
-        assert await steps._try_to_close(job, Mock(parents=(2, 3), voters=()), Mock(nodes=()), 0.0) is closes
+        assert await steps._try_to_close(job, Mock(parents=(2, 3), voters=()), Mock(), 0.0) is closes
         assert job.shard.called is closes
 
 
