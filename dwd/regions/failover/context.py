@@ -72,7 +72,7 @@ class FailoverContext:
         return await self.readiness.describe(source, target, is_lost=is_lost) if self.readiness else []
 
     async def describe_stopped_buckets(self, source: Region, target: Region) -> list[str]:
-        """Returns lines that name the buckets that do not serve without `source`, and the commands that mend that."""
+        """Returns lines that name the buckets that do not serve without `source`, and the commands that fix them."""
         return await self.readiness.describe_stopped_buckets(source, target) if self.readiness else []
 
     async def change_config(
