@@ -33,6 +33,7 @@ from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
+from dwd.node.metadata_copy.newer_mirror import drop_outdated_replicas, recover_from_mirror
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
 from dwd.node.metadata_disk import start_disk_monitor, start_disk_workers
 from dwd.node.network import Network
@@ -106,6 +107,7 @@ class Daemon:
         await stack.enter_async_context(run_offline_migrations(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
         await _require_current_metadata(node_context, network, storage)
+        mirror_is_newer = await drop_outdated_replicas(node_context, network.channels, storage.log)
         metadata = await stack.enter_async_context(Metadata.open(node_context, network, storage.log))
         lag.pulse = metadata.host.pulse
         window = await stack.enter_async_context(guard_version(node_context, metadata))
@@ -137,6 +139,8 @@ class Daemon:
         await start_workers(listeners.context, FEATURES, before_drain=stack, after_drain=listeners.after_drain)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
+        if mirror_is_newer:
+            _ = tasks.spawn(recover_from_mirror(listeners.context), name="recovery from the mirror")
         self._shutdown = shutdown
         self._readiness = tasks.spawn(self._finish_startup(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:

@@ -72,7 +72,8 @@ def test_store_returns_when_the_only_voter_is_restored(node: Node, nodes: int) -
         gateway = join(node, "b", stack) if nodes == 2 else node
         store_objects(node)
         node.dwctl("worker", "set", "metadata.copy", "--pause").good()
-        connect(node, gateway).create_bucket(Bucket="uncopied")  # the learner gets ahead of the copy
+        connect(node, gateway).create_bucket(Bucket="uncopied")  # the mirror gets ahead of the copy
+        connect(node, gateway).put_object(Bucket="kept", Key="uncopied", Body=content("uncopied", SIZES["large"]))
         daemon.end(signal.SIGKILL)
         shutil.rmtree(node.data)
         assert "dwd restore-metadata" in node.dwd("run").err
@@ -82,8 +83,25 @@ def test_store_returns_when_the_only_voter_is_restored(node: Node, nodes: int) -
         node.wait_ready(stack.enter_context(node.daemon()))
         require_objects(node, gateway)
         assert connect(node, gateway).list_buckets()["Buckets"] == connect(node).list_buckets()["Buckets"]
+        if nodes == 2:
+            connect(node).head_bucket(Bucket="uncopied")
+            body = connect(node).get_object(Bucket="kept", Key="uncopied")["Body"].read()
+            assert body == content("uncopied", SIZES["large"])
         until("the restore is audited", lambda: "node:RestoreMetadata" in node.dwctl("audit", "query").out)
         node.dwctl("audit", "verify").good()
+
+
+def test_restored_voter_serves_when_its_mirror_is_gone(node: Node) -> None:
+    with ExitStack() as stack:
+        node.wait_ready(daemon := stack.enter_context(node.daemon()))
+        with ExitStack() as mirror:
+            join(node, "b", mirror)
+            store_objects(node)
+            daemon.end(signal.SIGKILL)
+        shutil.rmtree(node.data)
+        assert "start the other node" in node.dwd("restore-metadata", "--force").good().out
+        node.wait_ready(stack.enter_context(node.daemon()))
+        assert connect(node).get_object(Bucket="kept", Key="inline")["Body"].read() == content("inline", 100)
 
 
 def test_metadata_comes_from_the_other_nodes_when_the_cluster_has_grown(node: Node) -> None:

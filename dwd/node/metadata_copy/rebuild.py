@@ -21,7 +21,7 @@ from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.types import NO_REPLICA, Configuration, Entry, EntryKind, HardState, SnapshotMeta
 from dwd.raft.log.records import decode_write
 from dwd.raft.log.store import RaftLog
-from dwd.raft.ports import LogWrite, StateMachine
+from dwd.raft.ports import LogWrite, RecoveredLog, StateMachine
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
@@ -101,6 +101,15 @@ class Rebuilder:
             await log.write(writes)
         finally:
             await log.close()
+
+
+def has_just_been_restored(log: RecoveredLog) -> bool:
+    """Returns whether a restore removed other members of the group, and the group has not run since."""
+    return (
+        len(log.entries) == 1
+        and log.entries[0].kind is EntryKind.CONFIGURATION
+        and log.entries[0].term >= log.compacted.term + TERMS_SKIPPED
+    )
 
 
 def _build_member_removal(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:

@@ -53,10 +53,7 @@ OUTDATED_SECONDS = 3600.0
 Such a restore is risky, because the node deletes fragments that its metadata does not list. A cluster backup (see
 `dwd init --from-backup`) may also be newer than the copy.
 """
-MIRROR_ADVICE = (
-    "another node may have later changes, which it drops when this one starts; to keep them, first run "
-    "`dwctl cluster recover plan` against that node"
-)
+MIRROR_ADVICE = "start the other node before this one: later changes are kept only if it is running"
 _KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
 
 
@@ -95,7 +92,7 @@ def restore_metadata(
     if warnings and needs_data and not force:
         message = f"the copy from {format_instant(manifest.unix_ms)} may be outdated: {'; '.join(warnings)}"
         hint = "mount all disks, or pass --force to use it anyway"
-        hint = f"{MIRROR_ADVICE}; otherwise {hint}" if len(manifest.nodes) > 1 else hint
+        hint = f"{hint}; {MIRROR_ADVICE}" if len(manifest.nodes) > 1 else hint
         raise SafetyRefused("metadata_copy.outdated", message, hint=hint)
     become_owner(device / DIRECTORY)
     with ExitStack() as locks:

@@ -18,7 +18,7 @@ from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import EntryKind
 from dwd.raft.ports import RecoveredLog
 from dwd.raft.quorum_loss.epochs import Epochs
-from dwd.raft.quorum_loss.plan import decode_report
+from dwd.raft.quorum_loss.plan import NodeReport, decode_report
 from dwd.runtime.concurrency import for_each_concurrent
 
 ASK_SECONDS = 2.0
@@ -29,18 +29,26 @@ async def require_current_epoch(
     channels: Channels, peers: Collection[NodeId], epochs: Epochs, logs: Iterable[RecoveredLog]
 ) -> None:
     """Fences this node and raises SafetyRefused if it is a sole voter, and a peer reports a recovery without it."""
+    if any(map(_is_sole_voter, logs)):
+        for peer, report in (await fetch_reports(channels, peers)).items():
+            if report.epoch > epochs.current:
+                await epochs.check_peer_epoch(peer, report.epoch)
+        epochs.require_unfenced()
 
-    async def check_peer(peer: NodeId) -> None:
+
+async def fetch_reports(channels: Channels, peers: Collection[NodeId]) -> dict[NodeId, NodeReport]:
+    """Asks each peer once for its recovery epoch and its replicas. Omits the peers that do not answer."""
+    reports: dict[NodeId, NodeReport] = {}
+
+    async def ask_peer(peer: NodeId) -> None:
         with suppress(DwError):
             async with channels.once(channels.address(peer), peer) as channel:
                 inspect = consensus_pb2_grpc.ConsensusStub(channel).Inspect
                 reply = await call(inspect, consensus_pb2.InspectRequest(), seconds=ASK_SECONDS, mutation=False)
-            if (epoch := decode_report(reply.report).epoch) > epochs.current:
-                await epochs.check_peer_epoch(peer, epoch)
+            reports[peer] = decode_report(reply.report)
 
-    if peers and any(map(_is_sole_voter, logs)):
-        await for_each_concurrent(list(peers), check_peer, at_once=ASKED_AT_ONCE)
-        epochs.require_unfenced()
+    await for_each_concurrent(list(peers), ask_peer, at_once=ASKED_AT_ONCE)
+    return reports
 
 
 def _is_sole_voter(log: RecoveredLog) -> bool:

@@ -1,0 +1,104 @@
+"""Keeps the changes that another node has beyond a restored metadata copy.
+
+A copy can be seconds old, while the mirror of a two-node cluster has every acknowledged change. On its first start, a
+restored node therefore compares each group with the other members. If one of them is ahead, the node deletes the
+restored replicas that add nothing, and runs a recovery from quorum loss, which restarts those groups on that member.
+
+Invariant: a restored replica is deleted only if a working replica elsewhere has all of its entries. After an
+interruption, the groups have no leader, and `dwctl status` names the command that recovers them.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import closing
+
+import structlog
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.recovery import apply_recovery, plan_recovery
+from dwd.base.errors import DwError
+from dwd.base.ids import GroupId, NodeId, hex_id
+from dwd.meta.store.databases import Databases
+from dwd.net.rpc.channels import Channels
+from dwd.node.context import NodeContext
+from dwd.node.metadata_copy.rebuild import has_just_been_restored
+from dwd.raft.core.types import SnapshotMeta
+from dwd.raft.log.store import RaftLog
+from dwd.raft.quorum_loss.plan import NodeReport
+from dwd.raft.rpc.epoch_check import fetch_reports
+
+WAIT_SECONDS = 20.0
+"""How long a restored node waits for the other members. They may be lost for good, so it then starts without them."""
+RECOVER_SECONDS = 120.0
+PAUSE_SECONDS = 0.5
+ORDERED_BY = "dwd restore-metadata"
+_log = structlog.get_logger("dwd.node")
+
+
+async def drop_outdated_replicas(context: NodeContext, channels: Channels, log: RaftLog) -> bool:
+    """Deletes the restored replicas that another node can replace with newer ones. Call it before Raft starts.
+
+    Returns whether it deleted any, in which case `recover_from_mirror` must follow.
+    """
+    restored = {group: found.compacted for group, found in log.recovered().items() if has_just_been_restored(found)}
+    members = {member.node for position in restored.values() for member in position.configuration.members}
+    reports = await _wait_for_reports(context, channels, members - {context.identity.node_id})
+    outdated = select_outdated(restored, (report for report in reports if report.epoch == context.epochs.current))
+    if not outdated:
+        return False
+    _log.warning("another node has later changes than the restored copy; recovering from it", groups=outdated)
+    with closing(Databases(context.paths.groups, cluster=context.identity.cluster_id, files=context.files)) as stored:
+        for group in outdated:
+            await log.drop(group)
+            await asyncio.to_thread(stored.discard, group)
+    return True
+
+
+def select_outdated(restored: Mapping[GroupId, SnapshotMeta], reports: Iterable[NodeReport]) -> list[GroupId]:
+    """Returns the restored groups that are to continue on another node, or none if no other node is ahead.
+
+    Groups in which that node is level go there too, so that the voters of a two-node cluster stay on one node.
+    """
+    ends = [
+        (replica.group, (replica.last_term, replica.last_index), (position.term, position.index))
+        for report in reports
+        for replica in report.replicas
+        if not replica.unfit and (position := restored.get(replica.group)) is not None
+    ]
+    if not any(theirs > own for _, theirs, own in ends):
+        return []
+    return sorted({group for group, theirs, own in ends if theirs >= own})
+
+
+async def recover_from_mirror(context: AdminContext) -> None:
+    """Restarts the groups that `drop_outdated_replicas` left without a voter. It never fences a node."""
+    deadline = context.clock.monotonic() + RECOVER_SECONDS
+    plan_hash, reason = "", "a node does not respond"
+    while context.clock.monotonic() < deadline:
+        try:
+            if not plan_hash and not (plan := await plan_recovery(context, ())).gone:
+                plan_hash = plan.hash
+            if plan_hash:
+                async for progress in apply_recovery(context, plan_hash, (), ordered_by=ORDERED_BY):
+                    _log.info("recovering from the other node", step=progress.step)
+                return
+        except DwError as error:
+            reason, plan_hash = error.message, plan_hash if error.retryable else ""
+        await asyncio.sleep(PAUSE_SECONDS)
+    _log.error("cannot recover from the other node", error=reason, hint="run `dwctl cluster recover plan`")
+
+
+async def _wait_for_reports(context: NodeContext, channels: Channels, peers: Collection[NodeId]) -> list[NodeReport]:
+    deadline = context.clock.monotonic() + WAIT_SECONDS
+    reports = await fetch_reports(channels, peers)
+    if silent := set(peers) - reports.keys():
+        _log.warning("waiting for nodes that may have later changes", nodes=sorted(map(hex_id, silent)))
+    while silent and context.clock.monotonic() < deadline:
+        await asyncio.sleep(PAUSE_SECONDS)
+        reports |= await fetch_reports(channels, silent)
+        silent -= reports.keys()
+    if silent:
+        _log.warning("starting from the restored copy; later changes are lost", nodes=sorted(map(hex_id, silent)))
+    return list(reports.values())

@@ -1,0 +1,32 @@
+"""Which restored replicas give way to those of another node."""
+
+from dwd.node.metadata_copy.newer_mirror import select_outdated
+from dwd.raft.core.types import Configuration, SnapshotMeta
+from dwd.raft.quorum_loss.plan import NodeReport, ReplicaReport
+
+RESTORED = {
+    group: SnapshotMeta(index=10, term=2, stamp=1, configuration=Configuration(members=())) for group in (1, 2, 3, 4)
+}
+
+
+def replica(group, index, term=2, unfit=""):
+    position = {"term": term, "last_term": term, "last_index": index, "commit": index}
+    return ReplicaReport(
+        group=group, replica=7, leads=False, doubtful=False, unfit=unfit, members=(), outgoing=(), **position
+    )
+
+
+def select(*replicas):
+    return select_outdated(RESTORED, [NodeReport(node=2, epoch=0, replicas=replicas)])
+
+
+def test_nothing_is_dropped_when_the_mirror_is_not_ahead():
+    assert select(replica(1, 10), replica(2, 9), replica(3, 50, term=1)) == []
+
+
+def test_only_replicas_that_add_nothing_are_dropped_when_the_mirror_is_ahead_in_one_group():
+    assert select(replica(1, 11), replica(2, 10), replica(3, 9)) == [1, 2]
+
+
+def test_replica_is_kept_when_the_newer_one_is_unusable():
+    assert select(replica(1, 11), replica(2, 11, unfit="quarantined: damaged")) == [1]
