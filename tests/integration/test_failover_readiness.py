@@ -34,11 +34,13 @@ def test_broken_protection_is_not_ready_and_lag_holds_automatic_failover(tmp_pat
 
         run("us", "geo bucket shop --rpo 3600 --rpo-guard refuse")
         run("us", "failover auto --after-seconds 10")
-        assert run("eu", "failover auto --max-lag-seconds 1")["after_seconds"] == 10
+        refusal = world.dwctl("eu", "failover", "auto", "--max-lag-seconds", "1").json
+        assert refusal["error"]["code"] == "failover.lag_limit_too_low"
+        assert run("eu", "failover auto --max-lag-seconds 30")["after_seconds"] == 10
         run("eu", "geo bandwidth us 100KB/s")
         for number in range(16):
             world.s3["eu"].put_object(Bucket="shop", Key=str(number), Body=content(str(number), 2_000_000))
-        until("us knows that it lags", lambda: _read_lag(run("us", "region health")) > 1)
+        until("us knows that it lags", lambda: _read_lag(run("us", "region health")) > 13)
         assert ("automatic_failover", "warning") in list_checks()
         world.dev("kill", "eu")
         until("an event says why", lambda: "region.failover_held" in str(run("us", "events")), seconds=120)
@@ -46,6 +48,18 @@ def test_broken_protection_is_not_ready_and_lag_holds_automatic_failover(tmp_pat
         assert not run("us", "failover history")["failovers"]
         run("us", "failover auto --max-lag-seconds 0")
         until("an event names the bucket", lambda: "shop --rpo-guard off" in str(run("us", "events")), seconds=120)
+
+
+def test_idle_region_is_failed_over_at_the_lowest_lag_limit(tmp_path: Path) -> None:
+    with federation(tmp_path, "eu,us,ap", witness="ap") as world:
+        world.dwctl("us", "failover", "auto", "--after-seconds", "10", "--max-lag-seconds", "30").good()
+        world.s3["eu"].put_object(Bucket=world.bucket("shop"), Key="a", Body=b"a")
+        world.arrives("us", "shop", "a", b"a")
+        world.dwctl("eu", "wait", "lag<1s", "region/us=healthy").good()
+        world.dwctl("us", "failover", "readiness").good()
+        world.cut("eu")
+        until("us takes over", lambda: world.dwctl("us", "failover", "history").good().json["failovers"])
+        assert "region.failover_held" not in world.dwctl("us", "events").good().out
 
 
 def _read_lag(health: dict) -> float:

@@ -130,7 +130,7 @@ def auto(
     max_lag_seconds: Annotated[
         int | None,
         typer.Option(
-            min=0, max=AFTER_SECONDS_MAX, help="Do not fail over at a higher or unknown lag; 0 means no limit."
+            min=0, max=AFTER_SECONDS_MAX, help="Most seconds of writes to lose, at least 30; 0 means no limit."
         ),
     ] = None,
 ) -> None:

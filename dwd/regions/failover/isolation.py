@@ -15,14 +15,13 @@ from dwd.base.regions import Federation
 from dwd.base.units import format_duration
 from dwd.meta.codec import decode_value
 from dwd.meta.view import ControlView
+from dwd.regions.failover.core import reports
 from dwd.regions.failover.core.reports import Outlook, RegionReport
 from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 
-LEASE_MS = 15_000
-"""How long a region keeps serving clients after it last reached a majority."""
+LEASE_MS, CLOCKS_APART_MS = reports.LEASE_MS, reports.CLOCKS_APART_MS
 LEASE_VERSION = 19
 """The cluster version from which every node of a region enforces the region's lease."""
-CLOCKS_APART_MS = 2_000
 MEMBERS_MIN = 3
 """The minimum number of regions for the isolation policy to apply.
 

@@ -7,6 +7,7 @@ linearizable read of its control group to do so. A region that has lost its quor
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
@@ -47,8 +48,6 @@ from dwd.runtime.worker import Progress
 
 PROBE_SECONDS = 2.0
 ANSWER_SECONDS = 3.0
-EMPTY_SCAN_SECONDS = 5.0
-"""For how long a scan that found no backlog counts as current, however low the lag limit is."""
 
 _HEALTH = gauge(
     "dwd.region.health",
@@ -134,7 +133,8 @@ class RegionProber:
                 description=kind.description,
                 out_of_reach=self.latest.list_unreachable(),
             )
-        is_due = self._lease_ms(federation) or abs(outlook.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
+        is_timed = self._lease_ms(federation) or federation.charter.auto_failover_lag_seconds_max
+        is_due = is_timed or abs(outlook.now_unix_ms - self._kept.now_unix_ms) >= RENEW_MS
         if is_due or outlook.get_urgent_fields() != self._kept.get_urgent_fields():
             await self._meta.control(KeepOutlook(outlook=encode_value(outlook)), deadline=self._new_deadline())
             self._kept = outlook
@@ -166,13 +166,15 @@ class RegionProber:
         own_observations = tuple(
             replace(
                 observations[member.number],
-                arrears=self._sum_backlog(federation, member),
+                arrears=self._sum_backlog(member),
                 healing=healing(member.number),
             )
             for member in others
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
         report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=promised_ms)
+        if federation.charter.auto_failover_lag_seconds_max:
+            report = self._add_lag_limit_times(report)
         before = None if report.has_majority() else self._seen.find_report(own)
         reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
         members = federation.charter.members()
@@ -213,14 +215,26 @@ class RegionProber:
             self._detectors[region] = Detector(expected_seconds=self.idle_seconds, since=since)
         return self._detectors[region]
 
-    def _sum_backlog(self, federation: Federation, region: Region) -> Arrears | None:
+    def _sum_backlog(self, region: Region) -> Arrears | None:
         if self._lag.age_seconds > 2 * REST_SECONDS_MAX:
             return None
         parts = (part for part in self._lag.backlogs if part.region == region.number)
-        backlog, limit = total_backlog(parts, self._clock.unix_ms()), federation.charter.auto_failover_lag_seconds_max
-        # A backlog may have grown since it was last seen empty, for as long as that scan is old.
-        is_outdated = limit and not backlog.operations and self._lag.age_seconds > max(limit, EMPTY_SCAN_SECONDS)
-        return None if is_outdated else backlog
+        return total_backlog(parts, self._clock.unix_ms())
+
+    def _add_lag_limit_times(self, report: RegionReport) -> RegionReport:
+        """Adds the times from which `Matrix.estimate_lag_at_loss_ms` bounds the writes at risk."""
+        previous, scan_seconds = self._seen.find_report(report.region), self._lag.oldest_scan_seconds
+
+        def add_noticed(probe: Observation) -> Observation:
+            last = None if previous is None else previous.find_observation(probe.region)
+            noticed_ms = (last.noticed_ms if last else 0) or max(1, probe.silent_ms)
+            return replace(probe, noticed_ms=noticed_ms) if probe.trouble else probe
+
+        return replace(
+            report,
+            observations=tuple(map(add_noticed, report.observations)),
+            scan_age_ms=0 if math.isinf(scan_seconds) else int(scan_seconds * 1000) + 1,
+        )
 
     async def _serve_probe(self, asker: Region, probe: Probe) -> Outlook:
         if probe.epoch and (

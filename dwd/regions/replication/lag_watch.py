@@ -4,7 +4,8 @@ Every node has its own cache. A metadata shard is reread only when its local rep
 the cluster-wide state has changed.
 
 Hazard: a replica that is cut off from its leader applies no entries, so its shard looks unchanged. Shards that other
-nodes lead are therefore also reread every DOUBT_SECONDS.
+nodes lead are therefore also reread every DOUBT_SECONDS. The lag limit of automatic failover cannot rest on such a
+guess, so while it is set, the node that reports to the other regions rereads every shard in every scan.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, LogIndex
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.regions.replication.lag import Lag, lag_of, read_shard_backlogs, sum_backlogs
@@ -96,6 +97,11 @@ class LagWatch:
         """Returns the age of the backlog figures, which is infinite before the first scan."""
         return self._clock.monotonic() - self._measured_at
 
+    @property
+    def oldest_scan_seconds(self) -> float:
+        """Returns the time since every shard was last read, including those that have looked unchanged."""
+        return self._clock.monotonic() - min((scan.began for scan in self._scans.values()), default=self._measured_at)
+
     def of_bucket(self, bucket: str) -> tuple[Backlog, ...]:
         """Returns the cached backlogs of one bucket. It is cheap enough to call for every request."""
         return tuple(self._by_bucket.get(bucket, ()))
@@ -123,6 +129,9 @@ class LagWatch:
         if federation is None:
             return Progress.IDLE
         began, now_unix_ms = self._clock.monotonic(), self._clock.unix_ms()
+        limit = federation.charter.auto_failover_lag_seconds_max
+        if limit and self._meta.leads(CONTROL_GROUP):
+            self.invalidate()
         self._scans = {group: await self._scan(group) for group in self._meta.shards()}
         self.backlogs = sum_backlogs(backlog for scan in self._scans.values() for backlog in scan.backlogs)
         self._by_bucket = {}
@@ -133,9 +142,10 @@ class LagWatch:
             for region in federation.peers()
         }
         self._measured_at = began
-        rest = min((self._clock.monotonic() - began) * REST_FACTOR, REST_SECONDS_MAX)
-        if limit := federation.charter.auto_failover_lag_seconds_max:  # an older scan would hold a failover back
-            rest = min(rest, max(rest / REST_FACTOR, limit / 3))
+        seconds = self._clock.monotonic() - began
+        rest = min(seconds * REST_FACTOR, REST_SECONDS_MAX)
+        if limit:  # an older scan would hold a failover back
+            rest = min(rest, max(seconds, limit / 10))
         self.idle_seconds = max(LOOK_SECONDS, rest)
         return Progress.IDLE
 

@@ -60,12 +60,14 @@ class Observation(_message.Message):
     SILENT_MS_FIELD_NUMBER: _builtins.int
     ARREARS_FIELD_NUMBER: _builtins.int
     HEALING_FIELD_NUMBER: _builtins.int
+    NOTICED_MS_FIELD_NUMBER: _builtins.int
     region: _builtins.int
     round_trip_ms: _builtins.int
     trouble: _builtins.str
     phi: _builtins.float
     silent_ms: _builtins.int
     healing: _builtins.bool
+    noticed_ms: _builtins.int
     @_builtins.property
     def arrears(self) -> Global___Arrears: ...
     def __init__(
@@ -78,10 +80,11 @@ class Observation(_message.Message):
         silent_ms: _builtins.int = ...,
         arrears: Global___Arrears | None = ...,
         healing: _builtins.bool = ...,
+        noticed_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears", "healing", b"healing", "phi", b"phi", "region", b"region", "round_trip_ms", b"round_trip_ms", "silent_ms", b"silent_ms", "trouble", b"trouble"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arrears", b"arrears", "healing", b"healing", "noticed_ms", b"noticed_ms", "phi", b"phi", "region", b"region", "round_trip_ms", b"round_trip_ms", "silent_ms", b"silent_ms", "trouble", b"trouble"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -96,10 +99,12 @@ class RegionReport(_message.Message):
     OBSERVATIONS_FIELD_NUMBER: _builtins.int
     MAJORITY_UNIX_MS_FIELD_NUMBER: _builtins.int
     LEASE_MS_FIELD_NUMBER: _builtins.int
+    SCAN_AGE_MS_FIELD_NUMBER: _builtins.int
     region: _builtins.int
     at_unix_ms: _builtins.int
     majority_unix_ms: _builtins.int
     lease_ms: _builtins.int
+    scan_age_ms: _builtins.int
     @_builtins.property
     def observations(self) -> _containers.RepeatedCompositeFieldContainer[Global___Observation]: ...
     def __init__(
@@ -110,10 +115,11 @@ class RegionReport(_message.Message):
         observations: _abc.Iterable[Global___Observation] | None = ...,
         majority_unix_ms: _builtins.int = ...,
         lease_ms: _builtins.int = ...,
+        scan_age_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "lease_ms", b"lease_ms", "majority_unix_ms", b"majority_unix_ms", "observations", b"observations", "region", b"region"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["at_unix_ms", b"at_unix_ms", "lease_ms", b"lease_ms", "majority_unix_ms", b"majority_unix_ms", "observations", b"observations", "region", b"region", "scan_age_ms", b"scan_age_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

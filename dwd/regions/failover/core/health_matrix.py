@@ -9,7 +9,15 @@ from dwd.base.failovers import Partition, Risk
 from dwd.base.ids import RegionId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import format_duration
-from dwd.regions.failover.core.reports import FRESH_MS, Arrears, Observation, Outlook, RegionReport
+from dwd.regions.failover.core.reports import (
+    CLOCKS_APART_MS,
+    FRESH_MS,
+    LEASE_MS,
+    Arrears,
+    Observation,
+    Outlook,
+    RegionReport,
+)
 from dwd.regions.failover.core.transitions import describe_cooldown
 
 LAG_MS_MAX = 60_000
@@ -111,15 +119,29 @@ class Matrix:
             return None
         return Risk(operations=backlog.operations, bytes=backlog.bytes, rpo_ms=backlog.age_ms)
 
+    def scan_age_ms(self, region: Region) -> int:
+        """Returns how old the backlogs were in the region's last report, or 0 if it does not say."""
+        report = self._outlook.find_report(region.number)
+        return 0 if report is None else report.scan_age_ms
+
     def estimate_lag_at_loss_ms(self, source: Region, target: Region) -> int | None:
-        """Returns how far `target` was behind when `source` last answered, or None if no report of that time exists."""
+        """Returns an upper bound on the period whose writes `target` lacks from the lost `source`, or None if unknown.
+
+        The period begins with the oldest change in the last reported backlog, or with the scan of that backlog if that
+        is earlier. The source was lost before every region had seen a probe fail. It may only be cut off, and then
+        serves clients until its lease expires, which ends the period.
+        """
         report, backlog = self._outlook.find_report(source.number), self.find_backlog(source, target)
-        if report is None or backlog is None:
+        probes = self.observations(source)
+        if report is None or backlog is None or not report.scan_age_ms:
             return None
-        unreported_ms = max(0, self.age_ms(report) - self.silent_ms(source))
-        if unreported_ms > FRESH_MS:
+        if not probes or not all(probe.noticed_ms for probe in probes.values()):
             return None
-        return backlog.age_ms + unreported_ms if backlog.operations else 0
+        since_loss_ms = min(
+            probe.silent_ms - probe.noticed_ms + self.age_ms(self.reports[by]) for by, probe in probes.items()
+        )
+        unreported_ms = max(0, self.age_ms(report) - since_loss_ms)
+        return max(backlog.age_ms, report.scan_age_ms) + unreported_ms + LEASE_MS + CLOCKS_APART_MS
 
     def explain_lag_hold(self, source: Region, target: Region) -> str:
         """Returns why the lag limit forbids an automatic failover of a lost region, or an empty string."""
@@ -129,9 +151,11 @@ class Matrix:
         lag_ms = self.estimate_lag_at_loss_ms(source, target)
         if lag_ms is not None and lag_ms <= limit * 1000:
             return ""
-        lag = "is unknown" if lag_ms is None else f"was {format_duration(lag_ms / 1000)}"
+        risk = f"the lag of {target.name} is unknown"
+        if lag_ms is not None:
+            risk = f"{target.name} may lack the last {format_duration(lag_ms / 1000)} of its writes"
         return (
-            f"{source.name} is not failed over automatically: the lag of {target.name} {lag}, and the limit is "
+            f"{source.name} is not failed over automatically: {risk}, and the limit is "
             f"{format_duration(limit)}; to accept the loss, run `dwctl failover region {source.name} --unplanned`"
         )
 

@@ -14,7 +14,8 @@ from dwd.regions.failover.core.differences import build_no_channel_finding
 from dwd.regions.failover.core.facts import RegionFacts
 from dwd.regions.failover.core.health_matrix import LAG_MS_MAX
 from dwd.regions.failover.core.inventory import CHANNELS, Direction, Finding, Inventory
-from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.core.reports import UNOBSERVED_MS, Arrears
+from dwd.regions.settings import WHEN_CUT_OFF, WhenCutOff
 
 AUTOMATIC = "automatic_failover"
 FREE_SHARE_MIN = 0.1
@@ -68,14 +69,23 @@ def find_capacity_obstacles(
         yield direction.report("capacity", problem, command, warn=False)
 
 
-def find_lag_above_limit(direction: Direction, config: FederationConfig, backlog: Arrears) -> Iterator[Finding]:
-    """Yields a finding if the present lag would prevent an automatic failover."""
-    if config.auto_failover_seconds and 0 < config.auto_failover_lag_seconds_max * 1000 < backlog.age_ms:
+def find_lag_limit_obstacles(
+    direction: Direction, config: FederationConfig, lag_ms: int, facts: RegionFacts | None
+) -> Iterator[Finding]:
+    """Yields a finding if the present lag would prevent an automatic failover, or the source can exceed the limit."""
+    source, limit = direction.source.name, config.auto_failover_lag_seconds_max
+    if not (config.auto_failover_seconds and limit):
+        return
+    if (at_risk_ms := lag_ms + UNOBSERVED_MS) > limit * 1000:
         problem = (
-            f"{direction.source.name} would not be failed over automatically: {direction.target.name} is more than "
-            f"the limit of {format_duration(config.auto_failover_lag_seconds_max)} behind"
+            f"{source} may not be failed over automatically: {direction.target.name} could lack the last "
+            f"{format_duration(at_risk_ms / 1000)} of its writes, and the limit is {format_duration(limit)}"
         )
-        yield direction.report(AUTOMATIC, problem, "dwctl geo status # shows the cause", run_in=direction.source.name)
+        yield direction.report(AUTOMATIC, problem, "dwctl geo status # shows the cause", run_in=source)
+    if facts and facts.when_cut_off == WhenCutOff.SERVE and len(config.members()) >= transitions.AUTOMATIC_MEMBERS_MIN:
+        problem = f"{source} keeps serving when it is cut off, so the limit on lag does not bound its lost writes"
+        command = f"dwctl settings set {WHEN_CUT_OFF.name} {WhenCutOff.REFUSE_WRITES}"
+        yield direction.report(AUTOMATIC, problem, command, run_in=source)
 
 
 def find_auto_failover_issues(

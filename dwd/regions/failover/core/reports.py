@@ -14,6 +14,11 @@ RENEW_MS = 10_000
 """How often a region stores its report again if nothing has changed."""
 FRESH_MS = 30_000
 """The age beyond which a report is ignored when computing health."""
+LEASE_MS = 15_000
+"""How long a region keeps serving clients after it last reached a majority."""
+CLOCKS_APART_MS = 2_000
+UNOBSERVED_MS = 8_000 + LEASE_MS + CLOCKS_APART_MS
+"""How much the writes at risk exceed the lag in a healthy federation: a scan, two probes, a timeout and the lease."""
 
 
 @frozen
@@ -44,6 +49,8 @@ class Observation:
     arrears: Arrears | None = None
     healing: bool = False
     """True if the region was unreachable, and anti-entropy has not found it in sync since."""
+    noticed_ms: int = 0
+    """The `silent_ms` of the first of the probes that have failed in a row. It is set only under a lag limit."""
 
     @property
     def is_reachable(self) -> bool:
@@ -61,6 +68,8 @@ class RegionReport:
     """The start time of the last probe round that reached a majority of regions. It uses the reporter's own clock."""
     lease_ms: int = 0
     """How long after `majority_unix_ms` the reporter stops acknowledging writes. 0 means never."""
+    scan_age_ms: int = 0
+    """The backlogs cover every write that is this much older than the report. It is set only under a lag limit."""
 
     def has_majority(self) -> bool:
         """Returns whether the reporting region and the regions that answered its probes form a majority."""

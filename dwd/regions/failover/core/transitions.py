@@ -20,12 +20,14 @@ from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
 from dwd.base.failovers import Failover, FailoverKind, Outcome, Risk
 from dwd.base.regions import FederationConfig, Region, RegionState
 from dwd.base.units import format_duration
-from dwd.regions.failover.core.reports import Arrears
+from dwd.regions.failover.core.reports import UNOBSERVED_MS, Arrears
 
 RECORDS_MAX = 50
 AUTOMATIC_EVERY_MS = 3_600_000
 AUTOMATIC_SECONDS_MIN = 10
 AUTOMATIC_MEMBERS_MIN = 3
+LAG_LIMIT_SECONDS_MIN = 30
+"""The lowest lag limit. It leaves a few seconds of lag on top of `UNOBSERVED_MS`."""
 
 
 def find_failover(charter: FederationConfig, name: str) -> Failover | None:
@@ -113,7 +115,14 @@ def set_auto_failover(charter: FederationConfig, seconds: int) -> FederationConf
 
 
 def set_lag_limit(charter: FederationConfig, seconds: int) -> FederationConfig:
-    """Sets the highest lag at which a lost region is failed over automatically. 0 removes the limit."""
+    """Sets how many seconds of writes an automatic failover may lose. 0 removes the limit. Raises InvalidArgument."""
+    if 0 < seconds < LAG_LIMIT_SECONDS_MIN:
+        raise InvalidArgument(
+            "failover.lag_limit_too_low",
+            f"the limit on lag must be at least {LAG_LIMIT_SECONDS_MIN} s: even without a backlog, a region can accept "
+            f"writes for {UNOBSERVED_MS // 1000} s after it has last measured its lag",
+            hint="to lose no write, use `dwctl geo bucket NAME --consistency quorum`",
+        )
     return replace(charter, auto_failover_lag_seconds_max=seconds)
 
 

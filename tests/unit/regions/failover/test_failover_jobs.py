@@ -27,6 +27,7 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.regions.failover import auto_failover, isolation, planned, region_prober, removal, waivers
 from dwd.regions.failover.auto_failover import AutoFailover
+from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.inventory import Inventory
 from dwd.regions.failover.lag_limit import require_lag_limit_support
 from dwd.regions.failover.messages import AskActiveVersion, Probe
@@ -261,23 +262,43 @@ async def test_a_lagging_region_is_not_failed_over_unasked_above_the_limit(three
     await until(lambda: charter(us).failovers)
 
 
-async def test_empty_backlog_is_unknown_once_its_scan_is_older_than_the_lag_limit(
-    three: World, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("is_scan_old", [False, True])
+async def test_idle_region_is_failed_over_at_the_lowest_lag_limit_unless_its_scan_is_old(
+    three: World, monkeypatch: pytest.MonkeyPatch, is_scan_old: bool
 ) -> None:
     eu, us, _ = three.sites
     failover = us.parts.failover
+    monkeypatch.setattr(region_prober, "RENEW_MS", 3_600_000)
+    if is_scan_old:
+        monkeypatch.setattr(lag_watch.LagWatch, "oldest_scan_seconds", 20.0)
+    await failover.change_config(
+        partial(replace, auto_failover_seconds=1, auto_failover_lag_seconds_max=transitions.LAG_LIMIT_SECONDS_MIN)
+    )
+    reported = set()
 
-    async def expect(*, is_known: bool) -> None:
-        async def check() -> bool:
-            return ((await failover.read_health_matrix()).find_backlog(eu.region, us.region) is not None) is is_known
+    async def renews_its_report() -> bool:
+        report = (await eu.parts.failover.read_health_matrix()).reports[eu.region.number]
+        reported.update([report.at_unix_ms] if report.scan_age_ms else [])
+        return len(reported) > 5
 
-        await three.eventually(check)
+    def is_held() -> bool:
+        return any(event.kind == "region.failover_held" for event in us.meta.view.events(ListEvents()).events)
 
-    monkeypatch.setattr(lag_watch.LagWatch, "age_seconds", 20.0)
-    await expect(is_known=True)
-    for limit, is_known in ((10, False), (30, True)):
-        await failover.change_config(partial(replace, auto_failover_lag_seconds_max=limit))
-        await expect(is_known=is_known)
+    await three.eventually(renews_its_report)
+    three.wires.cut("eu", "us", "ap")
+    await until(lambda: is_held() or charter(us).failovers)
+    assert (is_held(), bool(charter(us).failovers)) == (is_scan_old, not is_scan_old)
+
+
+async def test_unchanged_shards_are_read_again_under_a_lag_limit(three: World) -> None:
+    eu = three.sites[0]
+    await eu.parts.failover.change_config(partial(replace, auto_failover_lag_seconds_max=30))
+    await until(lambda: charter(eu).auto_failover_lag_seconds_max)
+    watch = lag_watch.LagWatch(meta=eu.meta, clock=CLOCK)
+    await watch.work()
+    between_scans = CLOCK.monotonic()
+    await watch.work()
+    assert watch.oldest_scan_seconds <= CLOCK.monotonic() - between_scans
 
 
 async def test_the_lag_limit_needs_every_region_to_know_it(three: World) -> None:

@@ -8,6 +8,7 @@ from random import Random  # noqa: TID251 - the seed fixes every draw
 
 import pytest
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.failovers import Failover, FailoverKind
 from dwd.base.ids import RegionId
 from dwd.base.regions import Federation, FederationConfig, Region, RegionState
@@ -250,30 +251,44 @@ def test_commands_make_the_bucket_serve_in_random_federations():
 
 
 @pytest.mark.parametrize(
-    ("backlog", "unreported_ms", "hold"),
+    ("backlog", "scan_age_ms", "unreported_ms", "noticed_ms", "hold"),
     [
-        (Arrears(), 20_000, ""),
-        (BEHIND, 1_000, ""),
-        (BEHIND, 9_000, "the lag of us was 11"),
-        (Arrears(), 31_000, "the lag of us is unknown"),
-        (None, 0, "the lag of us is unknown"),
+        (Arrears(), 1_000, 2_000, 5_000, ""),
+        (BEHIND, 1_000, 2_000, 5_000, ""),
+        (Arrears(), 1_000, 20_000, 5_000, "may lack the last 43"),
+        (Arrears(), 9_000, 2_000, 5_000, "may lack the last 33"),
+        (Arrears(), 1_000, 2_000, 12_000, "may lack the last 32"),
+        (BEHIND, 9_000, 2_000, 5_000, "may lack the last 33"),
+        (replace(BEHIND, age_ms=7_000), 1_000, 2_000, 5_000, "may lack the last 31"),
+        (Arrears(), 0, 0, 5_000, "the lag of us is unknown"),
+        (Arrears(), 1_000, 0, 0, "the lag of us is unknown"),
+        (None, 1_000, 0, 5_000, "the lag of us is unknown"),
     ],
 )
-def test_lag_limit_counts_the_time_after_the_last_report(backlog, unreported_ms, hold):
+def test_lag_limit_counts_all_time_in_which_writes_are_not_known_to_be_replicated(
+    backlog, scan_age_ms, unreported_ms, noticed_ms, hold
+):
     config, now, silent_ms = replace(federate("eu us w"), auto_failover_seconds=60), 1_000_000, 60_000
     eu, us, _ = config.regions
-    last = (Observation(region=us.number, arrears=backlog),)
-    silence = (Observation(region=eu.number, trouble="rpc.deadline", phi=99, silent_ms=silent_ms),)
+    last, reported_at = (Observation(region=us.number, arrears=backlog),), now - silent_ms - unreported_ms
+    silence = Observation(region=eu.number, trouble="rpc.deadline", phi=99, silent_ms=silent_ms, noticed_ms=noticed_ms)
     reports = (
-        RegionReport(region=eu.number, at_unix_ms=now - silent_ms - unreported_ms, observations=last),
-        RegionReport(region=us.number, at_unix_ms=now, observations=silence),
+        RegionReport(region=eu.number, at_unix_ms=reported_at, observations=last, scan_age_ms=scan_age_ms),
+        RegionReport(region=us.number, at_unix_ms=now, observations=(silence,)),
     )
 
     def explain(limit):
         federation = Federation(own=us, charter=replace(config, auto_failover_lag_seconds_max=limit))
         return Matrix(federation, Outlook(now_unix_ms=now, reports=reports)).find_lag_hold(eu)
 
-    assert (hold in explain(10), bool(explain(10)), explain(0)) == (True, bool(hold), "")
+    assert (hold in explain(30), bool(explain(30)), explain(0)) == (True, bool(hold), "")
+
+
+def test_lag_limit_that_cannot_be_proven_is_refused():
+    config = federate("eu us w")
+    with pytest.raises(InvalidArgument, match="at least 30 s"):
+        transitions.set_lag_limit(config, 29)
+    assert [transitions.set_lag_limit(config, limit).auto_failover_lag_seconds_max for limit in (0, 30)] == [0, 30]
 
 
 @pytest.mark.parametrize("settings", [QUORUM, STRONG])
