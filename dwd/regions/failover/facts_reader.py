@@ -14,7 +14,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.replication.commands import SumAccounts
 from dwd.meta.core.shard.replication.rows import Backlog
 from dwd.objects.old_disks import require_caught_up
-from dwd.regions.failover.core.facts import RegionFacts
+from dwd.regions.failover.core.facts import OLD_DISKS, RegionFacts
 from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.reports import Arrears, total_backlog
 from dwd.regions.failover.isolation import get_isolation_policy
@@ -114,7 +114,7 @@ class FactsReader:
         with suppress(Unavailable):
             require_caught_up(self._meta.view, federation)
             return ""
-        return "was started with outdated disks, and is catching up"
+        return OLD_DISKS
 
 
 def _is_known_down(matrix: Matrix, region: Region) -> bool:

@@ -33,6 +33,7 @@ from dwd.regions.failover.core.health_matrix import Matrix
 from dwd.regions.failover.core.inventory import Direction, Finding, Inventory, limit_size
 from dwd.regions.failover.core.region_loss import Bucket, LossReport, judge_loss
 from dwd.regions.failover.core.reports import Arrears, sum_arrears
+from dwd.regions.failover.derived_facts import derive_facts
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.messages import AskInventory, EncodedInventory
 from dwd.regions.membership.ports import UNKNOWN_METHOD, Links
@@ -84,6 +85,10 @@ class _Response:
             return None
         is_failing = self.inventory.is_unavailable or any(each.fails_requests for each in self.inventory.weaknesses)
         return replace(facts, outage="cannot serve all data") if is_failing else facts
+
+    @property
+    def measures_backlogs(self) -> bool:
+        return (facts := self.facts) is not None and (facts.are_backlogs_complete or not facts.is_derived)
 
 
 class ReadinessMonitor:
@@ -147,7 +152,7 @@ class ReadinessMonitor:
         number = self._checks_started = self._checks_started + 1
         responses = await self._fetch_when_accounts_agree(matrix, seconds)
         if not any(response.error_code for response in responses.values()):
-            unmeasured = [direction for direction in directions if responses[direction.source].facts is None]
+            unmeasured = [direction for direction in directions if not responses[direction.source].measures_backlogs]
             matrix = await self._wait_for_backlogs(matrix, unmeasured, seconds / 2)
         report = self._compare(matrix, directions, responses)
         if not source and not target and number > self._check_in_gauge:
@@ -260,7 +265,29 @@ class ReadinessMonitor:
             return _Response(None, error_code)
 
         regions = [region for region in matrix.federation.charter.members() if not region.witness]
-        return dict(zip(regions, await map_concurrent(regions, fetch_or_use_stored), strict=True))
+        responses = dict(zip(regions, await map_concurrent(regions, fetch_or_use_stored), strict=True))
+        return await self._add_derived_facts(matrix.federation, responses, seconds)
+
+    async def _add_derived_facts(
+        self, federation: Federation, responses: dict[Region, _Response], seconds: float
+    ) -> dict[Region, _Response]:
+        """Adds facts to the responses of the regions that run release 1.3."""
+        reported, deadline = _collect_facts(responses), self._clock.monotonic() + seconds
+
+        async def complete(region: Region) -> _Response:
+            response = responses[region]
+            if response.facts or response.error_code or not response.inventory or federation.own.name not in reported:
+                return response
+            try:
+                facts = await derive_facts(self._links, federation, region, reported, deadline=deadline)
+            except InvariantViolation:
+                raise
+            except DwError as error:
+                _log.warning("cannot read the state of an older region", region=region.name, error=error.code)
+                return response
+            return _Response(replace(response.inventory, facts=facts))
+
+        return dict(zip(responses, await map_concurrent(responses, complete), strict=True))
 
     async def _fetch(self, region: Region, own: Region, seconds: float) -> Inventory:
         if region.number == own.number:
@@ -325,10 +352,13 @@ class ReadinessMonitor:
             yield _report_missing_response(direction, region, responses[region], matrix.federation.own)
         for region in (direction.source, direction.target):
             if region not in silent and responses[region].facts is None:
-                problem = f"{region.name} runs an older release, which does not report on its buckets and protection"
-                yield direction.report("comparison", problem, "dwctl upgrade plan RELEASE", run_in=region.name)
+                problem = f"{region.name} runs an older release, and has not reported its present state"
+                yield direction.report("comparison", problem, "dwctl region health", run_in=region.name)
         source, target = responses[direction.source].inventory, responses[direction.target].inventory
         source_facts, target_facts = responses[direction.source].facts, responses[direction.target].facts
+        if target_facts and target_facts.is_derived:
+            problem = f"the protection of {direction.target.name} is unknown, because its release does not report it"
+            yield direction.report("comparison", problem, "dwctl doctor # checks it there", warn=False)
         if source_facts and target_facts:
             yield from obstacles.find_unknown_changes(direction, source_facts, target_facts)
         backlog = _find_backlog(matrix, direction, source_facts)

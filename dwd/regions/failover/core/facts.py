@@ -11,6 +11,8 @@ from dataclasses import field
 from dwd.base.frozen import frozen
 from dwd.regions.failover.core.reports import Arrears
 
+OLD_DISKS = "was started with outdated disks, and is catching up"
+
 
 @frozen
 class Weakness:
@@ -44,3 +46,7 @@ class RegionFacts:
     """The `regions.when_cut_off` policy in force."""
     outage: str = ""
     """Why the region cannot serve all its data, or an empty string."""
+    is_derived: bool = False
+    """Whether the region runs release 1.3, so that the asking region has derived these facts."""
+    unasked_buckets: tuple[str, ...] = ()
+    """The strong buckets for which `absent_voters` could not be derived."""

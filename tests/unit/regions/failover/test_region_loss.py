@@ -298,3 +298,8 @@ def test_third_region_that_cannot_serve_its_data_is_not_counted_on(settings):
     facts["ap"] = replace(facts["ap"], outage="has shards without a leader")
     report = judge_loss(config, [make_bucket(config, settings)], facts, lost, config.region_by_name("us"))
     assert report.buckets[0].service.outcome is Outcome.UNKNOWN
+
+
+def test_strong_bucket_is_unknown_if_nobody_could_ask_its_voters():
+    (bucket,) = judge("eu us w", STRONG, us={"unasked_buckets": ("b",)}).buckets
+    assert (bucket.service.outcome, "older release" in bucket.service.reason) == (Outcome.UNKNOWN, True)
