@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import hashlib
 import json
 import os
 import random
@@ -30,6 +31,9 @@ WHOLE_BYTES_MAX = MIB
 PARTS_AT_ONCE = 4
 TIMEOUT = "120s"
 PAGE_KEYS = 1_000
+OFFSETS = 4096
+STRIDE = 2_654_435_761
+"""A prime, so that its multiples visit every stored object once."""
 ENVIRONMENT = {
     "TOKIO_WORKER_THREADS": "2",
     "MALLOC_MMAP_THRESHOLD_": str(32 * MIB),
@@ -65,6 +69,8 @@ class Load:
     """Each worker waits so long after each operation."""
     authority: str = ""
     """The certificate to trust, in PEM."""
+    hashed: bool = False
+    """Uses the keys of `perf.harness.seeding`, and reads them in an order that is unrelated to the order of writing."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -79,13 +85,22 @@ class Result:
     errors: list[str] = field(default_factory=list)
 
 
+def hash_key(prefix: str, number: int) -> str:
+    return f"{prefix}/{hashlib.md5(number.to_bytes(8), usedforsecurity=False).hexdigest()}"
+
+
+def make_noise(prefix: str, size: int) -> memoryview:
+    """Returns the bytes of all objects under the prefix. Object n has `size` of them, from n modulo OFFSETS."""
+    return memoryview(random.Random(prefix).randbytes(size + OFFSETS))
+
+
 class Client:
     """Worker n talks to endpoint n modulo their number, so that every daemon is a gateway to some."""
 
     def __init__(self, load: Load) -> None:
         self._load = load
         self._stores = [_store(load, url) for url in load.endpoints]
-        self._content = memoryview(random.Random(load.prefix).randbytes(load.size + 4096))
+        self._content = make_noise(load.prefix, load.size)
         self._next = 0
         self._result = Result()
 
@@ -117,13 +132,16 @@ class Client:
             if load.pause_seconds:
                 await asyncio.sleep(load.pause_seconds)
 
+    def _get_key(self, number: int) -> str:
+        return hash_key(self._load.prefix, number) if self._load.hashed else f"{self._load.prefix}/{number}"
+
     async def _put(self, store: S3Store, number: int) -> None:
-        start = number % 4096
+        start = number % OFFSETS
         content = self._content[start : start + self._load.size]
         single = self._load.size <= SINGLE_BYTES_MAX
         await obstore.put_async(
             store,
-            f"{self._load.prefix}/{number}",
+            self._get_key(number),
             content,
             use_multipart=not single,
             chunk_size=SINGLE_BYTES_MAX,
@@ -131,8 +149,8 @@ class Client:
         )
 
     async def _get(self, store: S3Store, number: int) -> None:
-        number %= self._load.stored
-        answer = await obstore.get_async(store, f"{self._load.prefix}/{number}")
+        number = number * (STRIDE if self._load.hashed else 1) % self._load.stored
+        answer = await obstore.get_async(store, self._get_key(number))
         if self._load.size <= WHOLE_BYTES_MAX:
             content = memoryview(await answer.bytes_async())
             size, first = len(content), bytes(content[:16])
@@ -141,11 +159,11 @@ class Client:
             async for chunk in answer.stream(min_chunk_size=WHOLE_BYTES_MAX):
                 first = first or bytes(memoryview(chunk)[:16])
                 size += len(chunk)
-        if size != self._load.size or first != self._content[number % 4096 :][: min(16, self._load.size)]:
+        if size != self._load.size or first != self._content[number % OFFSETS :][: min(16, self._load.size)]:
             raise ValueError(f"object {number} came back wrong")
 
     async def _delete(self, store: S3Store, number: int) -> None:
-        await obstore.delete_async(store, f"{self._load.prefix}/{number}")
+        await obstore.delete_async(store, self._get_key(number))
 
     async def _list(self, store: S3Store, _number: int) -> None:
         keys = sum([len(page) async for page in obstore.list(store, self._load.prefix, chunk_size=PAGE_KEYS)])

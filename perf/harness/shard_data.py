@@ -33,10 +33,10 @@ def key_of(number: int) -> str:
 def fill(machine: SqliteMachine, model: PutObject, numbers: range, *, unix_ms: int) -> Iterator[int]:
     """Put objects like `model` under the keys of `numbers`. Yields how many there are after each durable batch."""
     session = machine.position().index + 1
-    _apply(machine, [RegisterSession()], session, unix_ms)
+    apply_commands(machine, [RegisterSession()], session, unix_ms)
     for first in range(numbers.start, numbers.stop, BATCH):
         batch = range(first, min(first + BATCH, numbers.stop))
-        _apply(machine, [_put(model, number, unix_ms) for number in batch], session, unix_ms)
+        apply_commands(machine, [_put(model, number, unix_ms) for number in batch], session, unix_ms)
         machine.checkpoint()
         yield batch.stop
 
@@ -49,7 +49,8 @@ def _put(model: PutObject, number: int, unix_ms: int) -> PutObject:
     return replace(model, key=key_of(number), etag=noise.hex(), blocks=stored)
 
 
-def _apply(machine: SqliteMachine, commands: list[Command], session: int, unix_ms: int) -> None:
+def apply_commands(machine: SqliteMachine, commands: list[Command], session: int, unix_ms: int) -> None:
+    """Applies the commands as the next log entries of the client session. Raises the first one's error."""
     at, version = machine.position(), machine.version()
     stamp = max(at.stamp, stamp_from_unix_ms(unix_ms))
     entries = []
