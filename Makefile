@@ -258,6 +258,10 @@ perf: $(READY) ## run all benchmarks; QUICK=1 runs their short forms
 ## ONLY="raft store" selects subjects or benchmarks
 	$(PY) -m perf.suite $(if $(QUICK),--quick) $(if $(ONLY),--only $(ONLY))
 
+full: $(READY) ## measure healing and requests in a full store on hard disks
+## needs root and FUSE; QUICK=1 runs the short forms
+	$(PY) -m perf.suite $(if $(QUICK),--quick) --only full
+
 perf-list: $(READY) ## list the subjects and their benchmarks
 	@$(PY) -m perf.suite --list $(if $(ONLY),--only $(ONLY))
 

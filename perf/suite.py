@@ -29,6 +29,7 @@ QUICK = {
     "workers": "--seconds 2 --rounds 1",
     "cores": "--quick",
     "fairness": "--seconds 5",
+    "hard_disks": "--seconds 2",
     "overload": "--seconds 3",
     "growth": "--volumes 2_000 --rounds 1 --seconds 5",
     "slow_device": "--seconds 3 --rounds 1",

@@ -11,7 +11,7 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from dwctl.dev.tls import create_self_signed_certificate
@@ -90,6 +90,25 @@ class MinIO(Peer):
         healed = [one.stat() for one in parts]
         times = [one.st_mtime for one in healed]
         return sum(one.st_size for one in healed) / (max(times) - min(times))
+
+
+class MinIOOnDisks(Peer):
+    """One process on loopback that stores 4+2 on the given drives. They keep their data when it is down."""
+
+    name = MINIO
+    note = "MinIO: one process, six drives, 4+2"
+
+    def __init__(self, folder: Path, drives: Sequence[Path]) -> None:
+        super().__init__(folder)
+        self._drives = drives
+
+    def up(self) -> None:
+        self.folder.mkdir(parents=True, exist_ok=True)
+        address = f"127.0.0.1:{free_ports(1)[0]}"
+        command = ["minio", "server", f"--address={address}", *map(str, self._drives)]
+        self._spawn("minio", command, environment=WITH_PARITY)
+        self._answering(f"http://{address}/minio/health/cluster", until_ok=True)
+        self._serving(f"http://{address}")
 
 
 class SingleMinIO(Peer):
