@@ -111,7 +111,7 @@ class Purge:
             self.waits = not await self.orphans.step(shards)
         else:
             self._search = self._search or VolumeSearch(self.volumes, self._buckets)
-            segment = await self._search.step()
+            self.waits, segment = False, await self._search.step()
         first = self._search.first if self._search else 0
         position = _Position(block=self.orphans.next_block, has_orphans=self.orphans.found, segment=first)
         await self._passes.advance(self._name, to_json(position))

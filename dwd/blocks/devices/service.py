@@ -48,7 +48,7 @@ class LocalFragments:
     """Reads, writes and deletes fragments on this node's devices. Devices may be added at any time."""
 
     def __init__(self, clock: Clock, pacing: Pacing | None = None) -> None:
-        self._clock = clock
+        self.clock = clock
         self._devices: dict[DeviceId, Device] = {}
         self._reading = ByteBudget(
             clock, READ_BYTES_MAX, name="fragments being read", of_one_max=READ_BYTES_MAX // DEVICE_SHARE
@@ -118,11 +118,11 @@ class LocalFragments:
         return None
 
     async def _write(self, device: Device, fragments: Sequence[PutFragment]) -> None:
-        began = self._clock.monotonic()
+        began = self.clock.monotonic()
         with tracing.span("device.write", device=hex_id(device.id)):
             await device.put(fragments)
         size = sum(len(fragment.content) for fragment in fragments)
-        telemetry.record_transfer(device.id, "write", size, self._clock.monotonic() - began)
+        telemetry.record_transfer(device.id, "write", size, self.clock.monotonic() - began)
 
     def get(
         self,
@@ -142,13 +142,13 @@ class LocalFragments:
 
     def cached(self, device: DeviceId, key: FragmentKey, offset: int, length: int) -> Fetched | None:
         """Serves a client read from the page cache, or returns None. Raises Unavailable or StorageFailed."""
-        volumes, began = self._get_device(device).volumes, self._clock.monotonic()
+        volumes, began = self._get_device(device).volumes, self.clock.monotonic()
         if length > CACHED_BYTES_MAX or (read := volumes.read_cached(key, offset, length)) is None:
             return None
         if span := tracing.begin_span("device.read", device=hex_id(device), cached=1):
             span.began = began
             span.end()
-        telemetry.record_transfer(device, "read", len(read[1]), self._clock.monotonic() - began)
+        telemetry.record_transfer(device, "read", len(read[1]), self.clock.monotonic() - began)
         self.pacing.get_pacer(device).record_client_latency(
             self.pacing.lag()
         )  # the event loop is all that it waits for
@@ -165,10 +165,10 @@ class LocalFragments:
             budget.hold(size, deadline=deadline, line=device),
             self._enforce_deadline(deadline),
         ):
-            began = self._clock.monotonic()
+            began = self.clock.monotonic()
             with tracing.span("device.read", device=hex_id(device)):
                 fetched = await bind_new_keywords(target.get, cache=purpose is Purpose.CLIENT)(key, offset, length)
-            telemetry.record_transfer(device, "read", len(fetched.content), self._clock.monotonic() - began)
+            telemetry.record_transfer(device, "read", len(fetched.content), self.clock.monotonic() - began)
             return fetched
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
@@ -246,15 +246,15 @@ class LocalFragments:
                 await pacer.admit(size, urgent=purpose is Purpose.URGENT)
             yield
             return
-        began = self._clock.monotonic()
+        began = self.clock.monotonic()
         try:
             yield
         finally:
-            pacer.record_client_latency(self._clock.monotonic() - began)
+            pacer.record_client_latency(self.clock.monotonic() - began)
 
     @asynccontextmanager
     async def _enforce_deadline(self, deadline: float) -> AsyncIterator[None]:
-        left = deadline - self._clock.monotonic()
+        left = deadline - self.clock.monotonic()
         if left <= 0:
             raise DeadlineExceeded("blocks.deadline", "deadline exceeded before the device was contacted")
         try:

@@ -7,7 +7,7 @@ live fragments out of a sparse volume, and is more aggressive when space is low.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 import structlog
@@ -33,6 +33,8 @@ from dwd.runtime.worker import Progress
 
 IDLE_SECONDS = 10.0
 SHORT_SECONDS = 2.0
+KEPT_SECONDS = 600.0
+"""The delay before compaction tries again to read the fragments that it had to leave in a volume."""
 
 _log = structlog.get_logger("dwd.blocks")
 _COMPACTED = metrics.counter(
@@ -77,6 +79,8 @@ class _DeviceCompaction:
 
     It does if it is low on free space, if compaction ran out of space, or if a purge is waiting.
     """
+    kept: dict[int, float] = field(default_factory=dict)
+    """The volumes in which compaction left fragments that it could not read, and when to try each again."""
 
 
 class CompactionWorker:
@@ -125,6 +129,7 @@ class CompactionWorker:
     async def _start_compaction_or_purge(self, volumes: Volumes, state: _DeviceCompaction) -> bool:
         """Begins a compaction or advances a purge. Returns False if there is nothing to do."""
         device = state.device
+        await _release_kept_volumes(volumes, state, self._local.clock.monotonic())
         share = await device.get_compaction_threshold()
         state.is_urgent = share > LIVE_SHARE
         purge, shards, segment = self._local.purges.find_pending(device), self._local.purges.shards, None
@@ -135,6 +140,8 @@ class CompactionWorker:
                 return False
             async with self._local.reserve_memory(device.id, COPY_BYTES):
                 segment = await purge.step(shards)
+            if segment in state.kept:
+                purge.waits, segment = True, None
             state.is_urgent |= purge.waits
             if segment is None:
                 return not purge.waits
@@ -151,9 +158,20 @@ class CompactionWorker:
             _COMPACTED.add(moved or 0)
             if moved is not None and self._states.get(volumes) is state:
                 state.under_way = compaction
+            elif compaction.keeps_volume:
+                state.kept[compaction.segment] = self._local.clock.monotonic() + KEPT_SECONDS
         finally:
             if state.under_way is None:
                 compaction.close()
+
+
+async def _release_kept_volumes(volumes: Volumes, state: _DeviceCompaction, now: float) -> None:
+    """Lets compaction choose the kept volumes that are due, and those whose fragments have all been replaced."""
+    if state.kept:
+        in_use = await volumes.run(volumes.index.get_usage)
+        kept = {segment: due for segment, due in state.kept.items() if segment in in_use and now < due}
+        if kept != state.kept:
+            state.kept, state.idle_at = kept, None
 
 
 async def _find_sparse_volume(volumes: Volumes, state: _DeviceCompaction, share: float) -> int | None:
@@ -166,7 +184,7 @@ async def _find_sparse_volume(volumes: Volumes, state: _DeviceCompaction, share:
     is_quiet = tail == state.idle_at
     if is_quiet and share <= state.settled_share:
         return None
-    segment = await choose_sparse_volume(volumes, live_share_min=share, is_quiet=is_quiet)
+    segment = await choose_sparse_volume(volumes, live_share_min=share, is_quiet=is_quiet, skipped=state.kept)
     if segment is None:
         if is_quiet:
             await volumes.run(volumes.index.shrink)

@@ -5,8 +5,11 @@ too if a tenth of the device's data is dead, or if free space is low (`dwd.block
 volume needs compacting, it is first sealed, so that appends go to a new volume.
 
 The copies are ordinary appends, and never undo a concurrent delete or overwrite. Tombstones are also copied while an
-older volume may still hold the deleted fragments. An unreadable fragment is reported and dropped, so that repair
-rebuilds it.
+older volume may still hold the deleted fragments.
+
+A damaged fragment is reported for repair, and never discarded, since it may be the last copy. If two reads from the
+disk return the same bytes, those are copied with their old checksums: intact pages stay readable, and the others stay
+detectable. If a read fails or the two differ, the fault may pass, so the fragment stays in its volume.
 
 Invariant: a volume is removed only when the device's fragment index no longer references it.
 """
@@ -14,15 +17,23 @@ Invariant: a volume is removed only when the device's fragment index no longer r
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass, field
 
-from dwd.base.errors import Corrupt, DwError
+from dwd.base.errors import Corrupt, DwError, StorageFailed
 from dwd.base.units import MIB
-from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, KEY_BYTES, FragmentKey, encode_keys
-from dwd.blocks.devices.volumes.index import Place
+from dwd.blocks.devices.volumes.fragment import (
+    FRAME_FRAGMENT,
+    FRAME_TOMBSTONE,
+    KEY_BYTES,
+    FragmentKey,
+    decode_head,
+    encode_keys,
+)
+from dwd.blocks.devices.volumes.index import IndexDamaged, Place
 from dwd.blocks.devices.volumes.recovery import decode_first_sequence, decode_index_changes
 from dwd.blocks.devices.volumes.sizes import LIVE_SHARE, LIVE_SHARE_DEVICE
+from dwd.blocks.devices.volumes.verified_read import verify_content
 from dwd.blocks.devices.volumes.volumes import Volumes
 from dwd.runtime.files import Buffer, File
 from dwd.runtime.journal.appender import Tail
@@ -57,16 +68,20 @@ class _Piece:
     copies: list[tuple[FragmentKey, Place, Buffer]]
     tombstones: list[FragmentKey]
     scanned: int
+    bad: list[tuple[FragmentKey, str]] = field(default_factory=list)
+    """The damaged fragments, each with its error code."""
+    gone: list[FragmentKey] = field(default_factory=list)
+    """The fragments that lie wholly past the end of a truncated volume."""
 
 
 async def choose_sparse_volume(
-    volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False
+    volumes: Volumes, *, live_share_min: float = LIVE_SHARE, is_quiet: bool = False, skipped: Collection[int] = ()
 ) -> int | None:
     """Returns the number of the volume to compact next, if any, without reading any volume.
 
     The newest volume is considered only if the device has had no recent writes (`is_quiet`), or if space is low. A
     `live_share_min` above LIVE_SHARE indicates low space. The newest volume may be sealed, so this function raises
-    whatever an append raises.
+    whatever an append raises. The volumes in `skipped` are ignored.
     """
     tail = volumes.tail  # the flush covers at least this much
     await volumes.flush()
@@ -75,6 +90,8 @@ async def choose_sparse_volume(
     must_seal = live_share_min > LIVE_SHARE and written - live >= volumes.policy.segment_bytes * SEALED_SHARE
     if not must_seal and not (is_quiet and written - live >= DEAD_BYTES_MIN):
         sizes.pop(tail.segment, None)
+    for number in skipped:
+        sizes.pop(number, None)
     segment = await volumes.run(lambda: _choose_emptiest_volume(sizes, live_share_min))
     if (must_seal or segment == tail.segment) and tail.segment == volumes.tail.segment:
         await volumes.seal()
@@ -113,9 +130,12 @@ class Compaction:
         self._scanned = False
         self._piece_bytes = min(COPY_BYTES, volumes.policy.segment_bytes // 4)
         self._tombstones_left = 0
+        self._missed_from = 0
+        self.keeps_volume = False
+        """Whether a fragment could not be read reliably, so that the volume is not removed."""
 
     async def step(self) -> int | None:
-        """Copies a few megabytes of live data. Returns the bytes read, or None once the volume is removed.
+        """Copies a few megabytes of live data. Returns the bytes read, or None at the end of the volume.
 
         Raises NoSpace or StorageFailed. No data is lost then, and the compaction can be retried.
         """
@@ -132,7 +152,8 @@ class Compaction:
         if rescued := await self._copy_missed_fragments():
             return rescued
         self.close()
-        await volumes.run(lambda: volumes.remove(self.segment))
+        if not self.keeps_volume:
+            await volumes.run(lambda: volumes.remove(self.segment))
         return None
 
     def close(self) -> None:
@@ -150,8 +171,7 @@ class Compaction:
             raise
         if segment > min(volumes.list_segments()):
             self._tombstones_left = max(TOMBSTONES_MIN, int(file.size() * TOMBSTONES_SHARE_MAX) // KEY_BYTES)
-        sequence = decode_first_sequence(file.read_at(0, HEADER_BYTES), journal=volumes.journal, segment=segment)
-        self._frames = _iter_frames(SegmentScan(file, journal=volumes.journal, segment=segment, sequence=sequence))
+        self._frames = _iter_frames(file, volumes.journal, segment)
 
     def _collect_live_data(self) -> _Piece | None:
         """Collects the next few megabytes of live data, or returns None at the end of the volume."""
@@ -179,31 +199,52 @@ class Compaction:
         volumes = self._volumes
         await volumes.flush()
         async with volumes.maintenance:
-            piece, bad = await volumes.run(self._read_missed_fragments)
+            piece = await volumes.run(self._read_missed_fragments)
             await _append(volumes, piece)
-            if bad:
-                _ = await volumes.delete([key for key, _ in bad])
-        for key, cause in bad:
+            if gone := [key for key in piece.gone if not volumes.has_recent_write(key)]:
+                _ = await volumes.delete(gone)
+        for key, cause in piece.bad:
             self._on_bad(key, cause)
         return piece.scanned
 
-    def _read_missed_fragments(self) -> tuple[_Piece, list[tuple[FragmentKey, str]]]:
-        volumes, piece, bad = self._volumes, _Piece(copies=[], tombstones=[], scanned=0), []
-        for key, place in volumes.index.list_in_volume(self.segment, 0, LEFT_MAX):
+    def _read_missed_fragments(self) -> _Piece:
+        volumes, piece = self._volumes, _Piece(copies=[], tombstones=[], scanned=0)
+        for key, place in volumes.index.list_in_volume(self.segment, self._missed_from, LEFT_MAX):
             piece.scanned += place.bytes
-            if volumes.find_place(key) != place:
-                continue
-            try:
-                piece.copies.append((key, place, volumes.read_raw(key, place)))
-            except Corrupt as error:
-                bad.append((key, error.code))
+            if volumes.find_place(key) == place and not self._read_fragment(key, place, piece):
+                self.keeps_volume, self._missed_from = True, place.offset + 1
             if piece.scanned >= self._piece_bytes:
                 break
-        return piece, bad
+        return piece
+
+    def _read_fragment(self, key: FragmentKey, place: Place, piece: _Piece) -> bool:
+        """Adds a fragment to `piece`, damaged or not. Returns False if it must stay in its volume."""
+        with contextlib.suppress(Corrupt, StorageFailed):
+            piece.copies.append((key, place, self._volumes.read_raw(key, place)))
+            return True
+        reads, cause = list[bytes](), ""
+        for _ in range(2):
+            try:
+                reads.append(_read_from_disk(self._volumes, place))
+                verify_content(key, place, reads[-1])
+            except (Corrupt, StorageFailed) as error:
+                cause = error.code
+            else:
+                piece.copies.append((key, place, reads[-1]))
+                return True
+        is_stable = len(reads) > 1 and reads[0] == reads[1]
+        if is_stable and _is_another_fragment(key, place, reads[0]):
+            raise IndexDamaged("blocks.index_damaged", "the index points to a different fragment")
+        piece.bad.append((key, cause))
+        if is_stable and reads[0]:
+            piece.copies.append((key, place, reads[0].ljust(place.bytes, b"\0")))
+        elif is_stable:
+            piece.gone.append(key)
+        return is_stable
 
 
 async def compact(volumes: Volumes, segment: int, on_bad: OnBad | None = None) -> int:
-    """Compacts and removes a whole volume, and returns the bytes read."""
+    """Compacts a whole volume, and returns the bytes read."""
     compaction = Compaction(volumes, segment, on_bad or (lambda _key, _cause: None))
     total = 0
     with contextlib.closing(compaction):
@@ -212,19 +253,44 @@ async def compact(volumes: Volumes, segment: int, on_bad: OnBad | None = None) -
     return total
 
 
-def _iter_frames(scan: SegmentScan) -> Iterator[tuple[FrameHeader, memoryview]]:
-    for event in scan:
-        if isinstance(event, ScannedBatch):
-            yield from zip(event.head.frames, event.payloads, strict=True)
-        else:
-            yield from event.sound
+def _iter_frames(file: File, journal: bytes, segment: int) -> Iterator[tuple[FrameHeader, memoryview]]:
+    """Yields a volume's intact records, up to the first read that fails."""
+    with contextlib.suppress(StorageFailed):
+        sequence = decode_first_sequence(file.read_at(0, HEADER_BYTES), journal=journal, segment=segment)
+        for event in SegmentScan(file, journal=journal, segment=segment, sequence=sequence):
+            if isinstance(event, ScannedBatch):
+                yield from zip(event.head.frames, event.payloads, strict=True)
+            else:
+                yield from event.sound
+
+
+def _read_from_disk(volumes: Volumes, place: Place) -> bytes:
+    """Reads a fragment's stored bytes without trusting the page cache, which keeps the result of a bad read."""
+    with volumes.open_files.open_for_read(place.segment) as file:
+        file.drop_cache(0, 0)  # a range would spare the pages that it covers only in part
+        return file.read_at(place.offset, place.bytes)
+
+
+def _is_another_fragment(key: FragmentKey, place: Place, content: bytes) -> bool:
+    try:
+        head = decode_head(content)
+    except Corrupt:
+        return False
+    return (head.key, head.size, head.length) != (key, place.head, place.length)
 
 
 def _decode_changes(frame: FrameHeader, payload: memoryview) -> list[tuple[FragmentKey, Place | None]]:
+    """Returns a record's index changes, or none if it is damaged.
+
+    A damaged fragment that an earlier compaction copied is in an intact record, so its pages are verified too.
+    """
     try:
-        return list(decode_index_changes(frame, payload))
+        changes = list(decode_index_changes(frame, payload))
+        if frame.kind == FRAME_FRAGMENT and (place := changes[0][1]) is not None:
+            verify_content(changes[0][0], place, payload)
     except Corrupt:
         return []
+    return changes
 
 
 async def _append(volumes: Volumes, piece: _Piece) -> None:

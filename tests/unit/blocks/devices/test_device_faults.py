@@ -331,7 +331,7 @@ async def test_sound_fragments_are_kept_and_bad_ones_told_of_when_a_damaged_volu
         await compact(device.volumes, 1, lambda found, _cause: bad.append(found))
         assert bad == [key(2)]
         assert await holds(device, 1, *range(3, 25))
-        assert [h.key for h in await device.held([key(2).block], verify=False)] == []
+        assert [(h.key, h.sound) for h in await device.held([key(2).block], verify=True)] == [(key(2), False)]
         assert not device.volumes.policy.path(1).exists()
         await device.close()
         again = await made.open()
