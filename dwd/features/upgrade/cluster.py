@@ -14,6 +14,7 @@ from dwd.cluster.survival.assessor import Assessor
 from dwd.features.slo.core.burns import Burn
 from dwd.features.slo.reader import SloReader
 from dwd.features.upgrade.core.canary import QUANTILE, Served
+from dwd.features.upgrade.core.missing_fragments import explain_missing_fragments
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot
 from dwd.features.upgrade.rpc.snapshot import take_snapshot
 from dwd.meta.jobs.kinds import RunningJob
@@ -60,6 +61,9 @@ class LiveCluster:
             partial(run_preflight_checks, picture, frozenset(going), self._survey.policies())
         )
         return verdict.blockers if forced else (*verdict.blockers, *verdict.refusals)
+
+    async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:
+        return await self._survey.aside(partial(explain_missing_fragments, await self._assessor.picture(), going))
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Tries to transfer Raft leaderships away from the nodes in `going`."""

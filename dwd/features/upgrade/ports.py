@@ -88,6 +88,10 @@ class Cluster(Protocol):
         """
         ...
 
+    async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:
+        """Returns what must end before the nodes can stop beside lost or unchecked devices, or an empty string."""
+        ...
+
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
         """Transfers the nodes' leaderships to other nodes, where possible."""
         ...

@@ -16,8 +16,8 @@ from dwd.features.upgrade.core.preflight import Check
 from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
     NodeSnapshot,
-    explain_degraded_blocks,
     explain_not_caught_up,
+    explain_pending_repair,
     explain_quorum_loss,
     explain_unhealthy,
 )
@@ -166,7 +166,11 @@ class Rollout:
         if self._back and not failed and sequence is None:  # a broken node blocks all other restarts
             failed = [node.name for node in nodes if _is_broken(snapshot, node)]
         wave = next_wave(snapshot, failed or names, goal=goal, at_once=order.at_once, sequence=sequence)
-        while len(wave) > 1 and (explain_unhealthy(snapshot) or await self._explain_unsafe_stop(wave, forced=False)):
+        while len(wave) > 1 and (
+            explain_unhealthy(snapshot)
+            or await self._explain_unsafe_stop(wave, forced=False)
+            or await self._explain_missing_fragments(snapshot, wave)
+        ):
             wave = wave[: len(wave) // 2]
         return wave, await self._find_blocker(snapshot, wave, ())
 
@@ -178,11 +182,13 @@ class Rollout:
         `gone` names the wave's nodes that are already stopped or switched.
         """
         names = {node.name for node in wave}
-        why = explain_unhealthy(snapshot, apart=gone) or (
-            explain_degraded_blocks(snapshot) if self._redundant and not gone else ""
-        )
+        why = explain_unhealthy(snapshot, apart=gone)
+        if not why and self._redundant and not gone and (pending := explain_pending_repair(snapshot)):
+            why = f"{pending}; see `dwctl heal status`"
+        if not why and (missing := await self._explain_missing_fragments(snapshot, wave)):
+            why = missing
         # The new release may be why the cluster is unhealthy, so a rollback has weaker preconditions.
-        if self._back or not why:
+        elif self._back or not why:
             if {Check.QUORUM, Check.SURVIVAL}.isdisjoint(self._upgrade.order.waived):
                 why = await self._explain_unsafe_stop(
                     wave, forced=self._forced or not why or await self._has_incomplete_upgrade(names)
@@ -193,6 +199,13 @@ class Rollout:
                 if Check.QUORUM not in self._upgrade.order.waived:
                     why = why or explain_quorum_loss(snapshot, names)
         return why and f"cannot restart {join_first_few(sorted(names))}: {why}"
+
+    async def _explain_missing_fragments(self, snapshot: ClusterSnapshot, wave: Sequence[NodeSnapshot]) -> str:
+        if not (self._redundant and snapshot.may_lack_fragments):
+            return ""
+        if self._back and await self._has_incomplete_upgrade({node.name for node in wave}):
+            return ""
+        return await self._cluster.explain_missing_fragments([node.row.node for node in wave])
 
     async def _has_incomplete_upgrade(self, names: Collection[str]) -> bool:
         """Returns whether any named node began its upgrade without completing it.

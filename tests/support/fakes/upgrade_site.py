@@ -93,6 +93,7 @@ class Site:
         self.burning: tuple[Burn, ...] = ()
         self.past_lives: list[JobNode] = []
         self.busy = False
+        self.missing_fragments = ""
         """The next look gets no answer in time."""
         self.lowered: list[int] = []
         self.refusal: DwError | None = None
@@ -211,7 +212,11 @@ class Site:
             nodes={name: NodeSnapshot(row=self._row(name)) if busy else self._sight(name) for name in self.machines},
             groups={CONTROL_GROUP: GroupSnapshot(commit=10, members=frozenset(self.machines))},
             short=short,
+            may_lack_fragments=bool(self.missing_fragments),
         )
+
+    async def explain_missing_fragments(self, going: Collection[NodeId]) -> str:
+        return self.missing_fragments
 
     def weakest_goal(self) -> Goal:
         if self.refusal is not None:

@@ -69,8 +69,8 @@ class ClusterSnapshot:
     """The state of each Raft group, or None for a group whose leader did not respond."""
     short: int | None
     """The number of blocks with a missing or misplaced fragment, or None if a shard did not report."""
-    degraded: int | None = 0
-    """The same by the leaders' scans, which include fragments on lost devices. None while a shard is being counted."""
+    may_lack_fragments: bool = False
+    """Whether blocks may lack fragments that `short` omits, because a device is lost or has not been checked."""
 
     def list_unresponsive(self) -> list[str]:
         return [node.name for node in self.nodes.values() if not node.is_responding]
@@ -106,15 +106,6 @@ def explain_pending_repair(snapshot: ClusterSnapshot, allowed: int = 0) -> str:
     if snapshot.short is None:
         return "some shards have not reported their block redundancy"
     return f"repair is pending for {counted(snapshot.short - allowed, 'block')}" if snapshot.short > allowed else ""
-
-
-def explain_degraded_blocks(snapshot: ClusterSnapshot) -> str:
-    """Returns why some blocks may lack redundancy, or an empty string."""
-    if pending := explain_pending_repair(snapshot):
-        return pending
-    if snapshot.degraded is None:
-        return "blocks are being counted"
-    return f"repair is pending for {counted(snapshot.degraded, 'block')}" if snapshot.degraded else ""
 
 
 def explain_quorum_loss(snapshot: ClusterSnapshot, going: Collection[str]) -> str:

@@ -5,7 +5,7 @@ It uses only calls that release 1.0 supports, because the nodes may still run an
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from dwd.base.errors import DwError
@@ -68,22 +68,9 @@ def build_snapshot(
         },
         groups={group: led.get(group) for group in groups},
         short=sum(short[group] for group in shards) if all(group in short for group in shards) else None,
-        degraded=_count_degraded(topology, told.values()),
+        may_lack_fragments=any(device.state is DeviceState.LOST for device in topology.devices)
+        or any(reply.redundancy.stored.suspect_devices for reply in told.values()),
     )
-
-
-def _count_degraded(topology: Topology, replies: Collection[pb.NodeStatusReply]) -> int | None:
-    """Sums the leaders' counts of degraded blocks. Returns None if a count that matters is not finished.
-
-    While no device is failed, lost or suspect, the shards' stored counters show all damage. A new leader's count, which
-    takes hours during a rebalance, then need not be awaited.
-    """
-    has_lost_fragments = any(
-        device.state in {DeviceState.FAILED, DeviceState.LOST} for device in topology.devices
-    ) or any(reply.redundancy.stored.suspect_devices for reply in replies)
-    if has_lost_fragments and any(reply.uncounted_shards for reply in replies):
-        return None
-    return sum(reply.redundancy.blocks_degraded for reply in replies)
 
 
 def _build_node_snapshot(row: NodeRow, reply: pb.NodeStatusReply | None, devices: Sequence[str]) -> NodeSnapshot:

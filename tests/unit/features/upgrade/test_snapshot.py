@@ -11,7 +11,6 @@ from dwd.api.admin.rpc.status import group_info
 from dwd.base.ids import CONTROL_GROUP, DeviceId, GroupId, NodeId, ReplicaId, Stamp, hex_id
 from dwd.features.upgrade.core.snapshot import (
     ClusterSnapshot,
-    explain_degraded_blocks,
     explain_not_caught_up,
     explain_pending_repair,
     explain_quorum_loss,
@@ -122,8 +121,12 @@ def test_witnesses_count_toward_a_quorum_that_includes_a_data_voter(roles: str, 
     assert bool(explain_quorum_loss(build_snapshot(control.topology(), [SHARD], replies), going.split())) == stops
 
 
-@pytest.mark.parametrize(("state", "waits"), [(DeviceState.LOST, True), (DeviceState.RETIRED, False)])
-def test_upgrade_waits_for_a_new_count_only_if_a_device_is_lost(state: DeviceState, waits: bool) -> None:
+@pytest.mark.parametrize("state", [DeviceState.LOST, DeviceState.RETIRED])
+@pytest.mark.parametrize("suspects", [[], [hex_id(2)]])
+def test_lost_and_unchecked_devices_are_noted_but_no_count_is_awaited(state: DeviceState, suspects: list[str]) -> None:
     leader = told(N1, leads=True)
     leader.uncounted_shards.append(SHARD)
-    assert bool(explain_degraded_blocks(seen(leader, told(N2, leads=False), state))) == waits
+    leader.redundancy.stored.suspect_devices.extend(suspects)
+    snapshot = seen(leader, told(N2, leads=False), state)
+    assert (explain_unhealthy(snapshot), explain_pending_repair(snapshot)) == ("", "")
+    assert snapshot.may_lack_fragments == (state is DeviceState.LOST or bool(suspects))
