@@ -1721,7 +1721,7 @@ COMMENTS = {
     'dwd.admin.v1.StoredProtection.node_failures_tolerated': 'The same for nodes. The quorum of the metadata is not considered.',
     'dwd.admin.v1.StoredProtection.recounting': 'True if devices changed or a rebuild ended since the blocks were counted.',
     'dwd.admin.v1.StoredProtection.single_copy_blocks': 'The number of blocks that were stored with only one copy.',
-    'dwd.admin.v1.StoredProtection.suspect_devices': "In one node's report: the devices that came back without some fragments, and have not been fully checked yet.",
+    'dwd.admin.v1.StoredProtection.suspect_devices': "In one node's report: the devices that came up and may lack fragments, until they have been checked.",
     'dwd.admin.v1.StoredProtection.unconverted_buckets': 'Up to 20 buckets that store single copies, although their profile has redundancy.',
     'dwd.admin.v1.StoredProtection.underprotected_blocks': 'The number of blocks that `auto` has yet to convert to a stronger profile.',
     'dwd.admin.v1.StoredUnder.lent': 'True if each block has a fragment that was handed off to a device other than its assigned one.',

@@ -1,5 +1,7 @@
 """Disks that were given up, or whose node is dead, bring their data back."""
 
+import shutil
+
 import pytest
 
 from perf.upgrade.wheels import export_commit
@@ -69,3 +71,33 @@ def test_disk_that_release_1_2_marked_lost_is_taken_back(make_cluster, tmp_path)
     cluster.wait_whole(pages=True)
     verify(cluster, BUCKET, OBJECTS)
     until("the bare mount point is given up", lambda: states(cluster) == ["active", "lost"])
+
+
+@pytest.mark.parametrize("is_new_disk", [True, False])
+def test_cluster_is_never_healthy_before_an_empty_disk_is_counted(make_cluster, is_new_disk):
+    cluster = make_cluster(3)
+    fill(cluster)
+    cluster.wait_healthy()
+    cluster.act("stop", "n3")
+    cluster.dwctl("wait", "node/n3=down").good()
+    for node in ("n1", "n2"):
+        cluster.dwctl("worker", "set", "blocks.walk", "--pause", "--node", node).good()
+    if is_new_disk:
+        shutil.rmtree(cluster.device("n3"))
+        cluster.device("n3").mkdir()
+    else:
+        for volume in list(cluster.device("n3").rglob("volume-*")):
+            volume.unlink()
+    cluster.act("start", "n3")
+
+    def is_being_counted():
+        status = cluster.status()
+        if status["health"] == "healthy" or status["redundancy"]["fully_redundant"]:
+            pytest.fail(f"called healthy: {status['reasons']}")
+        return all("fragments" in reason or "block" in reason for reason in status["reasons"])
+
+    until("only the blocks are in doubt", is_being_counted)
+    for node in ("n1", "n2"):
+        cluster.dwctl("worker", "set", "blocks.walk", "--resume", "--node", node).good()
+    cluster.wait_healthy()
+    assert not cluster.recount()["blocks_degraded"]

@@ -92,6 +92,8 @@ class DeviceReport:
     missing: bool = False
     """Whether the device is out of service because it is not found in its directory."""
     file_system_id: int = 0
+    suspect: bool = False
+    """Whether the device may lack fragments, and the cluster has not been told yet."""
 
 
 @frozen

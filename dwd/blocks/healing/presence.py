@@ -26,14 +26,15 @@ from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.batch import update_rows
 from dwd.blocks.healing.recount import Recount
 from dwd.blocks.healing.salvage import Salvager
-from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView, Topology
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.commands import UpdateBlock
 from dwd.meta.core.shard.rows import OwnedBlock
 
 ASK_SECONDS = 10.0
 AGAIN_SECONDS = 30.0
-"""The delay before retrying a device that did not respond."""
+"""The longest delay before retrying a device that did not respond. The delay grows with the time of its silence."""
+FIRST_AGAIN_SECONDS = 0.5
 
 _log = structlog.get_logger("dwd.blocks")
 
@@ -53,6 +54,8 @@ class Presence:
         self._last_checks: dict[GroupId, dict[DeviceId, tuple[int, float]]] = {}
         """For each device, when it came up (Unix milliseconds) and when it was last checked (monotonic seconds)."""
         self._retry_at: dict[DeviceId, float] = {}
+        self._silent_since: dict[DeviceId, tuple[int, float]] = {}
+        """For each device that does not respond, when it came up and when it first failed to respond."""
 
     def keep(self, groups: Iterable[GroupId]) -> None:
         """Drops the recorded checks of all shards except `groups`."""
@@ -71,8 +74,17 @@ class Presence:
             for view in self._topology.devices().values()
             if view.health is DeviceHealth.UP
             and not is_checked(view.device, view.changed_ms)
-            and self._retry_at.get(view.device, now) <= now
+            and (self._retry_at.get(view.device, now) <= now or self._has_returned(view))
         }
+
+    def _has_returned(self, view: DeviceView) -> bool:
+        """Returns whether the device has come up again since it failed to respond."""
+        return view.device in self._silent_since and self._silent_since[view.device][0] != view.changed_ms
+
+    def list_unchecked(self, group: GroupId) -> dict[DeviceId, int]:
+        """Returns the devices that no scan has checked since they came up, whether or not they are due."""
+        checks, views = self._last_checks.get(group, {}), self._topology.devices().values()
+        return {v.device: v.changed_ms for v in views if v.device not in checks or checks[v.device][0] != v.changed_ms}
 
     def seconds_to_retry(self) -> float:
         """Returns how long it is until a device that did not answer is asked again."""
@@ -99,7 +111,7 @@ class Presence:
             salvaged, retry = await self._salvager.salvage(group, rows)
             changed.update((owned.stored.block, owned) for owned in salvaged)
             for device in retry:
-                self._schedule_retry(group, device, devices)
+                self._schedule_retry(group, device, devices, AGAIN_SECONDS)
         return list(changed.values())
 
     def count_misses(self, page: Sequence[OwnedBlock], changed: Sequence[OwnedBlock]) -> Counter[DeviceId]:
@@ -113,10 +125,17 @@ class Presence:
             if index in missing[owned.stored.block]
         )
 
-    def _schedule_retry(self, group: GroupId, device: DeviceId, asking: dict[DeviceId, int]) -> None:
+    def _schedule_retry(self, group: GroupId, device: DeviceId, asking: dict[DeviceId, int], seconds: float) -> None:
         asking.pop(device, None)
         self._last_checks.get(group, {}).pop(device, None)
-        self._retry_at[device] = self._clock.monotonic() + AGAIN_SECONDS
+        self._retry_at[device] = self._clock.monotonic() + seconds
+
+    def _record_silence(self, device: DeviceId, up_ms: int) -> float:
+        """Returns the delay before the device is asked again. It is short at first, since the device may be opening."""
+        now = self._clock.monotonic()
+        if device not in self._silent_since or self._silent_since[device][0] != up_ms:
+            self._silent_since[device] = up_ms, now
+        return min(AGAIN_SECONDS, FIRST_AGAIN_SECONDS + (now - self._silent_since[device][1]) / 2)
 
     async def _mark_missing(
         self, group: GroupId, page: Sequence[OwnedBlock], devices: dict[DeviceId, int]
@@ -131,7 +150,10 @@ class Presence:
         held = await self._recount.ask(expected, verify=False, deadline=self._clock.monotonic() + ASK_SECONDS)
         for device, answer in held.items():
             if answer is None:
-                self._schedule_retry(group, device, devices)
+                up_ms = view.changed_ms if (view := self._topology.devices().get(device)) else 0
+                self._schedule_retry(group, device, devices, self._record_silence(device, up_ms))
+            elif self._silent_since.pop(device, None):
+                self._retry_at.pop(device, None)
         degraded = []
         for owned, holders in zip(page, places, strict=True):
             missing = [

@@ -1,8 +1,11 @@
-"""Finds out at once whether a device came back with less data than the metadata of a large shard expects.
+"""Finds out at once whether a device came back with less data than the metadata of a shard expects.
 
-The scan that checks every fragment takes hours there (`dwd.blocks.healing.presence_passes`), and a restart must not
-leave the block counts unknown for that long. A sample of each returning device's blocks is therefore checked first. A
-device that fails it is *suspect*: the shard's counts are only lower bounds until the scan has checked all of it.
+The scan that checks every fragment takes hours in a large shard (`dwd.blocks.healing.presence_passes`), and a restart
+must not leave the counts unknown for that long. A sample of each returning device's blocks is therefore checked first.
+
+A device is *suspect* from the moment when it comes up. It stays so until it passes the sample, or until a scan has
+checked all of it. Meanwhile the shard's counts are only lower bounds. A new leader does not know what earlier leaders
+checked, so it suspects every device that came up within the last day.
 
 Hazard: a sample misses a device that lacks only a few of its fragments. The scan finds those later.
 """
@@ -15,9 +18,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from dwd.base.clock import Clock
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch
 from dwd.base.limits import CALL_SECONDS
+from dwd.base.units import DAY_MS
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.placement.core.layout import PLACEMENT_BITS, Layout
-from dwd.blocks.placement.topology import DeviceHealth, Topology
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView, Topology
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
@@ -31,6 +35,11 @@ SCAN_MISSES_MIN = 8
 """The number of fragments that the scan must miss on a device to make it suspect. Fewer are isolated faults."""
 
 
+def list_recent_returns(views: Iterable[DeviceView], now_ms: int) -> dict[DeviceId, int]:
+    """Returns the devices that came up within the last day, and when."""
+    return {v.device: v.changed_ms for v in views if v.health is DeviceHealth.UP and now_ms - v.changed_ms < DAY_MS}
+
+
 class ReturnedDevices:
     """Samples the devices that are due for a check, and tracks the suspect ones, for one shard."""
 
@@ -40,13 +49,20 @@ class ReturnedDevices:
         self._group, self._catalogue, self._topology = group, catalogue, topology
         self._presence, self._clock = presence, clock
         self._sampled: dict[DeviceId, int] = {}
-        """The devices that have been sampled, and when each had come up."""
+        """The devices that have been sampled or scanned, and when each had come up."""
         self._suspects: set[DeviceId] = set()
 
     def list_suspects(self) -> set[DeviceId]:
-        """Returns the suspect devices that are up. The counts already include all fragments of the others."""
+        """Returns the devices that are up and were found to lack fragments. The counts include those that are down."""
         views = self._topology.devices()
         return {device for device in self._suspects if device in views and views[device].health is DeviceHealth.UP}
+
+    def list_unchecked(self, recent: Mapping[DeviceId, int]) -> set[DeviceId]:
+        """Returns the devices in `recent` that have been neither sampled nor scanned since they came up."""
+        if unsampled := recent.items() - self._sampled.items():
+            list_unchecked = getattr(self._presence, "list_unchecked", self._presence.due)  # a 1.3 program lacks it
+            self._sampled.update(unsampled - list_unchecked(self._group).items())
+        return {device for device, up_ms in unsampled if self._sampled.get(device) != up_ms}
 
     async def sample(self, due: Mapping[DeviceId, int], epoch: LayoutEpoch) -> bool:
         """Samples the devices that came up since their last sample, newest first. Returns whether one became suspect.

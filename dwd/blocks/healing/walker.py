@@ -31,7 +31,7 @@ from dwd.blocks.healing.heal_queue import QUEUE_MAX, HealQueue
 from dwd.blocks.healing.inventory import Inventory, ShardInventory
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.presence_passes import PresencePasses
-from dwd.blocks.healing.returned_devices import ReturnedDevices
+from dwd.blocks.healing.returned_devices import ReturnedDevices, list_recent_returns
 from dwd.blocks.healing.row_scanner import PAGE_SECONDS, REST_SHARE, RowScanner, Walk
 from dwd.blocks.healing.shard_scans import ShardScans
 from dwd.blocks.placement.core.domains import compute_tolerance
@@ -101,6 +101,8 @@ class Walker:
         self._seen: tuple[frozenset[DeviceId], int] = (frozenset(), 0)
         self._known: set[DeviceId] = set()
         """Every device that has been seen, or that a layout in use names. Removing a node deletes its devices."""
+        self._recent: dict[DeviceId, int] = {}
+        """The devices that came up recently, as of the last reading of the cluster's state."""
 
     def get_health_counts(self) -> HealthCounts:
         """Returns the degraded and at-risk block totals of the shards that this node leads, as `sum_counts` does."""
@@ -160,7 +162,7 @@ class Walker:
         for group in self._catalogue.groups():
             walk = self._find_current_count(group, world)
             walk = walk if walk is not None and walk.world.down == world.down else None
-            if group in self._shards and self._shards[group].returned.list_suspects():
+            if self._list_suspects(group):
                 reports.append(Survival(group=group))
             elif not world.down or (walk is not None and not walk.full and not walk.met_down_device):
                 reports.append(Survival(group=group, rows_tell=True))
@@ -173,15 +175,26 @@ class Walker:
         return reports
 
     def list_uncounted_shards(self) -> tuple[GroupId, ...]:
-        """Returns the shards that this node leads and that have no count since the last loss or change of leader."""
+        """Returns the shards that this node leads and that have no count since the last loss, return or election."""
         if not self._shards:
             return self._catalogue.groups()
         world = self._read_cluster_state()
         return tuple(group for group in self._catalogue.groups() if self._find_current_count(group, world) is None)
 
     def list_suspect_devices(self) -> set[DeviceId]:
-        """Returns the devices that are up, but lack an unknown number of fragments of the shards led here."""
-        return {device for shard in self._shards.values() for device in shard.returned.list_suspects()}
+        """Returns the devices that are up, but may lack an unknown number of fragments of the shards led here."""
+        if not (groups := self._catalogue.groups()):
+            return set()
+        self._note_recent_returns()
+        return {device for group in groups for device in self._list_suspects(group)}
+
+    def _list_suspects(self, group: GroupId) -> set[DeviceId]:
+        if (shard := self._shards.get(group)) is None:
+            return set(self._recent)
+        return shard.returned.list_suspects() | shard.returned.list_unchecked(self._recent)
+
+    def _note_recent_returns(self) -> None:
+        self._recent = list_recent_returns(self._topology.devices().values(), self._clock.unix_ms())
 
     def get_scan_progress(self) -> tuple[int, int]:
         """Returns the number of running passes over all rows, and the rows that they have seen."""
@@ -406,13 +419,16 @@ class Walker:
         return ShardInventory() if self._inventory is None else self._inventory.get(group)
 
     def _find_current_count(self, group: GroupId, world: ClusterState) -> Walk | None:
-        return self._shards[group].find_current_count(world) if group in self._shards else None
+        if group not in self._shards or self._list_suspects(group):
+            return None
+        return self._shards[group].find_current_count(world)
 
     def _read_cluster_state(self) -> ClusterState:
         """Returns the state of the cluster, in which the devices of removed nodes are down and dead."""
         devices = self._topology.devices()
         state = cluster_state_of(self._topology.layout().epoch, devices, self._clock.unix_ms(), self._dead_after_ms)
         self._known.update(devices)
+        self._note_recent_returns()
         removed = self._known.difference(devices)
         return replace(state, down=state.down | removed, dead=state.dead | removed) if removed else state
 

@@ -82,7 +82,7 @@ class Assessor:
             nodes=reports.nodes,
             policies=survey.list_buckets_by_policy(),
             scanned=reports.scanned,
-            suspect_devices=reports.suspect_devices,
+            suspect_devices=reports.list_suspects(devices.values()),
             lacks_layouts=max(reports.epochs, default=0) > (layout.epoch if layout else 0),
         )
 

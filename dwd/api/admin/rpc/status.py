@@ -91,11 +91,13 @@ async def collect_node_status(context: AdminContext) -> pb.NodeStatusReply:
     if (full := context.host.full()) is not None:
         reply.node.full, reply.node.full_since_unix_ms = full[0], now_ms - int(full[1] * 1000)
     reply.groups.extend(group_info(context.host.status(group)) for group in context.host.groups())
-    reply.devices.extend(_describe_device(context.node, device, now_ms) for device in await context.blocks.devices())
+    devices = await context.blocks.devices()
+    reply.devices.extend(_describe_device(context.node, device, now_ms) for device in devices)
     exposure = context.blocks.exposure()
     reply.redundancy.blocks_degraded = exposure.degraded
     reply.redundancy.blocks_at_risk = exposure.at_risk
     reply.redundancy.stored.CopyFrom(report_local_protection(context))
+    reply.redundancy.stored.suspect_devices.extend(hex_id(device.device) for device in devices if device.suspect)
     reply.uncounted_shards.extend(exposure.uncounted)
     for add in await NODE_STATUS.load_active(context):
         add(context, reply)
@@ -144,6 +146,7 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     snapshot = context.survival.assessor.build_snapshot(decode_node_reports(replies, context.meta.groups()))
     reply.redundancy.single_copy_buckets = snapshot.count_single_copy_buckets()
     merge_node_statuses(reply, topology, context.meta.groups(), replies, buckets=count_buckets_if_fresh(context))
+    add_uncounted_losses(reply, snapshot)
     add_capacity(context, reply)
     await _add_single_losses(context, reply, snapshot)
     reply.reasons.extend(certificate_alarms(reply.nodes, reply.authorities, reply.now_unix_ms))
@@ -174,6 +177,15 @@ def merge_node_statuses(
     reply.redundancy.meaning = FULLY_REDUNDANT.effective_value(topology)
     assess_health(reply)
     add_protection(reply, replies.values())
+
+
+def add_uncounted_losses(reply: pb.ClusterStatusReply, snapshot: SurvivalSnapshot) -> None:
+    """Withdraws "healthy" and "fully redundant" while a lost or returned device leaves the redundancy unknown."""
+    if reasons := snapshot.list_uncounted_losses(is_counting=bool(reply.uncounted_shards)):
+        reply.reasons.extend(reasons)
+        reply.health = "degraded" if reply.health == "healthy" else reply.health
+        if reply.redundancy.fully_redundant:
+            reply.redundancy.fully_redundant = False
 
 
 async def _add_single_losses(context: AdminContext, reply: pb.ClusterStatusReply, snapshot: SurvivalSnapshot) -> None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+from collections.abc import Iterable, Mapping
 
 from dwd.base.disk_sets import DiskSet
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId, LayoutEpoch, NodeId
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
 from dwd.meta.core.shard.queries import Holding
 
@@ -54,3 +56,12 @@ class NodeReports:
     epochs: frozenset[LayoutEpoch]
     scanned: ScannedTolerance | None
     suspect_devices: frozenset[DeviceId] = frozenset()
+    devices_known_ms: int | None = None
+    """The time of the last change of a device that all leaders of shards with blocks know of, in Unix milliseconds."""
+
+    def list_suspects(self, views: Iterable[DeviceView]) -> frozenset[DeviceId]:
+        """Returns the reported suspect devices, and those that came up without all shard leaders knowing it yet."""
+        known_ms = math.inf if self.devices_known_ms is None else self.devices_known_ms
+        return self.suspect_devices.union(
+            view.device for view in views if view.health is DeviceHealth.UP and view.changed_ms > known_ms
+        )

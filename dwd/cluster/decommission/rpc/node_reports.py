@@ -49,6 +49,15 @@ def decode_node_reports(replies: Mapping[NodeId, pb.NodeStatusReply], groups: Se
             for reply in replies.values()
             for device in reply.redundancy.stored.suspect_devices
         ),
+        devices_known_ms=min(
+            (
+                reply.redundancy.stored.devices_changed_ms
+                for reply in replies.values()
+                if reply.redundancy.stored.HasField("devices_changed_ms")
+                and any(figures.stored.kinds for figures in reply.shards)
+            ),
+            default=None,
+        ),
     )
 
 

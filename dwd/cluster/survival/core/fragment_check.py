@@ -113,7 +113,7 @@ class FragmentCheck:
             unless = ", unless devices that are down come back" if self._down and len(gone) > len(self._down) else ""
             return Finding(outcome=Outcome.LOST, need=Need.FRAGMENTS, text=f"{blocks} would be unreadable{unless}")
         if suspects := self._snapshot.suspect_devices - gone:
-            text = f"{counted(len(suspects), 'device')} came back without some fragments, which are still being counted"
+            text = f"{counted(len(suspects), 'device')} came up and may lack fragments: the check is running"
         elif marked:
             blocks = counted(marked, "block", commas=True)
             text = f"repair is pending for {blocks} of {scheme.scheme} with missing or misplaced fragments"

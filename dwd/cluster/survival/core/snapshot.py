@@ -14,7 +14,7 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.policies import choose_for_layout
-from dwd.blocks.placement.topology import DeviceView
+from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.cluster.decommission.core.facts import GroupFacts, Space
 from dwd.cluster.decommission.core.node_reports import NodeFacts, ScannedTolerance
 from dwd.meta.core.control.queries import Topology
@@ -68,13 +68,24 @@ class SurvivalSnapshot:
     scanned: ScannedTolerance | None = None
     """None unless every shard was scanned since the devices last changed."""
     suspect_devices: frozenset[DeviceId] = frozenset()
-    """The devices that lack fragments which the metadata still places on them."""
+    """The devices that came up, and may lack fragments which the metadata still places on them."""
     lacks_layouts: bool = False
     """Whether blocks use a layout that is newer than `layout`."""
 
     def list_running_nodes(self) -> frozenset[NodeId]:
         up = frozenset(row.node for row in self.topology.nodes if row.liveness is Liveness.UP)
         return up if self.nodes is None else up.intersection(self.nodes)
+
+    def list_uncounted_losses(self, *, is_counting: bool) -> list[str]:
+        """Returns why blocks may lack fragments that no count includes. `is_counting` is whether a count is due."""
+        up = {view.device for view in self.devices if view.health is DeviceHealth.UP}
+        placed = {device.device for layout in self.in_use for device in layout.devices} if is_counting else set()
+        reasons = []
+        if suspects := self.suspect_devices & up if self.stock.blocks else ():
+            reasons.append(f"{counted(len(suspects), 'device')} came up and may lack fragments: the check is running")
+        if gone := placed - up:
+            reasons.append(f"blocks may have lost fragments with {counted(len(gone), 'device')}: the count is running")
+        return reasons
 
     def count_single_copy_buckets(self) -> int:
         """Counts the buckets whose profile, on the newest layout, has no redundancy."""

@@ -91,6 +91,7 @@ async def read_status_facts(context: FeatureContext) -> Addition:
         certificates=certificates,
         objects=objects,
         single_losses=tuple(map(_decode_single_loss, reply.if_lost)),
+        is_redundancy_unknown=bool(reply.uncounted_shards) and reply.health != "healthy",
         underprotected_blocks=reply.redundancy.stored.underprotected_blocks,
         unconverted_buckets=tuple(reply.redundancy.stored.unconverted_buckets),
     )

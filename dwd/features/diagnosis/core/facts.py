@@ -147,6 +147,8 @@ class Facts:
     certificates: tuple[Certificate, ...] = ()
     objects: int = 0
     single_losses: tuple[SingleLoss, ...] = ()
+    is_redundancy_unknown: bool = False
+    """Whether blocks are still being counted in a cluster that is not healthy."""
     underprotected_blocks: int = 0
     unconverted_buckets: tuple[str, ...] = ()
     """Buckets in which some blocks have only one copy, although the bucket is configured for redundancy."""

@@ -1150,7 +1150,7 @@ class StoredProtection(_message.Message):
 
     @_builtins.property
     def suspect_devices(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """In one node's report: the devices that came back without some fragments, and have not been fully checked yet."""
+        """In one node's report: the devices that came up and may lack fragments, until they have been checked."""
 
     def __init__(
         self,

@@ -217,3 +217,34 @@ async def test_new_leader_samples_other_blocks_of_a_returning_device(shard):
         await ReturnedDevices(1, catalogue=shard, topology=topology, presence=presence, clock=clock).sample({4: 1}, 1)
     first, second = ({row.stored.block for row in call.args[1]} for call in presence.check.await_args_list)
     assert second - first
+
+
+@pytest.mark.parametrize("is_small", [False, True])
+@pytest.mark.parametrize("is_new_leader", [False, True])
+async def test_device_that_returns_empty_is_never_taken_as_complete(shard, monkeypatch, is_small, is_new_leader):
+    monkeypatch.setattr(walker, "SMALL_SHARD_ROWS", ROWS * is_small)
+    await shard.walk()
+    held = len(list_blocks_on(shard, 4))
+    shard.absent[4] = {(block, index) for block in shard.rows for index in range(3)}
+    shard.cluster.views[4] = replace(shard.cluster.views[4], changed_ms=shard.unix_ms())
+    if is_new_leader:
+        shard.restart()
+    for _ in range(ROWS // PAGE - 1):
+        assert (shard.walker.list_uncounted_shards(), shard.walker.list_suspect_devices()) == ((1,), {4})
+        assert not shard.walker.get_failure_tolerance("b")[0].rows_tell
+        await shard.walk(1)
+    await shard.walk()
+    assert (shard.walker.list_uncounted_shards(), shard.walker.list_suspect_devices()) == ((), set())
+    assert shard.walker.sum_counts().degraded == held
+
+
+async def test_returning_device_is_suspect_until_it_answers_and_is_asked_again_soon(shard):
+    await shard.walk()
+    shard.cluster.views[4] = replace(shard.cluster.views[4], changed_ms=shard.unix_ms())
+    shard.ask = AsyncMock(return_value={4: None})
+    await shard.walk(1)
+    assert shard.walker.list_suspect_devices() == {4}
+    del shard.ask
+    shard.seconds += 1
+    await shard.walk(1)
+    assert (shard.walker.list_uncounted_shards(), shard.walker.list_suspect_devices()) == ((), set())

@@ -5,10 +5,12 @@ from random import Random  # noqa: TID251 - seeded, in a test
 
 import pytest
 
+from dwd.api.admin.rpc.status import add_uncounted_losses
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import Goal, Policy
 from dwd.cluster.decommission.core.departure import plan_departure
 from dwd.cluster.decommission.core.facts import Facts
+from dwd.cluster.decommission.rpc.node_reports import decode_node_reports
 from dwd.cluster.survival.core.forecast import describe_node_loss_after
 from dwd.cluster.survival.core.goals import BucketGoal, GoalChecker, GoalState
 from dwd.cluster.survival.core.loss import Loss
@@ -17,6 +19,7 @@ from dwd.cluster.survival.core.verdict import Outcome
 from dwd.cluster.survival.core.what_if import WhatIf
 from dwd.features.alerting.signals.losses import judge_redundant_data
 from dwd.meta.core.control.rows import DeviceState
+from dwd.pb.admin.v1 import admin_pb2 as pb
 from tests.sim.survival.world import COMMIT, SHARD, World
 
 
@@ -208,3 +211,30 @@ async def test_alert_leaves_out_what_is_meant_to_have_one_copy():
     world = await build_world(3, profile="replica-2")
     world.stop_node(3)
     assert judge_redundant_data(world.take_snapshot())["node"] is Outcome.LOST
+
+
+def tell_health(snapshot, *, uncounted=()):
+    reply = pb.ClusterStatusReply(health="healthy", uncounted_shards=uncounted)
+    reply.redundancy.fully_redundant = True
+    add_uncounted_losses(reply, snapshot)
+    assert reply.redundancy.fully_redundant == (reply.health == "healthy") == (not reply.reasons)
+    return reply.health
+
+
+async def test_cluster_is_not_healthy_while_a_loss_is_uncounted():
+    world = await build_world(4, profile="replica-3")
+    assert tell_health(world.take_snapshot(), uncounted=[SHARD]) == "healthy"
+    assert tell_health(replace(world.take_snapshot(), suspect_devices=frozenset({200}))) == "degraded"
+    world.set_device_state(200, DeviceState.LOST)
+    world.apply_layout()
+    assert tell_health(world.take_snapshot(), uncounted=[SHARD]) == "degraded"
+
+
+async def test_device_is_suspect_until_every_shard_leader_knows_of_its_return():
+    views = [replace(view, changed_ms=view.device) for view in (await build_world(3)).take_snapshot().devices]
+    replies = {node: pb.NodeStatusReply() for node in (1, 2, 3)}
+    for node, reply in replies.items():
+        reply.redundancy.stored.devices_changed_ms = 100 * node
+        if node > 1:
+            reply.shards.add(group=node, leads=True).stored.kinds.add(profile="replica-3", blocks=1)
+    assert decode_node_reports(replies, [2, 3]).list_suspects(views) == {300}

@@ -42,6 +42,18 @@ def no_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "unknown-redundancy",
+    "The redundancy of stored blocks is unknown",
+    "Blocks may lack fragments that repair has not found yet.",
+    Source.STATUS,
+)
+def check_unknown_redundancy(facts: Facts) -> Iterator[DoctorFinding]:
+    """A node that is down has a finding of its own."""
+    if facts.is_redundancy_unknown and all(node.up for node in facts.nodes):
+        yield warning("cluster", "blocks are still being counted", "dwctl heal status")
+
+
+@check(
     "single-failure",
     "One failure can stop the cluster or lose data",
     "Requests fail until an operator acts, or objects must be restored from a backup.",
@@ -140,6 +152,7 @@ def check_vault(facts: Facts) -> Iterator[DoctorFinding]:
 
 CHECKS = (
     no_redundancy,
+    check_unknown_redundancy,
     check_single_failures,
     survival_goal,
     paused_worker,
