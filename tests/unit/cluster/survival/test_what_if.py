@@ -1,7 +1,6 @@
 """Tests single rules of the survival model. The survival simulator compares the whole model with the truth."""
 
 from dataclasses import replace
-from random import Random  # noqa: TID251 - seeded, in a test
 
 import pytest
 
@@ -20,17 +19,8 @@ from dwd.cluster.survival.core.what_if import WhatIf
 from dwd.features.alerting.signals.losses import judge_redundant_data
 from dwd.meta.core.control.rows import DeviceState
 from dwd.pb.admin.v1 import admin_pb2 as pb
-from tests.sim.survival.world import COMMIT, SHARD, World
-
-
-async def build_world(nodes, *, disks=(1,), profile="auto", zones="a"):
-    world = World(Random(1), policies=[Policy(profile=profile)])
-    for number in range(nodes):
-        world.add_node(zones[number % len(zones)], disks)
-    world.apply_layout()
-    world.choose_members()
-    await world.write()
-    return world
+from tests.sim.survival.world import COMMIT, SHARD
+from tests.support.survival_worlds import build_world
 
 
 def judge(snapshot, *nodes):

@@ -10,7 +10,7 @@ from dwd.features.upgrade.core.values import Phase
 from dwd.meta.core.control.rows import DeviceState
 from tests.support.fakes.upgrade_site import NEW, Site
 from tests.support.features.upgrades import failed, impatient, is_at, resumed, virtually  # noqa: F401 - a fixture
-from tests.unit.cluster.survival.test_what_if import build_world
+from tests.support.survival_worlds import build_world
 
 
 @pytest.mark.parametrize("awaited", ["rebuild", "check"])
