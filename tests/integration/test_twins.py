@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from dwctl.dev.layout import free_ports
+from tests.s3.clients import program
 from tests.support.daemons.clients import client_at
+from tests.support.daemons.forked import ENV_FORKED
 from tests.support.daemons.harness import Cluster, Daemon, until
 
 
@@ -92,3 +97,19 @@ def test_one_twin_stays_out_when_both_start_before_their_peers(
             cluster.wait_healthy()
             assert original.process.poll() is None
             assert read_address(cluster, "n3") != address
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize("options", [(), ("--starts-cut-off",)], ids=["at startup", "while running"])
+def test_copy_stays_out_when_each_twin_reaches_another_peer(tmp_path, monkeypatch, options) -> None:
+    monkeypatch.setenv("PATH", f"{os.environ['PATH']}:/usr/sbin:/sbin")
+    monkeypatch.delenv(ENV_FORKED, raising=False)  # forked commands would run outside the namespace
+    for name in ("ip", "nft", "nsenter"):
+        program(name)
+    unshare = [program("unshare"), "--net", *(["--map-root-user"] if os.geteuid() else [])]
+    subprocess.run(
+        [*unshare, sys.executable, "-m", "tests.partitions.twins", tmp_path, *options],
+        cwd=Path(__file__).parents[2],
+        env={name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
+        check=True,
+    )

@@ -44,6 +44,8 @@ IDENTIFY_SHARE = 0.6
 """The share of a caller's remaining time that may go into asking that address."""
 FIND_TWIN_SECONDS = 2.5
 PEERS_ASKED_MAX = 16
+INDIRECT_PROBES_MAX = 4
+"""How many peers a node asks to look for a twin that it may not reach itself."""
 
 
 class GrpcGossip:
@@ -93,6 +95,22 @@ class GrpcGossip:
         return max(answers.values(), default="")
 
     async def find_twin(self, node: NodeId, instance: int, *, seconds: float) -> Claimant | None:
+        """Returns a daemon other than `instance` that answers as `node`, to this node or else to one of a few peers."""
+        peers = [peer for peer in self._table.hints.list_other_nodes() if peer != node]
+        peers.sort(key=lambda peer: peer ^ instance ^ self._table.instance)  # each node asks different peers
+
+        async def ask(peer: NodeId) -> Claimant | None:
+            if peer == self._table.node:
+                return await self.probe_twin(node, instance, seconds=seconds)
+            request = pb.FindTwinRequest(instance=instance, node=node)
+            async with self._open_channel(peer, self._table.hints.list_addresses(peer)[0]) as channel:
+                reply = await call(wire.AddressesStub(channel).FindTwin, request, seconds=seconds, mutation=False)
+            return _decode_claimant(reply.claimant, reply.address) if is_address(reply.address) else None
+
+        answers = await fan_out((self._table.node, *peers[:INDIRECT_PROBES_MAX]), ask)
+        return next(filter(None, answers.values()), None)
+
+    async def probe_twin(self, node: NodeId, instance: int, *, seconds: float) -> Claimant | None:
         """Returns a daemon other than `instance` that answers as `node` at a known address, the one in use first."""
         hints = self._table.hints
         addresses = dict.fromkeys(filter(None, (hints.address(node), hints.get_committed_address(node))))
@@ -106,7 +124,8 @@ class GrpcGossip:
         is_settled = table.hints.address(node) == hint.address == committed
         if committed is None or (is_settled and self._accepted.get(node) == (hint.address, claim.instance)):
             return Ruling.ACCEPT, ""
-        ruling, holder = Ruling.ACCEPT, await self.find_twin(node, claim.instance, seconds=seconds)
+        search = self.probe_twin if is_settled else self.find_twin
+        ruling, holder = Ruling.ACCEPT, await search(node, claim.instance, seconds=seconds)
         if holder is not None:
             newcomer = _decode_claimant(claim, hint.address)
             ruling = judge_newcomer(newcomer, holder, committed if table.has_leader() else None)
@@ -171,11 +190,17 @@ class _Servicer(wire.AddressesServicer):
 
     async def FindTwin(self, request: pb.FindTwinRequest, context: Context) -> pb.FindTwinReply:
         caller = _require_node(context)
-        holder = await self._gossip.find_twin(caller, request.instance, seconds=_limit_probe(context))
+        node = NodeId(request.node) or caller
+        search = self._gossip.probe_twin if request.node else self._gossip.find_twin
+        holder = await search(node, request.instance, seconds=_limit_probe(context))
         if holder is None:
             return pb.FindTwinReply()
-        self._table.twins.record(caller, holder.address, context.peer())
-        return pb.FindTwinReply(address=holder.address)
+        if node == caller:
+            self._table.twins.record(caller, holder.address, context.peer())
+        claimant = pb.Claimant(
+            instance=holder.instance, incarnation=holder.incarnation, is_committed=holder.is_committed
+        )
+        return pb.FindTwinReply(address=holder.address, claimant=claimant)
 
     def _check_rate_limit(self, caller: NodeId) -> None:
         """Raises Busy if the node announces too often."""

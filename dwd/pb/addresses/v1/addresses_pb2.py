@@ -24,7 +24,7 @@ _sym_db = _symbol_database.Default()
 
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n dwd/addresses/v1/addresses.proto\x12\x10\x64wd.addresses.v1\"G\n\x08\x43laimant\x12\x10\n\x08instance\x18\x01 \x01(\x06\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x14\n\x0cis_committed\x18\x03 \x01(\x08\"\x11\n\x0fIdentifyRequest\"#\n\x0f\x46indTwinRequest\x12\x10\n\x08instance\x18\x01 \x01(\x06\" \n\rFindTwinReply\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\"a\n\x0bTellRequest\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12,\n\x08\x63laimant\x18\x03 \x01(\x0b\x32\x1a.dwd.addresses.v1.Claimant\"\xc0\x01\n\tTellReply\x12\x0c\n\x04node\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12&\n\x05heard\x18\x04 \x03(\x0b\x32\x17.dwd.addresses.v1.Heard\x12,\n\x08\x63laimant\x18\x05 \x01(\x0b\x32\x1a.dwd.addresses.v1.Claimant\x12\x14\n\x0ctwin_address\x18\x06 \x01(\t\x12\x13\n\x0bis_excluded\x18\x07 \x01(\x08\";\n\x05Heard\x12\x0c\n\x04node\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x32\xea\x01\n\tAddresses\x12\x42\n\x04Tell\x12\x1d.dwd.addresses.v1.TellRequest\x1a\x1b.dwd.addresses.v1.TellReply\x12I\n\x08Identify\x12!.dwd.addresses.v1.IdentifyRequest\x1a\x1a.dwd.addresses.v1.Claimant\x12N\n\x08\x46indTwin\x12!.dwd.addresses.v1.FindTwinRequest\x1a\x1f.dwd.addresses.v1.FindTwinReplyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n dwd/addresses/v1/addresses.proto\x12\x10\x64wd.addresses.v1\"G\n\x08\x43laimant\x12\x10\n\x08instance\x18\x01 \x01(\x06\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12\x14\n\x0cis_committed\x18\x03 \x01(\x08\"\x11\n\x0fIdentifyRequest\"1\n\x0f\x46indTwinRequest\x12\x10\n\x08instance\x18\x01 \x01(\x06\x12\x0c\n\x04node\x18\x02 \x01(\x04\"N\n\rFindTwinReply\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12,\n\x08\x63laimant\x18\x02 \x01(\x0b\x32\x1a.dwd.addresses.v1.Claimant\"a\n\x0bTellRequest\x12\x0f\n\x07\x61\x64\x64ress\x18\x01 \x01(\t\x12\x13\n\x0bincarnation\x18\x02 \x01(\x04\x12,\n\x08\x63laimant\x18\x03 \x01(\x0b\x32\x1a.dwd.addresses.v1.Claimant\"\xc0\x01\n\tTellReply\x12\x0c\n\x04node\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x12&\n\x05heard\x18\x04 \x03(\x0b\x32\x17.dwd.addresses.v1.Heard\x12,\n\x08\x63laimant\x18\x05 \x01(\x0b\x32\x1a.dwd.addresses.v1.Claimant\x12\x14\n\x0ctwin_address\x18\x06 \x01(\t\x12\x13\n\x0bis_excluded\x18\x07 \x01(\x08\";\n\x05Heard\x12\x0c\n\x04node\x18\x01 \x01(\x04\x12\x0f\n\x07\x61\x64\x64ress\x18\x02 \x01(\t\x12\x13\n\x0bincarnation\x18\x03 \x01(\x04\x32\xea\x01\n\tAddresses\x12\x42\n\x04Tell\x12\x1d.dwd.addresses.v1.TellRequest\x1a\x1b.dwd.addresses.v1.TellReply\x12I\n\x08Identify\x12!.dwd.addresses.v1.IdentifyRequest\x1a\x1a.dwd.addresses.v1.Claimant\x12N\n\x08\x46indTwin\x12!.dwd.addresses.v1.FindTwinRequest\x1a\x1f.dwd.addresses.v1.FindTwinReplyb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -36,15 +36,15 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IDENTIFYREQUEST']._serialized_start=127
   _globals['_IDENTIFYREQUEST']._serialized_end=144
   _globals['_FINDTWINREQUEST']._serialized_start=146
-  _globals['_FINDTWINREQUEST']._serialized_end=181
-  _globals['_FINDTWINREPLY']._serialized_start=183
-  _globals['_FINDTWINREPLY']._serialized_end=215
-  _globals['_TELLREQUEST']._serialized_start=217
-  _globals['_TELLREQUEST']._serialized_end=314
-  _globals['_TELLREPLY']._serialized_start=317
-  _globals['_TELLREPLY']._serialized_end=509
-  _globals['_HEARD']._serialized_start=511
-  _globals['_HEARD']._serialized_end=570
-  _globals['_ADDRESSES']._serialized_start=573
-  _globals['_ADDRESSES']._serialized_end=807
+  _globals['_FINDTWINREQUEST']._serialized_end=195
+  _globals['_FINDTWINREPLY']._serialized_start=197
+  _globals['_FINDTWINREPLY']._serialized_end=275
+  _globals['_TELLREQUEST']._serialized_start=277
+  _globals['_TELLREQUEST']._serialized_end=374
+  _globals['_TELLREPLY']._serialized_start=377
+  _globals['_TELLREPLY']._serialized_end=569
+  _globals['_HEARD']._serialized_start=571
+  _globals['_HEARD']._serialized_end=630
+  _globals['_ADDRESSES']._serialized_start=633
+  _globals['_ADDRESSES']._serialized_end=867
 # @@protoc_insertion_point(module_scope)

@@ -71,6 +71,7 @@ class AddressesServicer:
 
     def FindTwin(self, request, context):
         """Looks for another daemon with the caller's identity, at the addresses that this node knows for it.
+        A few peers look too, because this node may be cut off from that daemon.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

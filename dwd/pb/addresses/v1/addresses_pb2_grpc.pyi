@@ -38,7 +38,9 @@ class AddressesStub:
     Identify: _grpc.UnaryUnaryMultiCallable[_addresses_pb2.IdentifyRequest, _addresses_pb2.Claimant]
     """Describes the daemon that answers. It changes nothing, and calls nobody."""
     FindTwin: _grpc.UnaryUnaryMultiCallable[_addresses_pb2.FindTwinRequest, _addresses_pb2.FindTwinReply]
-    """Looks for another daemon with the caller's identity, at the addresses that this node knows for it."""
+    """Looks for another daemon with the caller's identity, at the addresses that this node knows for it.
+    A few peers look too, because this node may be cut off from that daemon.
+    """
 
 @_typing.type_check_only
 class AddressesAsyncStub(AddressesStub):
@@ -50,7 +52,9 @@ class AddressesAsyncStub(AddressesStub):
     Identify: _aio.UnaryUnaryMultiCallable[_addresses_pb2.IdentifyRequest, _addresses_pb2.Claimant]  # type: ignore[assignment]
     """Describes the daemon that answers. It changes nothing, and calls nobody."""
     FindTwin: _aio.UnaryUnaryMultiCallable[_addresses_pb2.FindTwinRequest, _addresses_pb2.FindTwinReply]  # type: ignore[assignment]
-    """Looks for another daemon with the caller's identity, at the addresses that this node knows for it."""
+    """Looks for another daemon with the caller's identity, at the addresses that this node knows for it.
+    A few peers look too, because this node may be cut off from that daemon.
+    """
 
 class AddressesServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -77,6 +81,8 @@ class AddressesServicer(metaclass=_abc_1.ABCMeta):
         request: _addresses_pb2.FindTwinRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_addresses_pb2.FindTwinReply, _abc.Awaitable[_addresses_pb2.FindTwinReply]]:
-        """Looks for another daemon with the caller's identity, at the addresses that this node knows for it."""
+        """Looks for another daemon with the caller's identity, at the addresses that this node knows for it.
+        A few peers look too, because this node may be cut off from that daemon.
+        """
 
 def add_AddressesServicer_to_server(servicer: AddressesServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...
