@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import pytest
+from botocore.exceptions import ClientError
 
-from tests.support.daemons.clients import client_at, content
+from dwctl.tables import format_utc
+from tests.support.daemons.clients import SIZES, client_at, content
 from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.install import Node
 from tests.support.daemons.quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
@@ -74,6 +77,49 @@ def test_mirror_has_every_acknowledged_write_when_the_voter_dies(make_cluster, t
     cluster.dwctl("node", "remove", "second", "--force", "--yes").good()
     assert [len(group["members"]) for group in groups(cluster)] == [1, 1, 1]
     check_serves(cluster, "n2")
+
+
+@pytest.mark.campaign
+def test_recovery_from_a_lagging_mirror_names_what_is_lost(make_cluster: Callable[..., Cluster]) -> None:
+    cluster = make_cluster(2)
+    s3, written = connect(cluster, "n1"), {}
+
+    def write(prefix: str, sizes: tuple[int, ...] = (100,) * 5) -> None:
+        for size in sizes:
+            key = f"{prefix}/{len(written)}"
+            until("it is written", partial(s3.put_object, Bucket=BUCKET, Key=key, Body=content(key, size)))
+            written[key] = (content(key, size), clock.unix_ms())
+
+    fill(cluster)
+    wait_for_mirror(cluster)
+    write("mirrored", SIZES * 2)
+    cluster.act("pause", "n2")
+    write("buffered")  # the mirror still reads some of these entries from its socket
+    cluster.dwctl("wait", "node/n2=down", "--timeout", "2m").good()
+    write("alone")
+    s3.delete_object(Bucket=BUCKET, Key="a")
+    s3.put_object(Bucket=BUCKET, Key="k", Body=b"replaced")
+    with pytest.raises(ClientError, match="would not survive"):
+        s3.put_object(Bucket=BUCKET, Key="large", Body=bytes(OBJECT_BYTES))
+    assert not any(member["in_sync"] for group in cluster.status()["groups"] for member in group["members"])
+    kill_at_once(cluster, ["n1"])
+    cluster.act("resume", "n2")
+    plan = plan_without_quorum(cluster)
+    (shard,) = (group for group in plan["groups"] if group["kind"] == "shard")
+    assert shard["losses_possible"]
+    text = cluster.dwctl("cluster", "recover", "plan", json_out=False).good().out
+    assert f"after {format_utc(shard['kept_until_unix_ms'])} can be missing" in " ".join(text.split())
+    apply(cluster, plan["hash"]).good()
+    s3, lost = connect(cluster, "n2"), set()
+    check_serves(cluster, "n2")  # the deleted and the replaced object are back, as the plan says
+    for key, (body, _) in written.items():
+        try:
+            assert s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() == body
+        except s3.exceptions.NoSuchKey:
+            lost.add(key)
+    named = {key for key, (_, acknowledged_ms) in written.items() if acknowledged_ms >= shard["kept_until_unix_ms"]}
+    assert {key for key in written if key.startswith("alone")} <= lost <= named
+    assert len([key for key in named if key.startswith("mirrored")]) <= 1, "only the last entry is at that very time"
 
 
 @pytest.mark.campaign
