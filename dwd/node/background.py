@@ -294,6 +294,7 @@ class Background:
                 meta=meta,
                 clock=clock,
                 before_end=self.copy.flush if self.copy else None,
+                get_last_recovery=lambda: context.epochs.last_executed_order,
             ),
             VersionWorker(host=host, client=meta, clock=clock, finalizing=partial(is_finalizing, meta)),
             UpkeepWorker(client=meta, clock=clock, may_drain=self._build_pin_guard().may_remove_block_lists),

@@ -9,8 +9,10 @@ wait for the job.
 Invariants:
 * Only replicas that were voters of the first parent when it closed create a child. Each does so once, and keeps its
   replica id. The learners of a sole voter, its mirrors, do the same as the voters.
+* If the first parent closed and was then recovered from quorum loss, only the node that it was recovered on creates the
+  children that no survivor had. It becomes their only voter, as it did for the parent.
 * A child enters the shard map only after its first commit, so a majority of its voters has its rows by then.
-* A parent is dropped only when its children are in the shard map, and the other voters have had time to create them.
+* A parent is dropped only when its children serve, and the other voters have had time to create them.
 """
 
 from __future__ import annotations
@@ -34,7 +36,7 @@ from dwd.base.errors import (
     Unavailable,
     WrongShard,
 )
-from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, ReplicaId
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, ReplicaId, Term
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import EndResharding, NoteResharding, PublishResharding
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
@@ -44,8 +46,10 @@ from dwd.meta.local import Consensus, LocalGroups
 from dwd.meta.store.databases import Databases
 from dwd.meta.store.mirrors import Mirrors
 from dwd.raft.core.configuration_codec import decode_configuration
-from dwd.raft.core.types import ZERO_INDEX, MemberRole, SnapshotMeta
+from dwd.raft.core.types import ZERO_INDEX, Member, MemberRole, SnapshotMeta
 from dwd.raft.ports import StateMachine
+from dwd.raft.quorum_loss.plan import RecoveryOrder
+from dwd.raft.quorum_loss.sole_voter import make_sole_voter
 from dwd.runtime.worker import Progress
 
 T = TypeVar("T")
@@ -72,6 +76,8 @@ class FoundingHost(Consensus, Protocol):
         """Creates the local replica of a new group, unless it exists. `make` stores the initial state."""
         ...
 
+    async def force_sole_voter(self, group: GroupId, *, last: LogIndex, voter: Member, term: Term) -> None: ...
+
     async def drop_replica(self, group: GroupId) -> None: ...
 
 
@@ -93,11 +99,14 @@ class Resharder:
         clock: Clock,
         stragglers_seconds: float = STRAGGLERS_SECONDS,
         before_end: Callable[[], Awaitable[None]] | None = None,
+        get_last_recovery: Callable[[], RecoveryOrder | None] = lambda: None,
     ) -> None:
         """Creates the worker.
 
         `before_end` is called just before a split or merge ends, while its record and its parents still exist.
+        `get_last_recovery` returns the last recovery from quorum loss that this node has executed.
         """
+        self._get_last_recovery = get_last_recovery
         self._before_end = before_end
         self._stragglers_seconds = stragglers_seconds
         self._node, self._host, self._databases, self._meta, self._clock = node, host, databases, meta, clock
@@ -153,7 +162,7 @@ class Resharder:
 
     def _takes_part(self, change: Resharding) -> bool:
         """Returns whether this node should create the children, because it is a voter or a sole voter's mirror."""
-        if self._node in change.voters or self._node in change.ready:
+        if self._node in change.voters or self._node in change.ready or self._find_recovered_voter(change):
             return True
         if len(change.voters) > 1 or not all(map(self._host.serves, change.parents)):
             return False
@@ -166,10 +175,15 @@ class Resharder:
         """Takes this voter's next step. Returns whether database pages of the parents are left to copy."""
         children = [child.group for child in change.children]
         missing = [child for child in children if child not in self._founded and child not in self._host.groups()]
+        if (recovery := self._get_last_recovery()) and recovery.find_installation(change.parents[0]):
+            missing = [child for child in missing if not recovery.has_kept(child)]
         if missing and self._node not in change.born:
             if not all(map(self._host.serves, change.parents)):
                 return False
             first = await self._read_state(change, change.parents[0])
+            if not first.closed_for and change.published and self._find_recovered_voter(change):
+                await self._close(change, change.parents[0])  # the recovery lost the entry that closed it
+                return False
             if not first.closed_for:
                 return await self._copy_parents(change, children)
             if (
@@ -178,6 +192,7 @@ class Resharder:
                 return False
             if not await self._create_children(change, missing, first):
                 return False
+        await self._recover_children(change, children)
         if not change.published:
             await self._publish(change, children)
         if self._node not in change.born:
@@ -222,25 +237,62 @@ class Resharder:
     async def _create_children(self, one: Resharding, unborn: list[GroupId], first: ShardStanding) -> bool:
         """Creates the local replicas of the children. Returns whether they now run here."""
         for parent_group in one.parents[1:]:
-            with suppress(WrongShard):  # it is closed already
-                await self._meta.shard(parent_group, CloseShard(resharding=one.id), deadline=self._make_deadline())
+            await self._close(one, parent_group)
             if not (await self._read_state(one, parent_group)).closed_for:
                 return False
-        member = decode_configuration(first.configuration).find_on_node(self._node)
-        if member is None:
-            return False
-        # A mirror has a new replica id if the parent was recovered from it. It has never voted under the old one.
-        if member.role is not MemberRole.LEARNER and member.replica != self._host.status(one.parents[0]).replica:
+        replica = self._choose_child_replica(one, first)
+        if replica is None:
             return False
         self._meta.freshness.require()  # an old copy of control could found a replica again that was removed since
         for child in unborn:
             copies = [
                 await self._run_on_parent_copies(parent, partial(Mirrors.finish, child=child)) for parent in one.parents
             ]
-            await self._host.found(child, member.replica, partial(self._databases.make_child, copies, one, child))
+            await self._host.found(child, replica, partial(self._databases.make_child, copies, one, child))
             self._founded.add(child)
             _log.info("shard created", group=child, parents=one.parents)
         return True
+
+    async def _close(self, change: Resharding, parent: GroupId) -> None:
+        with suppress(WrongShard):  # it is closed already
+            await self._meta.shard(parent, CloseShard(resharding=change.id), deadline=self._make_deadline())
+
+    def _choose_child_replica(self, change: Resharding, first: ShardStanding) -> ReplicaId | None:
+        """Returns the ID with which this node creates its replicas of the children, or None if it must not."""
+        parent, recovery = change.parents[0], self._get_last_recovery()
+        closed_with = decode_configuration(first.configuration)
+        if recovery and recovery.find_installation(parent):
+            lost = {voter.replica for plan in recovery.plan.groups if plan.group == parent for voter in plan.voters}
+            if any(member.replica in lost for member in closed_with.members):  # it closed before the recovery
+                return recovery.find_former_replica(parent, self._node) if self._find_recovered_voter(change) else None
+        member = closed_with.find_on_node(self._node)
+        if member is None:
+            return None
+        # A mirror has a new replica id if the parent was recovered from it. It has never voted under the old one.
+        is_same = member.role is MemberRole.LEARNER or member.replica == self._host.status(parent).replica
+        return member.replica if is_same else None
+
+    def _find_recovered_voter(self, change: Resharding) -> Member | None:
+        """Returns the local replica of the first parent, if the last recovery made it that shard's only voter."""
+        parent, recovery = change.parents[0], self._get_last_recovery()
+        installation = recovery.find_installation(parent) if recovery else None
+        if installation and self._host.serves(parent) and self._host.status(parent).replica == installation.replica:
+            return make_sole_voter(self._node, installation.replica)
+        return None
+
+    async def _recover_children(self, change: Resharding, children: list[GroupId]) -> None:
+        """Becomes the only voter of the children that were created here with the voters that the recovery replaced."""
+        recovery, voter = self._get_last_recovery(), self._find_recovered_voter(change)
+        if recovery is None or voter is None:
+            return
+        former = recovery.find_former_replica(change.parents[0], self._node)
+        for child in children:
+            if child in self._host.groups() and not recovery.has_kept(child):
+                status = self._host.status(child)
+                if status.replica == former:
+                    term = Term(max(status.term, status.last_term) + 1)
+                    await self._host.force_sole_voter(child, last=status.last, voter=voter, term=term)
+                    _log.warning("group restarted with this node as its only voter", group=child, kept=status.last)
 
     async def _publish(self, one: Resharding, children: list[GroupId]) -> None:
         """Adds the children to the shard map once they serve. Every voter tries, so a slow one causes no delay."""
@@ -253,7 +305,11 @@ class Resharder:
         """Ends a resharding that is complete, or whose job ended before any parent closed."""
         if change.published:
             waited = self._clock.monotonic() - self._published_at.setdefault(change.id, self._clock.monotonic())
-            over = set(change.born) >= {*change.voters, *change.ready} or waited >= self._stragglers_seconds
+            over = set(change.born) >= {*change.voters, *change.ready}
+            if not over and waited >= self._stragglers_seconds:
+                for child in change.children:  # if its voters are lost, the parents have the last copy of its rows
+                    await self._meta.read_group(child.group, GetShardStanding(), deadline=self._make_deadline())
+                over = True
         else:
             running = any(row.job == change.job for row in self._meta.view.live_jobs())
             over = not running and await abort_resharding(self._meta, change, deadline=self._make_deadline())

@@ -292,6 +292,18 @@ class RecoveryOrder:
     def get_installations(self, node: NodeId) -> tuple[Installation, ...]:
         return tuple(i for i in self.installations if i.node == node)
 
+    def find_installation(self, group: GroupId) -> Installation | None:
+        return next((i for i in self.installations if i.group == group), None)
+
+    def find_former_replica(self, group: GroupId, node: NodeId) -> ReplicaId | None:
+        """Returns the ID that the node's replica of a lost group had before the recovery."""
+        survivors = (s for plan in self.plan.groups if plan.group == group for s in plan.survivors)
+        return next((s.replica for s in survivors if s.node == node), None)
+
+    def has_kept(self, group: GroupId) -> bool:
+        """Returns whether the group goes on from a replica that existed when the plan was made."""
+        return group in self.plan.alive or self.find_installation(group) is not None
+
 
 def next_epoch(present: int, chance: int) -> int:
     """Returns the recovery epoch after `present`.

@@ -5,9 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.cluster_health import format_shard_list
 from dwd.api.admin.rpc.raft_status import fetch_groups
 from dwd.base.ids import GroupId, NodeId, parse_hex_id
 from dwd.base.units import join_first_few
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.pb.admin.v1 import admin_pb2, consensus_pb2
 
 PLAN = "dwctl cluster recover plan"
@@ -23,10 +25,16 @@ async def explain_leaderless_groups(context: AdminContext, reply: admin_pb2.Clus
         return
     nodes = {node.id: node for node in reply.nodes}
     up = [NodeId(parse_hex_id(node.id)) for node in reply.nodes if node.state == "up"]
+    shard_map = context.meta.view.topology().shard_map
     groups_by_cause: dict[tuple[str, str], list[str]] = {}
     for group in await fetch_groups(context, leaderless.keys(), up):
         info = leaderless[GroupId(group.group)]
-        info.waits_for, info.next = cause = explain_missing_leader(group, nodes)
+        change = shard_map.resharding_of(GroupId(group.group))
+        if change is not None and change.has_child(GroupId(group.group)) and not group.members:
+            cause = _explain_uncreated_shard(change)
+        else:
+            cause = explain_missing_leader(group, nodes)
+        info.waits_for, info.next = cause
         groups_by_cause.setdefault(cause, []).append(str(group.group))
     for (waits_for, advice), numbers in groups_by_cause.items():
         subject = f"group {numbers[0]} waits" if len(numbers) == 1 else f"groups {join_first_few(numbers)} wait"
@@ -56,6 +64,14 @@ def explain_missing_leader(group: consensus_pb2.RaftGroup, nodes: Mapping[str, a
     else:
         advice = f"see `dwctl raft status {group.group}`; if the replicas cannot be repaired: {PLAN}"
     return f"{quorum} ({'; '.join(faults)})", advice
+
+
+def _explain_uncreated_shard(change: Resharding) -> tuple[str, str]:
+    waits_for = f"a node to create it from {format_shard_list(change.parents)}"
+    return (
+        waits_for,
+        f"start the nodes that are down; if they are permanently lost: {PLAN}; else see `dwctl worker list`",
+    )
 
 
 def _list_faults(member: consensus_pb2.RaftMember, node: admin_pb2.NodeInfo) -> Iterator[str]:

@@ -13,19 +13,22 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
+from dataclasses import replace
 from functools import partial
 
 import structlog
 
 from dwd.api.admin.context import OPERATION_SECONDS, PEER_SECONDS, AdminContext
 from dwd.api.admin.recoveries import build_audit_gap_event, build_record_command, list_recovery_records
+from dwd.api.admin.rpc.cluster_health import format_shard_list
 from dwd.api.admin.rpc.leaders import stub_of
+from dwd.api.admin.rpc.new_shards import has_closed
 from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, Term, group_kind, hex_id
 from dwd.base.units import counted, join_first_few
-from dwd.meta.core.control.queries import GetTopology, Topology
-from dwd.meta.core.shard.resharding.commands import GetShardStanding
+from dwd.meta.core.control.queries import GetTopology
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -52,6 +55,8 @@ COMMIT_SECONDS = 300.0
 """The timeout for one node to execute a recovery. It is long because the node may have many log entries to apply."""
 RECORD_SECONDS = 60.0
 RECORD_PAUSE_SECONDS = 0.5
+RESHARDING_SECONDS = 120.0
+"""How long a recovery waits for the new shards of a split or merge that the quorum loss interrupted."""
 ROUNDS_MAX = 3
 """The most rounds of a search for nodes. Each round may reveal more nodes, which the next round contacts."""
 PLACES_MAX = 64
@@ -126,13 +131,16 @@ async def apply_recovery(
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
     await _record_recovery(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
-    unrecovered = await _list_unrecovered_shards(context)
+    if context.meta.view.topology().shard_map.reshardings:
+        yield pb.RecoveryProgress(step="waiting for the new shards of a split or merge")
+    unfinished = await _wait_for_reshardings(context, order)
+    unrecovered = await _list_unrecovered_shards(context, unfinished)
     yield pb.RecoveryProgress(
         step="partly recovered" if unrecovered else "recovered",
         finished=True,
         epoch=order.epoch,
         groups=[installation.group for installation in order.installations],
-        warnings=[gap.detail] if gap else [],
+        warnings=[*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished)],
         unrecovered=unrecovered,
         fenced=sorted(names[node] for node in order.plan.gone if node in names),
     )
@@ -221,11 +229,27 @@ async def _inspect_node(context: AdminContext, node: NodeId) -> _Answer | None:
 
 
 def _build_plan(context: AdminContext, answers: Sequence[_Answer]) -> RecoveryPlan:
-    groups = (CONTROL_GROUP,) if context.meta.view.topology_or_none() is None else context.meta.groups()
-    plan = make_plan((answer.report for answer in answers), context.known_nodes(), sorted(groups))
+    topology, reports = context.meta.view.topology_or_none(), [answer.report for answer in answers]
+    groups = (CONTROL_GROUP,) if topology is None else context.meta.groups()
+    plan = make_plan(reports, context.known_nodes(), sorted(groups))
     if context.node not in plan.nodes:
         raise _make_excluded_error()
-    return plan
+    return plan if topology is None else _omit_uncreated_children(plan, topology.shard_map.reshardings)
+
+
+def _omit_uncreated_children(plan: RecoveryPlan, reshardings: Sequence[Resharding]) -> RecoveryPlan:
+    """Omits the new shards that no survivor has yet, if `Resharder` will create them from their recovered parents.
+
+    What they may lose is what the plan states for the parents, because all their writes are later.
+    """
+    recovered = {group.group for group in plan.groups if group.chosen}
+    children = {
+        child.group
+        for change in reshardings
+        if change.parents[0] in recovered and recovered.union(plan.alive).issuperset(change.parents)
+        for child in change.children
+    }
+    return replace(plan, groups=tuple(group for group in plan.groups if group.survivors or group.group not in children))
 
 
 def _make_excluded_error() -> SafetyRefused:
@@ -282,29 +306,43 @@ def _is_set_aside(plan: GroupPlan, answers: Sequence[_Answer]) -> bool:
     return any((replica.group, replica.replica) == chosen for report in reports for replica in report.set_aside)
 
 
-async def _list_unrecovered_shards(context: AdminContext) -> list[GroupId]:
-    """Returns the shards that cannot elect a leader after a recovery.
+async def _wait_for_reshardings(context: AdminContext, order: RecoveryOrder) -> list[Resharding]:
+    """Waits for the splits and merges of recovered shards. Returns all those whose keys are still unavailable."""
+    deadline = context.clock.monotonic() + RESHARDING_SECONDS
+    while True:
+        topology = await context.meta.read(GetTopology(), deadline=context.deadline())
+        unfinished = [change for change in topology.shard_map.reshardings if await _is_switching(context, change)]
+        if context.clock.monotonic() > deadline or not any(order.find_installation(c.parents[0]) for c in unfinished):
+            return unfinished
+        await asyncio.sleep(RECORD_PAUSE_SECONDS)
+
+
+async def _is_switching(context: AdminContext, change: Resharding) -> bool:
+    """Returns whether the old shards have stopped serving, and the new ones do not serve yet."""
+    if not change.published:
+        return await has_closed(context, change, seconds=OPERATION_SECONDS)
+    children = [child.group for child in change.children]
+    return not set(children) <= set(await _list_live_groups(context))
+
+
+async def _list_live_groups(context: AdminContext) -> tuple[GroupId, ...]:
+    return make_plan((answer.report for answer in await _inspect_all_nodes(context)), (), ()).alive
+
+
+async def _list_unrecovered_shards(context: AdminContext, unfinished: Sequence[Resharding]) -> list[GroupId]:
+    """Returns the shards that cannot elect a leader after a recovery, or that have closed for one of `unfinished`.
 
     The recovered control group may list shards that the plan did not know of, so this asks the survivors again.
     """
     topology = await context.meta.read(GetTopology(), deadline=context.deadline())
-    shards = [span.group for span in topology.shard_map.ranges]
-    plan = make_plan((answer.report for answer in await _inspect_all_nodes(context)), (), shards)
-    return sorted({*(set(shards) - set(plan.alive)), *await _list_stranded_parents(context, topology, plan)})
+    closed = {parent for change in unfinished for parent in change.parents}
+    serving = set(await _list_live_groups(context)) - closed
+    return sorted(span.group for span in topology.shard_map.ranges if span.group not in serving)
 
 
-async def _list_stranded_parents(context: AdminContext, topology: Topology, plan: RecoveryPlan) -> list[GroupId]:
-    """Returns the shards that have closed for a split or merge whose new shards lack a majority of their voters.
-
-    The new shards are created with those voters all the same, and need a recovery of their own.
-    """
-    stranded = []
-    for change in topology.shard_map.reshardings:
-        if not change.published and 2 * len(set(change.voters) & set(plan.nodes)) <= len(change.voters):
-            for parent in set(change.parents) & set(plan.alive):
-                state = await context.meta.read_group(parent, GetShardStanding(), deadline=context.deadline())
-                stranded += [parent] if state.closed_for else []
-    return stranded
+def _describe_unfinished(change: Resharding) -> str:
+    children = format_shard_list(child.group for child in change.children)
+    return f"{format_shard_list(change.parents)} closed for {children}; `dwctl status` says what these wait for"
 
 
 # -- ordering --------------------------------------------------------------------------------------------------------

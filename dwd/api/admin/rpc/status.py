@@ -14,6 +14,7 @@ from dwd.api.admin.regions import summarize_regions
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import describe_device_state, full_since_unix_ms
+from dwd.api.admin.rpc.new_shards import list_awaited_shards
 from dwd.api.admin.rpc.protection import add_capacity, add_protection, report_local_protection
 from dwd.api.admin.rpc.shard_stats import add_local_stats, add_stats, count_buckets_if_fresh
 from dwd.api.plugins.access import role_name
@@ -145,7 +146,8 @@ async def cluster_status(context: AdminContext) -> pb.ClusterStatusReply:
     reply.authorities.extend(authority_infos(topology, reply.now_unix_ms))
     snapshot = context.survival.assessor.build_snapshot(decode_node_reports(replies, context.meta.groups()))
     reply.redundancy.single_copy_buckets = snapshot.count_single_copy_buckets()
-    merge_node_statuses(reply, topology, context.meta.groups(), replies, buckets=count_buckets_if_fresh(context))
+    awaited, buckets = await list_awaited_shards(context, replies), count_buckets_if_fresh(context)
+    merge_node_statuses(reply, topology, context.meta.groups(), replies, buckets=buckets, awaited=awaited)
     add_uncounted_losses(reply, snapshot)
     add_capacity(context, reply)
     await _add_single_losses(context, reply, snapshot)
@@ -166,12 +168,16 @@ def merge_node_statuses(
     replies: dict[NodeId, pb.NodeStatusReply],
     *,
     buckets: int | None,
+    awaited: Sequence[GroupId] = (),
 ) -> None:
-    """Merges the nodes' status replies into the cluster status: nodes, devices, groups, statistics and health."""
+    """Merges the nodes' status replies into the cluster status: nodes, devices, groups, statistics and health.
+
+    `awaited` are new shards that are not in the shard map yet. Their parents count in the statistics.
+    """
     _add_nodes(reply, topology, replies)
     _add_maintenance_and_failover(reply, topology)
     _add_devices(reply, topology, replies)
-    _add_groups(reply, groups, replies.values())
+    _add_groups(reply, dict.fromkeys((*groups, *awaited)), replies.values())
     _add_quarantines(reply, replies)
     add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
     reply.redundancy.meaning = FULLY_REDUNDANT.effective_value(topology)

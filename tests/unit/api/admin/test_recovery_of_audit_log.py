@@ -23,9 +23,10 @@ async def test_gap_is_noted_when_records_may_be_lost(
     if voters:
         held = replace(held, replicas=(*held.replicas, replace(held.replicas[0], group=AUDIT_GROUP, members=voters)))
     node.recovery = SimpleNamespace(report=lambda: held, orders=tuple, prepare=AsyncMock(), obey=AsyncMock())
-    node.meta.view.topology_or_none = lambda: SimpleNamespace(nodes=())
+    topology = SimpleNamespace(nodes=(), shard_map=SimpleNamespace(ranges=(), reshardings=()))
+    node.meta.view.topology = node.meta.view.topology_or_none = lambda: topology
     node.meta.groups, node.meta.control = lambda: (CONTROL_GROUP, AUDIT_GROUP), AsyncMock()
-    node.meta.read = AsyncMock(return_value=SimpleNamespace(shard_map=SimpleNamespace(ranges=(), reshardings=())))
+    node.meta.read = AsyncMock(return_value=topology)
     node.clock, node.deadline, node.note_event = ManualClock(), float, events.append
     plan = await recovery.plan_recovery(node, ())
     *_, last = [one async for one in recovery.apply_recovery(node, plan.hash, (), ordered_by="ann")]

@@ -1,6 +1,7 @@
 """A recovery does not replace a newer replica unasked, and does not call a closed shard recovered."""
 
 from dataclasses import replace
+from itertools import count
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
@@ -27,8 +28,10 @@ async def test_shard_that_closed_for_a_split_on_the_lost_voter_is_not_recovered(
     node, held = context(monkeypatch, Finder(), tells=False), report(ASKED)
     parent = replace(held.replicas[0], group=1, leads=True, members=(GroupMember(node=ASKED, replica=101, votes=True),))
     node.recovery.report, node.deadline = lambda: replace(held, replicas=(parent,)), float
+    node.clock = SimpleNamespace(monotonic=count(step=recovery.RESHARDING_SECONDS + 1).__next__)
     split = Resharding(id=7, job=1, parents=(1,), start=b"", cut=b"m", end=b"", voters=(GONE,))
     shard_map = SimpleNamespace(ranges=[SimpleNamespace(group=1)], reshardings=[split])
     node.meta.read = AsyncMock(return_value=SimpleNamespace(shard_map=shard_map))
     node.meta.read_group = AsyncMock(return_value=SimpleNamespace(closed_for=closed_for))
-    assert await recovery._list_unrecovered_shards(node) == unrecovered
+    unfinished = await recovery._wait_for_reshardings(node, SimpleNamespace(find_installation=bool))
+    assert await recovery._list_unrecovered_shards(node, unfinished) == unrecovered
