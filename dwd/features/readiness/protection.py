@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
 from dwd.base.units import counted, join_first_few
 from dwd.cluster.survival.core.verdict import Outcome
-from dwd.features.alerting.engine.core.outbox import count_dead_letters
 from dwd.features.alerting.engine.service import AlertSnapshot
 from dwd.regions.failover.core.facts import Weakness
 
 WEAKNESSES_MAX = 100
 REASONS_NAMED_MAX = 3
+FAILED_ATTEMPTS_MIN = 6
+"""After this many attempts, about half a minute, a notification counts as undelivered although it is still retried."""
 _CHECKS_BY_RULE = {
     "BlocksUnreadable": "redundancy",
     "BlocksUnderprotected": "redundancy",
@@ -44,7 +46,10 @@ def find_cluster_weaknesses(status: Any) -> Iterator[Weakness]:
 
 def find_alert_weaknesses(snapshot: AlertSnapshot) -> Iterator[Weakness]:
     """Yields undelivered notifications, and the protection alerts whose conditions hold, even if they are silenced."""
-    for channel, count in count_dead_letters(snapshot.stored.deliveries.values()).items():
+    failing = (
+        each for each in snapshot.stored.deliveries.values() if each.dead or each.attempts >= FAILED_ATTEMPTS_MIN
+    )
+    for channel, count in Counter(each.channel for each in failing).items():
         problem = f"channel {channel} has not delivered {counted(count, 'alert notification')}"
         yield Weakness(check="alert_delivery", problem=problem, command=f"dwctl alert outbox list --channel {channel}")
     for alert in snapshot.alerts:

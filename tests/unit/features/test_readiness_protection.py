@@ -30,3 +30,14 @@ def test_protection_alerts_count_while_their_conditions_hold() -> None:
     snapshot = SimpleNamespace(stored=Mock(deliveries={}), config=Mock(rules=rules), alerts=alerts)
     (weakness,) = protection.find_alert_weaknesses(snapshot)
     assert (weakness.command, weakness.fails_requests) == ("dwctl worker list --node n1", True)
+
+
+def test_channel_that_keeps_failing_counts_before_its_retries_run_out() -> None:
+    deliveries = {
+        number: Mock(channel=channel, attempts=attempts, dead=dead)
+        for number, (channel, attempts, dead) in enumerate(
+            (("new", 1, False), ("down", 6, False), ("refusing", 1, True))
+        )
+    }
+    weaknesses = protection.find_alert_weaknesses(SimpleNamespace(stored=Mock(deliveries=deliveries), alerts=()))
+    assert [each.command.split()[-1] for each in weaknesses] == ["down", "refusing"]
