@@ -49,7 +49,13 @@ from dwd.meta.workers.version import VersionWorker
 from dwd.net.discovery.finder import Finder
 from dwd.node.blocks.control_topology import ControlTopology
 from dwd.node.blocks.device_membership import DeviceMembership
-from dwd.node.blocks.healing import build_device_membership, open_healing, scrub_days, watch_repair_pace
+from dwd.node.blocks.healing import (
+    build_device_membership,
+    get_scrub_limits,
+    open_healing,
+    scrub_days,
+    watch_repair_pace,
+)
 from dwd.node.blocks.layout_workers import FenceWorker, LayoutWorker, RetireWorker
 from dwd.node.blocks.owner import MetaBlockOwner
 from dwd.node.blocks.pins import connect_pins
@@ -132,6 +138,7 @@ class Background:
             pass_on = storage.host.pass_bulk_socket if isinstance(storage.host, ProcessHost) else None
             FragmentServer(storage.fragments, clock).add_to(network.server, network.bulk, pass_on)
             storage.host.scrub_days = partial(scrub_days, metadata.client.view, node_context.identity.node_id)
+            storage.host.scrub_limits = partial(get_scrub_limits, metadata.client.view, node_context.identity.node_id)
             remote = RemoteFragments(network.channels, clock, network.dialer)
             stack.push_async_callback(remote.close)
             router = FragmentRouter(topology, storage.fragments, remote)
@@ -347,6 +354,7 @@ class Background:
                 clock=clock,
                 rng=self.node_context.rng,
                 memory=self.store.background,
+                scrubs=self.storage.host.scrub.states,
             ),
             BadFragmentWorker(
                 findings=self.storage.host.findings,

@@ -19,6 +19,8 @@ from dwd.runtime.resources import ROOT, read_kernel_file
 MACHINE_ID_CHARS = 13
 LAYERS_MAX = 8
 """The deepest stack of block devices that is followed, such as LVM on encryption on RAID."""
+VIRTUAL_DISKS = ("vd", "xvd", "rbd", "nbd")
+"""The name prefixes of disks that claim to rotate, whatever lies behind them."""
 _PARITY_DISKS = {"raid4": 1, "raid5": 1, "raid6": 2, "raid10": 1}
 _NVME_NAMESPACE = re.compile(r"(nvme\d+)n\d+")
 _NETWORK_SOURCE = re.compile(r"//([^/]+)/.*|(.+):/.*")
@@ -48,6 +50,25 @@ def find_disk_sets(path: Path, file_system_id: int, machine: str, root: Path = R
     if blocks := _list_source_devices(mount, root):
         return tuple(found for block in blocks for found in _follow_block_device(block, machine, LAYERS_MAX))
     return (_make_single_disk(f"{mount.file_system} {number}", machine),)
+
+
+def is_rotating(path: Path, root: Path = ROOT) -> bool:
+    """Returns whether the directory lies on a hard disk, as far as Linux tells. It may block if the disk hangs.
+
+    Linux does not list the disks of a ZFS pool, so a pool counts as rotating if any disk of the machine does.
+    """
+    try:
+        disk_sets = find_disk_sets(path, path.stat().st_dev, "", root)
+    except OSError:
+        return False
+    names = {disk.removesuffix("@") for disk in list_disks(disk_sets)}
+    if any(name.startswith("pool ") for name in names):
+        names = {block.name for block in root.glob("sys/block/sd*")}
+    return any(
+        read_kernel_file(root / "sys/block" / name / "queue/rotational") == "1"
+        for name in names
+        if not name.startswith(VIRTUAL_DISKS)
+    )
 
 
 def _list_source_devices(mount: Mount, root: Path) -> list[Path]:

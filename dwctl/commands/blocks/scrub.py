@@ -68,7 +68,12 @@ def status(client: Client, sink: Output) -> None:
         _format_row(device) for device in sorted(shown, key=lambda d: (natural_sort_key(d.node_name), d.path, d.id))
     ]
     sink.table(table("scrubbing", columns, rows), as_document(reply))
-    sink.note(_describe_period(reply.scrub_period_days))
+    longest = max((device.scrub.period_days or reply.scrub_period_days for device in shown), default=0.0)
+    sink.note(_describe_period(round(longest, 2) or reply.scrub_period_days))
+    if any(device.scrub.rotating for device in shown) and longest > reply.scrub_period_days:
+        sink.note("on rotating disks, scrub.yearly_budget lengthens the default period; --json shows each device's")
+    if windows := sorted({device.scrub.window for device in shown} - {""}):
+        sink.note(f"scheduled scrubs read only at {' or '.join(windows)} UTC")
 
 
 def _format_row(device: devices_pb2.Device) -> tuple[str, ...]:
@@ -101,9 +106,13 @@ def period(
         typer.Argument(min=0.0, help="Days between scrubs; 0 uses the period of the cluster's tier."),
     ],
 ) -> None:
-    """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier."""
+    """Set the scrub period in days. The default is 7, or 1 for the High-Stakes tier and 3 for the Hyperscale tier.
+
+    A default period is longer on large hard disks, to limit their wear. A period that you set holds on every disk.
+    """
     reply = client.change(client.devices.SetScrubPeriod, client.devices_pb.SetScrubPeriodRequest(days=days))
-    sink.print_result(as_document(reply), _describe_period(reply.days))
+    exception = "" if days else ", or as often as scrub.yearly_budget allows on a rotating disk"
+    sink.print_result(as_document(reply), _describe_period(reply.days) + exception)
 
 
 def _describe_period(days: float) -> str:

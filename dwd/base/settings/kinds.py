@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Generic, TypeVar
 
 from dwd.base.choices import match_spelling
+from dwd.base.daily_window import DailyWindow, format_daily_window, parse_daily_window
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
 from dwd.base.quantities import convert_to_unit, parse_bytes, parse_duration, parse_rate
@@ -125,6 +126,21 @@ class Duration(Kind[int]):
     def store(self, value: int) -> str:
         """Formats the duration for storage."""
         return format_seconds(value)
+
+
+@frozen
+class TimeOfDay(Kind[DailyWindow]):
+    """A daily window in UTC, written like "22:00-06:00"."""
+
+    @property
+    def allowed(self) -> str:
+        return "a start and an end in UTC, such as 22:00-06:00"
+
+    def parse(self, text: str) -> DailyWindow:
+        return parse_daily_window(text)
+
+    def store(self, value: DailyWindow) -> str:
+        return format_daily_window(value)
 
 
 @frozen(kw_only=False)

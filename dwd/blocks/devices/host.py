@@ -13,7 +13,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, StorageFailed
 from dwd.base.ids import DeviceId, hex_id
 from dwd.blocks.devices.bad_fragments import BadFragments
-from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubLimits
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.marker import Marker, read_marker
@@ -34,16 +34,22 @@ class DeviceHost:
     """Hosts local devices.
 
     The caller must run the workers in `upkeep` and `scrub`, and call `close` at the end. It must also set `scrub_days`
-    to a function that returns the scrub period.
+    and `scrub_limits` to functions that return the scrub settings.
     """
 
     def __init__(self, fragments: LocalFragments, files: Files, clock: Clock) -> None:
         self._files, self._clock = files, clock
         self.fragments, self.purges, self.findings = fragments, fragments.purges, BadFragments()
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
+        self.scrub_limits: Callable[[], ScrubLimits] = ScrubLimits
         self._tasks = tasks = Tasks("device workers", _log_stuck_task)
         self.scrub = ScrubWorker(
-            local=fragments, findings=self.findings, period_days=self._get_scrub_period_days, clock=clock, tasks=tasks
+            local=fragments,
+            findings=self.findings,
+            period_days=self._get_scrub_period_days,
+            clock=clock,
+            tasks=tasks,
+            limits=self._get_scrub_limits,
         )
         self.upkeep: tuple[Worker, ...] = (
             IndexWorker(fragments, tasks),
@@ -81,6 +87,9 @@ class DeviceHost:
 
     def _get_scrub_period_days(self) -> float:
         return self.scrub_days()
+
+    def _get_scrub_limits(self) -> ScrubLimits:
+        return self.scrub_limits()
 
 
 def _log_failure(device: DeviceId, error: DwError) -> None:

@@ -8,12 +8,13 @@ bypasses the throttle.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.devices.bad_fragments import BadFragments
-from dwd.blocks.devices.core.scrub_schedule import ScrubState, compute_scrub_rate
+from dwd.blocks.devices.core.scrub_schedule import Schedule, ScrubLimits, ScrubState, plan_schedule
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.scrubber import PIECE_BYTES, DeviceScrub
 from dwd.blocks.devices.service import LocalFragments
@@ -41,7 +42,7 @@ def compute_idle_sleep_seconds(period_days: float) -> float:
 
 
 class ScrubWorker:
-    """Runs the scrubs of all local devices. `period_days` follows the cluster's setting."""
+    """Runs the scrubs of all local devices. `period_days` and `limits` follow the cluster's settings."""
 
     name = "blocks.scrub"
     idle_seconds = 2.0
@@ -54,9 +55,10 @@ class ScrubWorker:
         period_days: Callable[[], float],
         clock: Clock,
         tasks: Tasks | None = None,
+        limits: Callable[[], ScrubLimits] = ScrubLimits,
     ) -> None:
         self._local, self._bad_fragments, self._clock = local, findings, clock
-        self._period_days = period_days
+        self._period_days, self._limits = period_days, limits
         self._steps, self._orders = IsolatedSteps[Device](tasks), IsolatedSteps[Device](tasks)
         self._scrubs: dict[DeviceId, DeviceScrub] = {}
         self._credit: dict[DeviceId, tuple[float, float]] = {}
@@ -111,9 +113,14 @@ class ScrubWorker:
     async def _scrub_if_due(self, device: Device) -> bool:
         """Scrubs the device's next few megabytes if they are due. Returns whether more is due immediately."""
         scrub, now_ms = await self._load_scrub(device), self._clock.unix_ms()
+        schedule = self._update_schedule(scrub)
+        is_requested = scrub.state.current.running and scrub.state.current.order
+        if schedule.window.seconds_until_open(now_ms) and not is_requested:
+            return False
         if not scrub.state.current.running:
-            has_data = await scrub.device.volumes.run(scrub.device.volumes.index.has_fragments)
-            if not scrub.state.is_due(now_ms, self.period_days, holds=has_data):
+            if not scrub.state.is_due(now_ms, schedule.period_days, holds=True):
+                return False
+            if not await scrub.device.volumes.run(scrub.device.volumes.index.has_fragments):
                 return False
             await scrub.begin()
         current = scrub.state.current
@@ -128,11 +135,17 @@ class ScrubWorker:
         self._credit[scrub.device.id] = credit - size, updated_at
         return scrub.state.current.running and (bool(current.order) or self._refill_credit(scrub) > 0)
 
+    def _update_schedule(self, scrub: DeviceScrub) -> Schedule:
+        current, now_ms = scrub.state.current, self._clock.unix_ms()
+        schedule = plan_schedule(current, now_ms, self.period_days, self._limits(), is_rotating=scrub.is_rotating)
+        scrub.state = replace(scrub.state, schedule=schedule)
+        return schedule
+
     def _refill_credit(self, scrub: DeviceScrub) -> float:
         """Refills and returns the scrub's read allowance in bytes, which is negative if the scrub has read ahead."""
         now = self._clock.monotonic()
         credit, updated_at = self._credit.get(scrub.device.id, (0.0, now))
-        rate = compute_scrub_rate(scrub.state.current, self._clock.unix_ms(), self.period_days)
+        rate = self._update_schedule(scrub).rate
         credit = min(credit + rate * (now - updated_at), rate * CREDIT_SECONDS_MAX)
         self._credit[scrub.device.id] = credit, now
         return credit

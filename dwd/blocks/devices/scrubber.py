@@ -1,9 +1,9 @@
 """Scrubs a device: reads and verifies every fragment, to find corruption before a client needs the data.
 
-One complete scrub is called a pass. Fragments are read in disk order. Each fragment is dropped from the page cache
-before and after it is read. The scrub thus verifies the disk itself, and does not evict clients' cached data. Every
-page is checked against its checksum, and every header against the device's fragment index. Corrupt fragments are queued
-in `BadFragments`. An inconsistent index is rebuilt from the volumes, the files that hold the fragments.
+One complete scrub is called a pass. Fragments are read in disk order. Each run of them is dropped from the page
+cache before and after it is read. The scrub thus verifies the disk itself, and does not evict clients' cached data.
+Every page is checked against its checksum, and every header against the device's fragment index. Corrupt fragments are
+queued in `BadFragments`. An inconsistent index is rebuilt from the volumes, the files that hold the fragments.
 
 Compaction may move a fragment to a position that the running scrub will not visit. Compaction verifies every fragment
 that it moves, so no fragment goes unchecked.
@@ -19,7 +19,10 @@ from __future__ import annotations
 
 import dataclasses
 import json
+from bisect import bisect_left
 from dataclasses import replace
+from functools import partial
+from itertools import accumulate
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Corrupt, DwError, StorageFailed
@@ -31,8 +34,10 @@ from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged, Place
+from dwd.blocks.devices.volumes.runs import read_in_runs
 from dwd.blocks.devices.volumes.verified_read import verify_content
 from dwd.blocks.devices.volumes.volumes import Volumes
+from dwd.runtime.disks import is_rotating
 
 STATE = "scrub.json"
 FORMAT = 1
@@ -62,7 +67,7 @@ class DeviceScrub:
         self.device = device
         self.state = ScrubState()
         self._bad_fragments, self._clock = findings, clock
-        self._loaded = False
+        self._loaded = self.is_rotating = False
         self._saved_at, self._saved_bytes = float("-inf"), 0
         self._rate = 0.0
 
@@ -74,6 +79,7 @@ class DeviceScrub:
     async def load(self) -> None:
         """Loads the progress that an earlier daemon saved. If that is unreadable, the pass starts over."""
         if not self._loaded:
+            self.is_rotating = await self.device.run(partial(is_rotating, self.device.path))
             saved = await self.device.run(self._read_state)
             self.state, self._loaded = self.state if self._loaded else saved, True
 
@@ -141,7 +147,8 @@ class DeviceScrub:
         """Saves the progress to scrub.json, if the device is writable."""
         self._saved_at, self._saved_bytes = self._clock.monotonic(), self.state.current.done_bytes
         if self.device.state is DeviceState.OPEN:
-            content = {"format": FORMAT, **dataclasses.asdict(self.state)}
+            passes = {"current": self.state.current, "last": self.state.last}
+            content = {"format": FORMAT, **{name: dataclasses.asdict(saved) for name, saved in passes.items()}}
             path = self.device.path / STATE
             await self.device.run(lambda: self.device.files.write_durably(path, json.dumps(content).encode() + b"\n"))
 
@@ -167,27 +174,33 @@ def _scrub_next_piece(volumes: Volumes, current: Pass) -> _Piece:
             return _Piece(segment=segment, offset=offset, size=0, fragments=0, bad=(), over=True)
         segment = min(following)
         entries = volumes.index.list_in_volume(segment, 0, PIECE_FRAGMENTS)
-    bad: list[tuple[FragmentKey, DwError]] = []
-    size = fragments = 0
-    for key, place in entries:
-        if size >= PIECE_BYTES:
-            break
-        size, fragments, offset = size + place.bytes, fragments + 1, place.offset + 1
-        error = _find_fragment_error(volumes, key, place)
-        if error is not None:
-            bad.append((key, error))
-    return _Piece(segment=segment, offset=offset, size=size, fragments=fragments, bad=tuple(bad), over=False)
+    sizes = list(accumulate(place.bytes for _, place in entries))
+    entries = entries[: bisect_left(sizes, PIECE_BYTES) + 1]
+    bad = []
+    for position, content in read_in_runs(partial(_read_from_disk, volumes), [place for _, place in entries]):
+        if (error := _find_fragment_error(volumes, *entries[position], content)) is not None:
+            bad.append((entries[position][0], error))
+    offset, count = entries[-1][1].offset + 1, len(entries)
+    return _Piece(segment=segment, offset=offset, size=sizes[count - 1], fragments=count, bad=tuple(bad), over=False)
 
 
-def _find_fragment_error(volumes: Volumes, key: FragmentKey, place: Place) -> DwError | None:
+def _read_from_disk(volumes: Volumes, segment: int, offset: int, length: int) -> bytes:
+    with volumes.open_files.open_for_read(segment) as file:
+        file.drop_cache(offset, length)
+        content = file.read_at(offset, length)
+        file.drop_cache(offset, length)
+    return content
+
+
+def _find_fragment_error(
+    volumes: Volumes, key: FragmentKey, place: Place, content: memoryview | StorageFailed
+) -> DwError | None:
     """Returns the fragment's error, or None if it is intact or has since been moved or deleted."""
+    if isinstance(content, StorageFailed):
+        return content if volumes.find_place(key) == place else None
     try:
-        with volumes.open_files.open_for_read(place.segment) as file:
-            file.drop_cache(place.offset, place.bytes)
-            content = file.read_at(place.offset, place.bytes)
-            file.drop_cache(place.offset, place.bytes)
         verify_content(key, place, content)
-    except (Corrupt, StorageFailed) as error:
+    except Corrupt as error:
         return error if volumes.find_place(key) == place else None
     index = volumes.index
     if index.find(key) != place and index.list_in_volume(place.segment, place.offset, 1) == [(key, place)]:

@@ -8,7 +8,7 @@ that the fragments together form the block.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import structlog
@@ -16,11 +16,13 @@ import structlog
 from dwd.base.blocks import Owner
 from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
+from dwd.base.daily_window import ALWAYS
 from dwd.base.errors import Corrupt, DwError, NotFound
-from dwd.base.ids import BlockId, GroupId
+from dwd.base.ids import BlockId, DeviceId, GroupId
 from dwd.base.limits import CALL_SECONDS
-from dwd.base.units import DAY_SECONDS
+from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 from dwd.blocks.codec import encode, rebuild
+from dwd.blocks.devices.core.scrub_schedule import Schedule, ScrubState
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
@@ -39,7 +41,9 @@ from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.worker import Progress
 
 SAMPLES_A_PASS = 1_000
-"""The number of blocks sampled per metadata shard, spread over one scrub period."""
+"""The number of blocks sampled per metadata shard in one scrub period."""
+BURST_SECONDS = 2 * HOUR_SECONDS
+"""The time over which those samples are spread if the disks are to rest for the remainder of the period."""
 PLACEMENTS = 1 << 16
 BLOCK_SECONDS = 60.0
 SAMPLE_FACTOR = 2
@@ -64,6 +68,20 @@ class _Sample:
     bad: list[int] = field(default_factory=list)
 
 
+def plan_samples(now_ms: int, period_days: float, schedules: Sequence[Schedule]) -> tuple[float, float]:
+    """Returns the seconds until samples may be taken, which is 0 if that is now, and the seconds between two samples.
+
+    Samples keep to the scrub window. With rotating disks, all of a period's samples are taken at the start of one
+    window, on the same day in every node, so that the disks can rest in between.
+    """
+    window = schedules[0].window if schedules else ALWAYS
+    if period_days < 1 or not any(schedule.is_rotating for schedule in schedules):
+        return window.seconds_until_open(now_ms), period_days * window.seconds / SAMPLES_A_PASS
+    period_seconds, burst_seconds = int(period_days) * DAY_SECONDS, min(window.seconds, BURST_SECONDS)
+    elapsed = (now_ms / 1000 - window.start_seconds) % period_seconds
+    return 0.0 if elapsed < burst_seconds else period_seconds - elapsed, burst_seconds / SAMPLES_A_PASS
+
+
 class SampleWorker:
     """Verifies random blocks of the shards that this node leads. `period_days` returns the current scrub period."""
 
@@ -81,11 +99,12 @@ class SampleWorker:
         clock: Clock,
         rng: Rng,
         memory: ByteBudget,
+        scrubs: Callable[[], Mapping[DeviceId, tuple[ScrubState, float]]] = dict,
     ) -> None:
-        """Creates the worker. `memory` is the node's memory budget for background work."""
+        """Creates the worker. `memory` is the node's budget for background work, and `scrubs` describes its devices."""
         self._catalogue, self._topology, self._fragments = catalogue, topology, fragments
         self._reports, self._period_days, self._clock, self._rng = reports, period_days, clock, rng
-        self._memory = memory
+        self._memory, self._scrubs = memory, scrubs
         self._next_at: dict[GroupId, float] = {}
 
     @property
@@ -96,11 +115,14 @@ class SampleWorker:
     async def work(self) -> Progress:
         """Verifies one random block in each shard whose next sample is due."""
         now = self._clock.monotonic()
-        interval = self._period_days() * DAY_SECONDS / SAMPLES_A_PASS
+        schedules = [state.schedule for state, _ in self._scrubs().values() if state.schedule is not None]
+        wait_seconds, interval = plan_samples(self._clock.unix_ms(), self._period_days(), schedules)
         groups = self._catalogue.groups()
         self._next_at = {group: self._next_at.get(group, now + self._rng.uniform(0, interval)) for group in groups}
         for group, due_at in self._next_at.items():
-            if due_at <= now:
+            if due_at <= now and wait_seconds:
+                self._next_at[group] = now + min(wait_seconds, HOUR_SECONDS)  # the settings may change meanwhile
+            elif due_at <= now:
                 self._next_at[group] = now + interval
                 owned = await self._pick_random_block(group)
                 if owned is not None:

@@ -8,7 +8,7 @@ from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
-from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, YEARLY_BUDGET, ScrubLimits, resolve_limits
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
 from dwd.blocks.healing.auto_profiles import AutoProfiles
@@ -207,6 +207,11 @@ def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None
 def scrub_days(view: ControlView, node: NodeId) -> float:
     topology = view.topology_or_none()
     return PERIOD_DAYS.default if topology is None else PERIOD_DAYS.effective_value(topology, node=node)
+
+
+def get_scrub_limits(view: ControlView, node: NodeId) -> ScrubLimits:
+    topology = view.topology_or_none()
+    return ScrubLimits(yearly_bytes=YEARLY_BUDGET.default) if topology is None else resolve_limits(topology, node)
 
 
 def build_device_membership(

@@ -16,7 +16,7 @@ from pathlib import Path
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId
 from dwd.blocks.devices.bad_fragments import BadFragments
-from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubState
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubLimits, ScrubState
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.marker import Marker
 from dwd.blocks.devices.purges import Purges
@@ -46,6 +46,7 @@ class ProcessHost:
         self.fragments = ProcessFragments(node_context.identity.node_id, clock, self._tasks)
         self.purges, self.findings = Purges(clock), BadFragments()
         self.scrub_days: Callable[[], float] = lambda: PERIOD_DAYS.default
+        self.scrub_limits: Callable[[], ScrubLimits] = ScrubLimits
         self.on_restart: Callable[[], None] = lambda: None
         self._processes, self._options = self.fragments.processes, build_process_options(node_context.settings)
         self.scrub = _Scrub(self._processes, self._tasks, lambda: self._build_pace().scrub_days)
@@ -114,7 +115,11 @@ class ProcessHost:
     def _build_pace(self) -> Pace:
         pacing = self.fragments.pacing
         return Pace(
-            repair_ceiling=pacing.ceiling, repair_fixed=pacing.fixed, lag=pacing.lag(), scrub_days=self.scrub_days()
+            repair_ceiling=pacing.ceiling,
+            repair_fixed=pacing.fixed,
+            lag=pacing.lag(),
+            scrub_days=self.scrub_days(),
+            scrub_limits=self.scrub_limits(),
         )
 
     def _handle_report(self, process: DeviceProcess, report: Report) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from dwd.base.frozen import frozen
 from dwd.blocks.devices.bad_fragments import BadFragment
-from dwd.blocks.devices.core.scrub_schedule import ScrubState
+from dwd.blocks.devices.core.scrub_schedule import ScrubLimits, ScrubState
 from dwd.blocks.devices.device_facts import DeviceState
 from dwd.blocks.devices.marker import Marker
 from dwd.net.pki.credentials import Credential
@@ -53,6 +53,7 @@ class Pace:
     repair_fixed: float | None
     lag: float
     scrub_days: float
+    scrub_limits: ScrubLimits = ScrubLimits()
 
 
 @frozen

@@ -61,7 +61,7 @@ class DeviceServer:
         pacing = host.fragments.pacing
         pacing.ceiling, pacing.fixed = pace.repair_ceiling, pace.repair_fixed
         pacing.lag = lambda: max(pace.lag, self.rebuilds.lag_seconds if self.rebuilds else 0.0)
-        host.scrub_days = lambda: pace.scrub_days
+        host.scrub_days, host.scrub_limits = lambda: pace.scrub_days, lambda: pace.scrub_limits
         host.findings.remove(findings := host.findings.peek(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
         metrics = self._metrics.collect_increments()

@@ -5,7 +5,7 @@ import os
 import pytest
 
 from dwd.base.disk_sets import is_lost_with, list_disks
-from dwd.runtime.disks import find_disk_sets
+from dwd.runtime.disks import find_disk_sets, is_rotating
 
 NO_BLOCK_DEVICE = os.makedev(0, 77)
 
@@ -101,3 +101,19 @@ def test_btrfs_subvolume_is_on_all_disks_of_its_file_system(machine):
 def test_file_system_without_a_block_device_is_named_by_its_source(machine, file_system, source, disk):
     machine.mount(file_system, source)
     assert list_disks(machine.find()) == {disk}
+
+
+@pytest.mark.parametrize(
+    ("name", "claim", "rotates"), [("sdc", "1", True), ("sdc", "0", False), ("vda", "1", False), ("sdc", "", False)]
+)
+def test_directory_rotates_when_a_real_disk_under_it_does(machine, name, claim, rotates):
+    machine.add(name)
+    machine.add("dm-0", on=(name,))
+    number = machine.root.stat().st_dev
+    link = machine.root / f"sys/dev/block/{os.major(number)}:{os.minor(number)}"
+    link.unlink(missing_ok=True)
+    link.symlink_to(machine.paths["dm-0"])
+    (machine.root / "sys/block" / name / "queue").mkdir(parents=True)
+    (machine.root / "sys/block" / name / "queue/rotational").write_text(claim)
+    assert is_rotating(machine.root, machine.root) is rotates
+    assert not is_rotating(machine.root / "absent", machine.root)

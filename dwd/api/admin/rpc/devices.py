@@ -12,9 +12,10 @@ from dwd.api.admin.context import AdminContext, DeviceReport
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
 from dwd.api.admin.rpc.device_state import describe_device_state, full_since_unix_ms
 from dwd.api.admin.settings.changes import change, parse_edit
+from dwd.base.daily_window import ALWAYS, format_daily_window
 from dwd.base.ids import DeviceId, NodeId, hex_id, parse_hex_id
 from dwd.base.units import DAY_SECONDS
-from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, ScrubState
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, Schedule, ScrubState
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceRow, DeviceState
 from dwd.net.rpc.guard import peer_of
@@ -121,9 +122,16 @@ def _describe_scrub(state: ScrubState, rate: float, days: float, now_ms: int) ->
     info.order, info.full_speed, info.bytes_per_second = current.order, current.full_speed, rate
     info.last_ended_unix_ms, info.last_bytes = last.ended_ms, last.done_bytes
     info.last_fragments, info.last_found, info.last_order = last.fragments, last.found, last.order
-    if current.running and not current.order:
+    schedule = state.schedule or Schedule(period_days=days)
+    info.period_days, info.rotating = schedule.period_days, schedule.is_rotating
+    info.window = "" if schedule.window == ALWAYS else format_daily_window(schedule.window)
+    left = max(0, current.total_bytes - current.done_bytes)
+    if current.running and not current.order and schedule.is_rotating:
+        opens_seconds = schedule.window.seconds_until_open(now_ms)
+        closed_seconds = left / schedule.rate // schedule.window.seconds * (DAY_SECONDS - schedule.window.seconds)
+        info.ends_unix_ms = now_ms + int(1000 * (opens_seconds + left / schedule.rate + closed_seconds))
+    elif current.running and not current.order:
         info.ends_unix_ms = max(now_ms, current.began_ms + int(days * DAY_SECONDS * 1000))
     elif current.running and rate:
-        left = max(0, current.total_bytes - current.done_bytes)
         info.ends_unix_ms = now_ms + int(1000 * left / rate)
     return info

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.settings.declaration import TIER, AnySetting
-from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET
 from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, FULLY_REDUNDANT, PACE
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
@@ -40,6 +40,8 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     OUTBOX_BYTES_MAX,
     PACE,
     PERIOD_DAYS,
+    WINDOW,
+    YEARLY_BUDGET,
     *SHARD_SETTINGS,
     TIER,
     VERSION_MAX,

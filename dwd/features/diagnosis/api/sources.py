@@ -193,6 +193,7 @@ async def read_device_facts(context: FeatureContext) -> Addition:
             unscrubbed_days=(now_ms - device.scrub.began_unix_ms) / DAY_MS
             if device.fragments and device.scrub.began_unix_ms
             else 0.0,
+            scrub_period_days=device.scrub.period_days,
         )
         for device in serving
         if device.answered

@@ -61,6 +61,8 @@ class Device:
     """The nodes that avoid this device because it responded slowly."""
     unscrubbed_days: float = 0.0
     """Days since the latest scrub started, or 0 if the device is empty."""
+    scrub_period_days: float = 0.0
+    """The scrub period of this device, or 0 if its node reports only the common one."""
 
 
 @frozen

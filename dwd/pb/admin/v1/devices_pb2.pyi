@@ -241,6 +241,9 @@ class Scrub(_message.Message):
     LAST_FRAGMENTS_FIELD_NUMBER: _builtins.int
     LAST_FOUND_FIELD_NUMBER: _builtins.int
     LAST_ORDER_FIELD_NUMBER: _builtins.int
+    PERIOD_DAYS_FIELD_NUMBER: _builtins.int
+    ROTATING_FIELD_NUMBER: _builtins.int
+    WINDOW_FIELD_NUMBER: _builtins.int
     number: _builtins.int
     running: _builtins.bool
     began_unix_ms: _builtins.int
@@ -260,6 +263,12 @@ class Scrub(_message.Message):
     last_fragments: _builtins.int
     last_found: _builtins.int
     last_order: _builtins.str
+    period_days: _builtins.float
+    """The period of this device, which the yearly budget may have lengthened. 0 if unknown."""
+    rotating: _builtins.bool
+    """Whether the device lies on a hard disk."""
+    window: _builtins.str
+    """The time of day, in UTC, to which scheduled scrubs are limited. Empty if there is none."""
     def __init__(
         self,
         *,
@@ -279,10 +288,13 @@ class Scrub(_message.Message):
         last_fragments: _builtins.int = ...,
         last_found: _builtins.int = ...,
         last_order: _builtins.str = ...,
+        period_days: _builtins.float = ...,
+        rotating: _builtins.bool = ...,
+        window: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["began_unix_ms", b"began_unix_ms", "bytes_per_second", b"bytes_per_second", "done_bytes", b"done_bytes", "ends_unix_ms", b"ends_unix_ms", "found", b"found", "fragments", b"fragments", "full_speed", b"full_speed", "last_bytes", b"last_bytes", "last_ended_unix_ms", b"last_ended_unix_ms", "last_found", b"last_found", "last_fragments", b"last_fragments", "last_order", b"last_order", "number", b"number", "order", b"order", "running", b"running", "total_bytes", b"total_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["began_unix_ms", b"began_unix_ms", "bytes_per_second", b"bytes_per_second", "done_bytes", b"done_bytes", "ends_unix_ms", b"ends_unix_ms", "found", b"found", "fragments", b"fragments", "full_speed", b"full_speed", "last_bytes", b"last_bytes", "last_ended_unix_ms", b"last_ended_unix_ms", "last_found", b"last_found", "last_fragments", b"last_fragments", "last_order", b"last_order", "number", b"number", "order", b"order", "period_days", b"period_days", "rotating", b"rotating", "running", b"running", "total_bytes", b"total_bytes", "window", b"window"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

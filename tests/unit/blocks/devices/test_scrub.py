@@ -122,7 +122,7 @@ async def test_an_order_is_carried_out_once_and_empty_devices_wait(tmp_path: Pat
         device, local = await only_device(cluster), cluster.wire.services[NodeId(1)]
         worker = ScrubWorker(local=local, findings=BadFragments(), period_days=lambda: 7.0, clock=SystemClock())
         await worker.work()
-        assert worker.states()[device.id][0] == ScrubState()
+        assert worker.states()[device.id][0].current == Pass()
         await device.put([fragment(device, 1)])
         for _ in range(3):
             await worker.order("job-1", [device.id, DeviceId(99)], full_speed=True)

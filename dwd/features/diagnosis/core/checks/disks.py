@@ -159,9 +159,10 @@ def device_errors(facts: Facts) -> Iterator[DoctorFinding]:
 )
 def scrub_late(facts: Facts) -> Iterator[DoctorFinding]:
     for device in facts.devices:
-        if device.unscrubbed_days > SCRUB_PERIODS_MAX * facts.scrub_period_days:
+        days = device.scrub_period_days or facts.scrub_period_days
+        if device.unscrubbed_days > SCRUB_PERIODS_MAX * days:
             began = f"the last scrub of device {device.id} started {device.unscrubbed_days:.0f} days ago"
-            period = "1 day" if facts.scrub_period_days == 1 else f"{facts.scrub_period_days:g} days"
+            period = "1 day" if days == 1 else f"{days:.3g} days"
             evidence = f"{began}; the scrub period is {period}"
             yield warning(device.node, evidence, f"dwctl scrub start --device {device.id}")
 
