@@ -66,6 +66,7 @@ class NodeBlockReports:
                     errors=usage.errors if usage is not None else 0,
                     full_seconds=usage.full_seconds if usage is not None else None,
                     hung=usage is not None and usage.hung,
+                    suspect=bool(device.suspect),
                 )
             )
         return tuple(reports)
