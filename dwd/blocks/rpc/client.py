@@ -20,9 +20,6 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 
-import grpc
-import structlog
-
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 from dwd.base.ids import BlockId, DeviceId, NodeId, hex_id
@@ -32,16 +29,15 @@ from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.rpc import wire
 from dwd.net.rpc.bulk.dialer import BulkDialer
-from dwd.net.rpc.channels import ChannelKind, Channels
+from dwd.net.rpc.bulk.pool import StreamPool
+from dwd.net.rpc.channels import Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.client import RpcClient
 from dwd.net.rpc.exchange.core.batches import Pieces, ScatteringCodec, count_bytes
 from dwd.net.rpc.exchange.core.client import ClientLimits, Pending
-from dwd.net.rpc.exchange.links import Links
 from dwd.runtime.budget import ByteBudget, Lease
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import tracing
-from dwd.runtime.tasks import Tasks
 
 INFLIGHT_BYTES_MAX = 64 * MIB
 """The limit on large client payloads in flight to or from one node. Further requests wait."""
@@ -80,8 +76,6 @@ class StreamSet:
 
 FOR_CLIENTS = StreamSet(0, 1, INFLIGHT_BYTES_MAX)
 IN_BACKGROUND = StreamSet(2, 3, BACKGROUND_BYTES_MAX)
-
-_log = structlog.get_logger("dwd.blocks")
 
 
 class FragmentClient(ABC):
@@ -235,30 +229,16 @@ class RemoteFragments(FragmentClient):
 
     def __init__(self, channels: Channels, clock: Clock, dialer: BulkDialer | None = None) -> None:
         super().__init__(clock)
-        self._channels, self._dialer = channels, dialer or BulkDialer(channels)
-        self._tasks = Tasks("blocks.remote", _log_failure)
-        self._links: dict[int, Links[Stream]] = {}
-        """The streams by device. Key 0 holds the shared streams."""
+        self._pool: StreamPool[Stream] = StreamPool(
+            channels, dialer or BulkDialer(channels), self._new_stream, lane=LANE, otherwise=EXCHANGE
+        )
 
     async def close(self) -> None:
-        await self._tasks.close()
-        for links in list(self._links.values()):
-            await links.close()
-        await self._dialer.close()
+        await self._pool.close()
 
     def _stream(self, node: NodeId, device: DeviceId, number: int) -> Stream:
         """Returns the stream with this number to the device's node."""
-        part = device if node in self._dialer.has_parts else 0
-        if part not in self._links:
-            self._links[part] = Links(self._channels, ChannelKind.BULK, self._tasks, partial(self._open, part))
-        return self._links[part].to(node, number)
-
-    def _open(self, part: int, node: NodeId, channel: grpc.aio.Channel) -> Stream:
-        def connect() -> Opened[Buffer]:
-            return self._dialer.open(node, lane=LANE, otherwise=EXCHANGE, retire=stream.retire, part=part)
-
-        stream = self._new_stream(connect, partial(self._channels.moved, node, ChannelKind.BULK, channel))
-        return stream
+        return self._pool.to(node, device, number)
 
 
 class _Traced(NamedTuple):
@@ -337,7 +317,3 @@ def _translate_stream_error(moved: Callable[[], bool], _: Pending[Pieces, None, 
 
 def _decode_empty(_: memoryview) -> None:
     """Decodes a response that has no body."""
-
-
-def _log_failure(task: str, error: BaseException) -> None:
-    _log.warning("fragment stream failed", task=task, error=str(error))

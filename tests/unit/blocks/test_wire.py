@@ -78,11 +78,11 @@ async def test_no_fragment_is_lost_when_the_certificate_is_renewed_under_way(tmp
             assert b"".join(views) == BIG[:size]
             if number % 5 == 0:
                 renew()
-            seen.update(stream for _, stream in remote._links[0].list_streams())
+            seen.update(stream for _, stream in remote._pool.list_streams())
 
         await asyncio.gather(*(one(number) for number in range(50)))
         await asyncio.gather(*(one(number) for number in range(1, 5)))  # these begin after the last renewal
-        present = {stream for _, stream in remote._links[0].list_streams()}
+        present = {stream for _, stream in remote._pool.list_streams()}
         assert len(seen) > len(present), "new streams took the place of old ones"
         async with asyncio.timeout(60):
             while not all(stream.ended for stream in seen - present):  # noqa: ASYNC110 - nothing announces it
