@@ -280,7 +280,7 @@ async def test_trace_has_the_time_of_the_other_nodes_device_or_its_error(tmp_pat
 @pytest.mark.parametrize("size", [100, 600_001])
 async def test_write_succeeds_when_all_routes_change_under_it(tmp_path: Path, size: int) -> None:
     async with wired(tmp_path) as (cluster, remote, _, _renew):
-        store, channels = store_over(cluster, remote), remote._channels
+        store, channels = store_over(cluster, remote), remote._pool._channels
         store.latencies.write_slow_seconds = lambda _: 60.0
         known = channels._directory.known
         sound = dict(known)
