@@ -20,6 +20,7 @@ from dwd.base.limits import PACKED_BLOCK_BYTES_MAX, SMALL_BLOCK_BYTES
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.units import MIB, counted
 from dwd.blocks import telemetry
+from dwd.blocks.batch_reads import ReadResult, WantedBlock, read_or_skip, read_singly
 from dwd.blocks.codec import encode
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey, checksum_block, encode_head, page_checksums
@@ -56,6 +57,8 @@ REFUSERS_SHOWN = 5
 """The maximum number of devices listed in a write error."""
 BACKGROUND_BYTES_MAX = 64 * MIB
 """This node's memory limit for blocks that it is repairing, moving, re-encoding or sampling."""
+BATCH_SHARE = 0.25
+"""The share of the time of `read_many` for its batch. The rest is for reading around a device that hangs."""
 _STAMP_BYTES = 8
 _log = structlog.get_logger("dwd.blocks")
 
@@ -90,6 +93,7 @@ class ErasureBlockStore:
         self._topology, self._clock, self._rng, self._fragments = topology, clock, rng, fragments
         self._options, self._tiers = options or StoreOptions(), depots
         self._tasks = Tasks("blocks.store", _log_task_failure)
+        self._batch_readers: dict[Purpose, BlockReader] = {}
         self._domains: tuple[Layout, Domains] | None = None
         self.reader = BlockReader(
             topology=topology,
@@ -318,6 +322,25 @@ class ErasureBlockStore:
         telemetry.READ_SECONDS.record(self._clock.monotonic() - began, scheme=block.profile)
         telemetry.READ.add(length)
         return views
+
+    async def read_many(
+        self, blocks: Sequence[WantedBlock], *, deadline: float, purpose: Purpose = Purpose.CLIENT
+    ) -> list[ReadResult]:
+        """Reads whole blocks in a batch (`dwd.blocks.batch_reads`), and returns the pieces or the error of each.
+
+        `purpose` is the priority of the batch. Blocks in remote tiers, and those that it fails to get, go to `read`.
+        """
+        if purpose not in self._batch_readers:
+            self._batch_readers[purpose] = self.create_repair_reader(purpose)
+        now, rows = self._clock.monotonic(), [row for row, _ in blocks if not is_remote_tier(row.profile)]
+        batch = iter(
+            await read_or_skip(self._batch_readers[purpose], rows, deadline=now + BATCH_SHARE * (deadline - now))
+        )
+        assembled = [None if is_remote_tier(row.profile) else next(batch) for row, _ in blocks]
+        telemetry.READ.add(sum(len(view) for views in assembled for view in views or ()))
+        left = [wanted for wanted, views in zip(blocks, assembled, strict=True) if views is None]
+        singles = iter(await read_singly(self, left, deadline=deadline))
+        return [next(singles) if views is None else views for views in assembled]
 
     def _require_tier_store(self, block: StoredBlock) -> TierStore:
         if self._tiers is None:

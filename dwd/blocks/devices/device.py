@@ -38,7 +38,7 @@ from dwd.blocks.devices import telemetry
 from dwd.blocks.devices.device_facts import CLOSE_SECONDS, STATS_SECONDS, DeviceOptions, DeviceState, DeviceStats
 from dwd.blocks.devices.device_index import VolumeOpener
 from dwd.blocks.devices.fence import Fence
-from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFragment, WantedFragment
 from dwd.blocks.devices.held_fragments import list_held_fragments
 from dwd.blocks.devices.marker import Lock, Marker, read_marker, refuses_writes
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
@@ -175,6 +175,16 @@ class Device:
         finally:
             self.active -= 1
         return Fetched(head=head, content=content)
+
+    async def get_many(self, wanted: Sequence[WantedFragment]) -> list[Fetched | None]:
+        """Reads whole fragments in disk order. For a fragment whose result is None, `get` raises the reason."""
+        volumes = self.volumes
+        self.active += 1
+        try:
+            results = await volumes.read_many(wanted)
+        finally:
+            self.active -= 1
+        return [None if read is None else Fetched(head=read[0], content=read[1]) for read in results]
 
     def record_read_error(self, key: FragmentKey, error: StorageFailed) -> DwError:
         """Records a read error, and returns the error to raise. Too many unreadable fragments fail the device."""

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
 from enum import IntEnum
-from typing import Protocol
+from typing import Protocol, TypeAlias, cast
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import DwError, InvalidArgument, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId
 from dwd.blocks.devices.volumes.fragment import FragmentHead, FragmentKey
@@ -21,6 +21,13 @@ GARBAGE_AGE_SECONDS_MIN = 5.0
 """A lower bound on how long garbage collection waits before it deletes a block."""
 BLOCKS_ASKED_MAX = 4_096
 """The maximum number of blocks in one call to `Fragments.held`, or of keys in one call to `Fragments.delete`."""
+BATCH_FRAGMENTS_MAX = 256
+"""The maximum number of fragments in one call to `BatchFragments.get_many`."""
+UNKNOWN_REQUEST = "blocks.request"
+"""The code of the error with which a node rejects a request that is newer than its release."""
+
+WantedFragment: TypeAlias = tuple[FragmentKey, int]
+"""A whole fragment to read, and its length."""
 
 
 class Purpose(IntEnum):
@@ -128,6 +135,43 @@ class Fragments(Protocol):
         ...
 
 
+class BatchFragments(Protocol):
+    """The requests for many fragments of one device. Call them through `dwd.blocks.devices.batches`."""
+
+    async def get_many(
+        self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> Sequence[Fetched | None]:
+        """Reads and verifies whole fragments in disk order. Several fragments have at most BLOCK_BYTES together.
+
+        The result is None for a fragment that is absent, damaged, just being moved, or of another length. `get` tells
+        which.
+        """
+        ...
+
+    async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
+        """Writes fragments that share a device and a purpose. Returns an error or None for each."""
+        ...
+
+    async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> Sequence[FragmentKey]:
+        """Returns those of the encoded keys (`encode_keys`) that the device's index lacks."""
+        ...
+
+
+def as_batching(fragments: object) -> BatchFragments:
+    """Returns the object if it has the methods of `BatchFragments`. Otherwise raises as a node of release 1.3 does."""
+    _require_batches(fragments)
+    return cast("BatchFragments", fragments)
+
+
+def _require_batches(fragments: object) -> None:
+    if not hasattr(fragments, "get_many"):
+        raise _make_unknown_request_error()
+
+
+def _make_unknown_request_error() -> InvalidArgument:
+    return InvalidArgument(UNKNOWN_REQUEST, "these fragments cannot be requested in a batch")
+
+
 class FragmentRouter:
     """Routes fragment operations to a local device directly, or to another node over RPC."""
 
@@ -159,6 +203,30 @@ class FragmentRouter:
         if node is None:
             return self._local.get(device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
         return self._remote.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
+
+    async def get_many(
+        self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> Sequence[Fetched | None]:
+        node = self._node(device)
+        if node is None:
+            return await as_batching(self._local).get_many(device, wanted, deadline=deadline, purpose=purpose)
+        return await self._get_batching_remote().get_many(node, device, wanted, deadline=deadline, purpose=purpose)
+
+    async def put_many(self, fragments: Sequence[PutFragment], *, deadline: float) -> list[DwError | None]:
+        """Writes to a local device. Other nodes have no such request, because they join concurrent puts anyway."""
+        if self._node(fragments[0].device) is not None:
+            raise _make_unknown_request_error()
+        return await as_batching(self._local).put_many(fragments, deadline=deadline)
+
+    async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> Sequence[FragmentKey]:
+        node = self._node(device)
+        if node is None:
+            return await as_batching(self._local).list_absent(device, keys, deadline=deadline)
+        return await self._get_batching_remote().list_absent(node, device, keys, deadline=deadline)
+
+    def _get_batching_remote(self) -> NodeBatchFragments:
+        _require_batches(self._remote)
+        return cast("NodeBatchFragments", self._remote)
 
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         if self.before_delete is not None:
@@ -200,6 +268,18 @@ class FragmentRouter:
         if view is None:
             raise Unavailable("blocks.unknown_device", f"device {device:016x} is not a member")
         return None if view.node == self._topology.local_node else view.node
+
+
+class NodeBatchFragments(Protocol):
+    """Like `BatchFragments`, but each call names the node that has the device."""
+
+    async def get_many(
+        self, node: NodeId, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> Sequence[Fetched | None]: ...
+
+    async def list_absent(
+        self, node: NodeId, device: DeviceId, keys: bytes, *, deadline: float
+    ) -> Sequence[FragmentKey]: ...
 
 
 class NodeFragments(Protocol):

@@ -7,23 +7,33 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import DeadlineExceeded, DwError, InvalidArgument, StorageFailed, Unavailable
 from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, Stamp, hex_id
-from dwd.base.limits import BLOCK_BYTES
+from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
 from dwd.base.units import KIB, MIB
 from dwd.blocks.devices import telemetry
+from dwd.blocks.devices.batches import split_into_requests
 from dwd.blocks.devices.device import Device
 from dwd.blocks.devices.device_facts import DeviceState, DeviceStats
-from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.blocks.devices.fragments import (
+    BATCH_FRAGMENTS_MAX,
+    BLOCKS_ASKED_MAX,
+    CopyKey,
+    Fetched,
+    HeldFragment,
+    Purpose,
+    PutFragment,
+    WantedFragment,
+)
 from dwd.blocks.devices.held_fragments import verify_fragment
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.devices.purges import Purges, list_with_owners
-from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.volumes.fragment import KEY_BYTES, FragmentKey
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.observability import tracing
 
@@ -171,6 +181,32 @@ class LocalFragments:
             telemetry.record_transfer(device, "read", len(fetched.content), self.clock.monotonic() - began)
             return fetched
 
+    async def get_many(
+        self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> list[Fetched | None]:
+        """Reads whole fragments in disk order. See `BatchFragments.get_many`."""
+        target, size = self._get_device(device), sum(length for _, length in wanted)
+        if len(wanted) > BATCH_FRAGMENTS_MAX or size > PACKED_BLOCK_BYTES_MAX:
+            raise InvalidArgument("blocks.too_many", f"{len(wanted)} fragments of {size} bytes in one request")
+        is_paced = purpose is not Purpose.CLIENT  # the duration of a batch is not a latency that clients see
+        async with (
+            self._throttle(device, purpose, size, deadline) if is_paced else nullcontext(),
+            (self.background if is_paced else self._reading).hold(size, deadline=deadline, line=device),
+            self._enforce_deadline(deadline),
+        ):
+            began = self.clock.monotonic()
+            results = await target.get_many(wanted)
+            read_bytes = sum(len(fetched.content) for fetched in results if fetched is not None)
+            telemetry.record_transfer(device, "read", read_bytes, self.clock.monotonic() - began)
+            return results
+
+    async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> list[FragmentKey]:
+        """Returns those of the encoded keys that the device's index lacks."""
+        self._enforce_blocks_per_request_limit(len(keys) // KEY_BYTES)
+        target = self._get_device(device)
+        async with self._enforce_deadline(deadline):
+            return await target.volumes.list_absent(keys)
+
     async def delete(self, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         self._enforce_blocks_per_request_limit(len(keys))
         target = self._get_device(device)
@@ -197,9 +233,12 @@ class LocalFragments:
         target = self._get_device(device)
         async with self._enforce_deadline(deadline):
             fragments = await target.held(blocks, verify=False)
-        return (
-            tuple([await self._verify_fragment(target, held, deadline) for held in fragments]) if verify else fragments
-        )
+        if not verify:
+            return fragments
+        verified: dict[FragmentKey, HeldFragment] = {}
+        for request in split_into_requests(sorted(fragments, key=lambda held: held.copy), lambda held: held.length):
+            verified.update((held.key, held) for held in await self._verify_fragments(target, request, deadline))
+        return tuple(verified[held.key] for held in fragments)
 
     async def purge(self, device: DeviceId, order: int, buckets: frozenset[str], *, deadline: float) -> int:
         """Starts or polls the erasure of the buckets' deleted fragments, and returns how many volumes are left.
@@ -209,10 +248,18 @@ class LocalFragments:
         async with self._enforce_deadline(deadline):
             return self.purges.start_or_poll(self._get_device(device), order, buckets)
 
-    async def _verify_fragment(self, device: Device, held: HeldFragment, deadline: float) -> HeldFragment:
-        size = min(held.length, BLOCK_BYTES)
+    async def _verify_fragments(
+        self, device: Device, fragments: Sequence[HeldFragment], deadline: float
+    ) -> list[HeldFragment]:
+        size = sum(held.length for held in fragments)
         async with self.background.hold(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
-            return await verify_fragment(held, bind_new_keywords(device.get, cache=False))
+            results = await device.get_many([(held.key, held.length) for held in fragments])
+            return [
+                await verify_fragment(held, bind_new_keywords(device.get, cache=False))
+                if fetched is None
+                else HeldFragment(key=held.key, length=held.length, sound=True, copy=held.copy)
+                for held, fetched in zip(fragments, results, strict=True)
+            ]
 
     @asynccontextmanager
     async def reserve_memory(self, device: DeviceId, size: int) -> AsyncIterator[None]:

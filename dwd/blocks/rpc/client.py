@@ -25,8 +25,8 @@ from dwd.base.errors import DeadlineExceeded, DwError, Unavailable
 from dwd.base.ids import BlockId, DeviceId, NodeId, hex_id
 from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.units import KIB, MIB
-from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
-from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment, WantedFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_keys
 from dwd.blocks.rpc import wire
 from dwd.net.rpc.bulk.dialer import BulkDialer
 from dwd.net.rpc.bulk.pool import StreamPool
@@ -119,6 +119,20 @@ class FragmentClient(ABC):
             answer_bytes=bulk,
             traced=traced,
         )
+
+    async def get_many(
+        self, node: NodeId, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> list[Fetched | None]:
+        request = wire.encode_get_many_request(device, wanted, self._compute_timeout_ms(deadline), purpose)
+        decode, size = partial(wire.decode_get_many_response, len(wanted)), sum(length for _, length in wanted)
+        size_max = size + len(wanted) * wire.HEAD_BYTES_MAX
+        return await self._send(node, device, request, decode, deadline, purpose, bulk=size, answer_bytes=size_max)
+
+    async def list_absent(
+        self, node: NodeId, device: DeviceId, keys: bytes, *, deadline: float
+    ) -> Sequence[FragmentKey]:
+        request = wire.encode_absent_request(device, keys, self._compute_timeout_ms(deadline))
+        return await self._send(node, device, request, decode_keys, deadline, Purpose.REPAIR, answer_bytes=len(keys))
 
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         request = wire.encode_delete_request(device, keys, self._compute_timeout_ms(deadline))

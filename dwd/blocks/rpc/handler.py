@@ -22,7 +22,7 @@ from dwd.base.errors import Busy, DwError, InvalidArgument, InvariantViolation, 
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
-from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment
+from dwd.blocks.devices.fragments import Fetched, Purpose, PutFragment, as_batching
 from dwd.blocks.devices.ports import DeviceService
 from dwd.blocks.rpc import wire
 from dwd.net.rpc.exchange.carrier import Carrier
@@ -103,15 +103,21 @@ class FragmentHandler:
         match request.op:
             case wire.Op.PUT | wire.Op.GET:
                 raise InvariantViolation("puts and gets are handled separately")
+            case wire.Op.GET_MANY:
+                wanted, purpose = wire.decode_get_many(request)
+                return wire.encode_get_many_response(
+                    await as_batching(self.local).get_many(request.device, wanted, deadline=deadline, purpose=purpose)
+                )
+            case wire.Op.ABSENT:
+                return wire.encode_absent_response(
+                    await as_batching(self.local).list_absent(request.device, bytes(request.body), deadline=deadline)
+                )
             case wire.Op.DELETE:
                 await self.local.delete(request.device, wire.decode_delete(request), deadline=deadline)
-                return wire.encode_ok_response()
             case wire.Op.COPIES:
                 await self.local.delete_copies(request.device, wire.decode_delete_copies(request), deadline=deadline)
-                return wire.encode_ok_response()
             case wire.Op.LEFTOVERS:
                 await self.local.delete_leftovers(request.device, wire.decode_delete(request), deadline=deadline)
-                return wire.encode_ok_response()
             case wire.Op.HELD:
                 blocks, verify = wire.decode_held_request(request)
                 held = await self.local.held(request.device, blocks, verify=verify, deadline=deadline)
@@ -121,6 +127,7 @@ class FragmentHandler:
                 return wire.encode_purge_response(
                     await self.local.purge(request.device, order, buckets, deadline=deadline)
                 )
+        return wire.encode_ok_response()
 
     def deadline(self, left_ms: int) -> float:
         return self.clock.monotonic() + left_ms / 1000

@@ -16,6 +16,10 @@ Integers are big-endian. A request starts with [op u8][device u64][milliseconds 
     COPIES     entries { block (16), index u8, copy u64 }
     HELD       [verify u8] blocks of 16 bytes
     PURGE      [order u64] bucket names, separated by line feeds
+    GET_MANY   [purpose u8] entries { block (16), index u8, length u32 }
+    ABSENT     keys of 17 bytes
+
+Releases before 1.4 reject GET_MANY and ABSENT with the error blocks.request.
 
 A response starts with [status u8]. Status 1 is followed by an error, encoded by dwd.base.wire. Status 0 means success,
 and the rest depends on the op:
@@ -24,6 +28,8 @@ and the rest depends on the op:
     GET        [head length u32] head, content
     HELD       entries { block (16), index u8, length u32, sound u8: 0 no, 1 yes, 2 not checked, copy u64 }
     PURGE      [volumes left u32]
+    GET_MANY   for each entry: [head length u32] head, content; only a head length of 0 if GET must be used instead
+    ABSENT     the keys that the device lacks
 
 A traced GET is answered with status 2, then [microseconds u32] that the device took, and then the usual GET response.
 Older releases answer it with status 0.
@@ -48,7 +54,8 @@ from dwd.base import wire
 from dwd.base.errors import Corrupt, DwError, InvalidArgument
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch
 from dwd.base.limits import BLOCK_BYTES
-from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.base.units import KIB
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment, WantedFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_head, decode_keys, encode_keys
 from dwd.runtime.files import Buffer
 
@@ -59,7 +66,10 @@ HELD_PER_BLOCK_MAX = 16
 
 A HELD response that lists more fragments per requested block, on average, is invalid.
 """
+HEAD_BYTES_MAX = 2 * KIB
+"""A bound on a fragment's header, which holds a bucket name, an object key and the checksums of a block's pages."""
 
+_WANTED = struct.Struct(">16sBI")
 _REQUEST = struct.Struct(">BQI")
 _PUT = struct.Struct(">BQ16sBI")
 _GET = struct.Struct(">16sBIIB")
@@ -80,6 +90,8 @@ class Op(IntEnum):
     COPIES = 5
     LEFTOVERS = 6
     PURGE = 7
+    GET_MANY = 8
+    ABSENT = 9
 
 
 class Request(NamedTuple):
@@ -106,6 +118,17 @@ def encode_get_request(
     device: DeviceId, key: FragmentKey, offset: int, length: int, left_ms: int, purpose: Purpose = Purpose.CLIENT
 ) -> list[Buffer]:
     return [_REQUEST.pack(Op.GET, device, left_ms) + _GET.pack(key.block, key.index, offset, length, purpose)]
+
+
+def encode_get_many_request(
+    device: DeviceId, wanted: Sequence[WantedFragment], left_ms: int, purpose: Purpose
+) -> list[Buffer]:
+    entries = b"".join([_WANTED.pack(key.block, key.index, length) for key, length in wanted])
+    return [_REQUEST.pack(Op.GET_MANY, device, left_ms), bytes((purpose,)), entries]
+
+
+def encode_absent_request(device: DeviceId, keys: bytes, left_ms: int) -> list[Buffer]:
+    return [_REQUEST.pack(Op.ABSENT, device, left_ms), keys]
 
 
 def mark_traced(get: list[Buffer]) -> list[Buffer]:
@@ -164,8 +187,19 @@ def decode_get(request: Request) -> tuple[FragmentKey, int, int, Purpose]:
     return FragmentKey(BlockId(block), index), offset, length, _decode_purpose(purpose)
 
 
+def decode_get_many(request: Request) -> tuple[list[WantedFragment], Purpose]:
+    entries = _WANTED.iter_unpack(request.body[1:])
+    return [(FragmentKey(block, index), length) for block, index, length in entries], _decode_purpose(request.body[0])
+
+
 def get_max_response_bytes(raw: memoryview) -> int:
-    """Returns the maximum content size of the response to a GET, or 0 for any other request."""
+    """Returns the maximum content size of the response to a GET or GET_MANY, or 0 for any other request."""
+    if (
+        len(raw) > _REQUEST.size
+        and raw[0] == Op.GET_MANY
+        and not len(entries := raw[_REQUEST.size + 1 :]) % _WANTED.size
+    ):
+        return min(sum(int(length) for _, _, length in _WANTED.iter_unpack(entries)), BLOCK_BYTES)
     if len(raw) < _REQUEST.size + _GET.size or raw[0] != Op.GET:
         return 0
     _, _, _, length, _ = _GET.unpack_from(raw, _REQUEST.size)
@@ -227,6 +261,19 @@ def encode_get_response(fetched: Fetched, seconds: float | None = None) -> list[
     return [status, _LENGTH.pack(fetched.head.size), fetched.head.raw, fetched.content]
 
 
+def encode_get_many_response(results: Sequence[Fetched | None]) -> list[Buffer]:
+    pieces: list[Buffer] = [_OK]
+    for fetched in results:
+        pieces += (
+            (_LENGTH.pack(fetched.head.size) + fetched.head.raw, fetched.content) if fetched else (_LENGTH.pack(0),)
+        )
+    return pieces
+
+
+def encode_absent_response(keys: Sequence[FragmentKey]) -> list[Buffer]:
+    return [_OK, encode_keys(keys)]
+
+
 def is_traced(get: Request) -> bool:
     return len(get.body) > _GET.size
 
@@ -268,6 +315,21 @@ def decode_get_response(body: memoryview) -> Fetched:
     (size,) = _LENGTH.unpack_from(body)
     start = _LENGTH.size
     return Fetched(head=decode_head(body[start : start + size]), content=body[start + size :])
+
+
+def decode_get_many_response(count: int, body: memoryview) -> list[Fetched | None]:
+    """Decodes the results for `count` fragments. Raises Corrupt if the response has another number."""
+    results: list[Fetched | None] = []
+    offset = 0
+    while offset + _LENGTH.size <= len(body):
+        (size,) = _LENGTH.unpack_from(body, offset)
+        offset += _LENGTH.size
+        head = decode_head(body[offset : offset + size]) if size else None
+        start, offset = offset + size, offset + size + (head.length if head else 0)
+        results.append(Fetched(head=head, content=body[start:offset]) if head else None)
+    if len(results) != count or offset != len(body):
+        raise Corrupt("blocks.response", "a response does not have the requested fragments")
+    return results
 
 
 def decode_held_response(body: memoryview) -> tuple[HeldFragment, ...]:

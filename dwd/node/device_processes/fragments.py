@@ -16,7 +16,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import BlockId, DeviceId, LayoutEpoch, NodeId, Stamp, hex_id
 from dwd.blocks.devices.device_facts import DeviceState, DeviceStats
-from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment
+from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, Purpose, PutFragment, WantedFragment
 from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.rpc.client import FragmentClient, Stream
@@ -63,6 +63,14 @@ class ProcessFragments:
     ) -> Awaitable[Fetched]:
         node = self._node
         return self._client.get(node, device, key, offset=offset, length=length, deadline=deadline, purpose=purpose)
+
+    async def get_many(
+        self, device: DeviceId, wanted: Sequence[WantedFragment], *, deadline: float, purpose: Purpose
+    ) -> list[Fetched | None]:
+        return await self._client.get_many(self._node, device, wanted, deadline=deadline, purpose=purpose)
+
+    async def list_absent(self, device: DeviceId, keys: bytes, *, deadline: float) -> Sequence[FragmentKey]:
+        return await self._client.list_absent(self._node, device, keys, deadline=deadline)
 
     def cached(self, *_: object) -> None:
         """Always returns None, since only the device's process knows what is cached."""

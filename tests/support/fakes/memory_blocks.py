@@ -126,6 +126,12 @@ class MemoryWire:
             device, key, offset=offset, length=length, deadline=deadline, purpose=purpose
         )
 
+    async def get_many(self, node: NodeId, device: DeviceId, wanted: Any, **options: Any) -> Any:
+        return await (await self._reach(node)).get_many(device, wanted, **options)
+
+    async def list_absent(self, node: NodeId, device: DeviceId, keys: bytes, *, deadline: float) -> Any:
+        return await (await self._reach(node)).list_absent(device, keys, deadline=deadline)
+
     async def delete(self, node: NodeId, device: DeviceId, keys: Sequence[FragmentKey], *, deadline: float) -> None:
         await (await self._reach(node)).delete(device, keys, deadline=deadline)
 

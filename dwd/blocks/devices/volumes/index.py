@@ -39,7 +39,7 @@ import apsw
 from dwd.base.errors import NoSpace, StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId
-from dwd.blocks.devices.volumes.fragment import FragmentKey
+from dwd.blocks.devices.volumes.fragment import KEY_BYTES, FragmentKey, encode_keys
 from dwd.runtime.failed_syncs import install_checkpoint_hook, reload_wal, skip_closing_checkpoint
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.sqlite_errors import find_exhaustion_errno
@@ -53,6 +53,8 @@ A new index uses the first one. Offline migrations upgrade it (`dwd.features.upg
 APPLICATION_ID = 0x64776278
 FLUSH_ROWS_MAX = 2_000
 """The maximum number of rows per transaction. Readers are blocked while one runs."""
+LOOKUPS_MAX = 64
+"""The most lookups of background work between which the lock is held. Each may be a seek that a client waits for."""
 RECENT_MAX = 16_384
 """The number of fragment locations cached in memory per device."""
 
@@ -75,6 +77,15 @@ CREATE TABLE checkpoint (one INTEGER PRIMARY KEY CHECK (one = 1), journal BLOB, 
 """
 _PLACE_OF = "SELECT segment, offset, head, length FROM fragments WHERE block = ? AND idx = ?"
 _ROW = "SELECT block, idx, segment, offset, head, length FROM fragments"
+_EACH_KEY = (
+    "WITH RECURSIVE keys (at) AS (SELECT 1 UNION ALL SELECT at + 17 FROM keys WHERE at + 17 < length(?1))"
+    " SELECT at / 17{columns} FROM keys {join} fragments"
+    " ON block = substr(?1, at, 16) AND idx = instr(?2, substr(?1, at + 16, 1)) - 1 {where}"
+)
+"""Looks up the encoded keys ?1 in one statement. ?2 is _EVERY_BYTE, with which `instr` turns a byte into its number."""
+_PLACES_OF = _EACH_KEY.format(columns=", segment, offset, head, length", join="CROSS JOIN", where="")
+_ABSENT = _EACH_KEY.format(columns="", join="LEFT JOIN", where="WHERE block IS NULL")
+_EVERY_BYTE = bytes(range(256))
 _DAMAGED = (apsw.CorruptError, apsw.NotADBError, apsw.FormatError, apsw.SQLError, apsw.MismatchError)
 
 
@@ -165,6 +176,35 @@ class FragmentIndex:
             rows: list[Any] = self._db.execute(f"{_ROW} WHERE block = ?", (block,)).fetchall()
             return [(key.index, place) for key, place in map(_decode_entry, rows)]
 
+    def find_many(self, keys: Sequence[FragmentKey]) -> list[Place | None]:
+        """Returns each fragment's location, or None. The cache of locations is left to the reads of clients."""
+        places: list[Place | None] = []
+        for start in range(0, len(keys), LOOKUPS_MAX):
+            with self._lock_database():
+                places += self._look_up(keys[start : start + LOOKUPS_MAX])
+        return places
+
+    def find_by_blocks(self, blocks: Sequence[BlockId]) -> dict[BlockId, dict[int, Place]]:
+        """Returns the locations of the blocks' fragments, by block and fragment index. It reads in index order."""
+        ordered, places = sorted(blocks), dict[BlockId, dict[int, Place]]()
+        for start in range(0, len(ordered), LOOKUPS_MAX):
+            some = [(block,) for block in ordered[start : start + LOOKUPS_MAX]]
+            with self._lock_database():
+                rows: list[Any] = self._db.executemany(f"{_ROW} WHERE block = ?", some).fetchall()
+            for key, place in map(_decode_entry, rows):
+                places.setdefault(key.block, {})[key.index] = place
+        return places
+
+    def list_absent(self, keys: bytes) -> list[int]:
+        """Returns the positions of the encoded keys (`encode_keys`) that have no row."""
+        absent: list[int] = []
+        for start in range(0, len(keys) // KEY_BYTES, LOOKUPS_MAX):
+            some = keys[start * KEY_BYTES : (start + LOOKUPS_MAX) * KEY_BYTES]
+            with self._lock_database():
+                rows: list[Any] = self._db.execute(_ABSENT, (some, _EVERY_BYTE)).fetchall()
+            absent += [start + position for (position,) in rows]
+        return absent
+
     def page(self, after: FragmentKey, limit: int, before: bytes) -> list[tuple[FragmentKey, Place]]:
         """Returns up to `limit` fragments with a key above `after` and a block id below `before`, oldest first."""
         with self._lock_database():
@@ -203,6 +243,7 @@ class FragmentIndex:
 
     def flush(self, changes: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
         """Applies `changes`, and stores the checkpoint in the same transaction as the last change."""
+        changes = sorted(changes, key=lambda change: change[0].block)  # so each page of the table is visited once
         pieces = [changes[start : start + FLUSH_ROWS_MAX] for start in range(0, len(changes), FLUSH_ROWS_MAX)] or [()]
         for number, piece in enumerate(pieces, 1):
             with self._lock_database():
@@ -276,6 +317,13 @@ class FragmentIndex:
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
 
+    def _look_up(self, keys: Sequence[FragmentKey]) -> list[Place | None]:
+        places: list[Place | None] = [None] * len(keys)
+        rows: list[Any] = self._db.execute(_PLACES_OF, (encode_keys(keys), _EVERY_BYTE)).fetchall() if keys else []
+        for position, *place in rows:
+            places[position] = _decode_place(*place)
+        return places
+
     def _cache_place(self, key: FragmentKey, place: Place | None) -> None:
         """Updates the location cache. Every row change calls this under the lock, so the cache is never stale."""
         self._recent.pop(key, None)
@@ -301,23 +349,19 @@ class FragmentIndex:
 
     def _update_usage(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place | None]]) -> set[int]:
         """Applies the index changes in `piece` to the per-volume totals in `uses`, and returns the affected volumes."""
-        touched: set[int] = set()
-        for key, place in piece:
-            row = self._db.execute(_PLACE_OF, (key.block, key.index)).fetchone()
-            if row is not None:
-                old = _decode_place(*row)
-                touched.add(old.segment)
-                self.live_bytes -= old.bytes
-                use = uses.get(old.segment, _EMPTY)
-                uses[old.segment] = VolumeUse(fragments=use.fragments - 1, bytes=use.bytes - old.bytes, end=use.end)
-            if place is not None:
-                touched.add(place.segment)
-                self.live_bytes += place.bytes
-                use = uses.get(place.segment, _EMPTY)
-                uses[place.segment] = VolumeUse(
-                    fragments=use.fragments + 1, bytes=use.bytes + place.bytes, end=max(use.end, place.end)
-                )
-        return touched
+        totals: dict[int, list[int]] = {}
+        for (_, new), old in zip(piece, self._look_up([key for key, _ in piece]), strict=True):
+            for place, sign in ((old, -1), (new, 1)):
+                if place is not None:
+                    total = totals.setdefault(place.segment, [0, 0, 0])
+                    total[:] = total[0] + sign, total[1] + sign * place.bytes, max(total[2], sign * place.end)
+        for segment, (fragments, size, end) in totals.items():
+            use = uses.get(segment, _EMPTY)
+            uses[segment] = VolumeUse(
+                fragments=use.fragments + fragments, bytes=use.bytes + size, end=max(use.end, end)
+            )
+            self.live_bytes += size
+        return set(totals)
 
     def _store_usage(self, uses: dict[int, VolumeUse], touched: set[int]) -> None:
         for segment in touched:

@@ -24,11 +24,20 @@ from typing import TypeVar
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NotFound, StorageFailed
 from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId
-from dwd.blocks.devices.volumes.fragment import FRAME_FRAGMENT, FRAME_TOMBSTONE, FragmentHead, FragmentKey, encode_keys
+from dwd.blocks.devices.volumes.fragment import (
+    FRAME_FRAGMENT,
+    FRAME_TOMBSTONE,
+    KEY_BYTES,
+    FragmentHead,
+    FragmentKey,
+    decode_keys,
+    encode_keys,
+)
 from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, IndexDamaged, Place
 from dwd.blocks.devices.volumes.open_files import OpenFiles
 from dwd.blocks.devices.volumes.policy import Note, VolumePolicy
 from dwd.blocks.devices.volumes.recovery import Recovered, list_volumes, recover
+from dwd.blocks.devices.volumes.runs import read_in_runs
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
 from dwd.blocks.devices.volumes.verified_read import read_range, verify_content
 from dwd.runtime.files import Buffer, Files
@@ -273,7 +282,7 @@ class Volumes:
         """
         while True:
             flushed = self._flush_count
-            places = await self.run(lambda: [self.index.find(key) for key, _ in copies])
+            places = await self.run(lambda: self.index.find_many([key for key, _ in copies]))
             if flushed == self._flush_count:  # otherwise a concurrent flush may have made `places` stale
                 break
         unchanged = []
@@ -291,12 +300,50 @@ class Volumes:
         for key, place in self._overlay.items():
             if key.block in wanted:
                 unflushed.setdefault(key.block, {})[key.index] = place
-        indexed = await self.run(lambda: [dict(self.index.find_by_block(block)) for block in blocks])
+        indexed = await self.run(lambda: self.index.find_by_blocks(blocks))
         per_block = []
-        for block, places in zip(blocks, indexed, strict=True):
-            merged: dict[int, Place | None] = {**places, **unflushed.get(block, {})}
+        for block in blocks:
+            merged: dict[int, Place | None] = {**indexed.get(block, {}), **unflushed.get(block, {})}
             per_block.append(sorted((index, place) for index, place in merged.items() if place is not None))
         return per_block
+
+    async def list_absent(self, keys: bytes) -> list[FragmentKey]:
+        """Returns those of the encoded keys that name no fragment on this device. Raises Corrupt for invalid keys."""
+        unflushed = {}
+        if self._overlay or len(keys) % KEY_BYTES:
+            unflushed = {key: self._overlay[key] for key in decode_keys(keys) if key in self._overlay}
+        positions = await self.run(lambda: self.index.list_absent(keys))
+        unindexed = decode_keys(b"".join(keys[at * KEY_BYTES : (at + 1) * KEY_BYTES] for at in positions))
+        return [key for key in unindexed if key not in unflushed] + [key for key, at in unflushed.items() if at is None]
+
+    async def read_many(
+        self, wanted: Sequence[tuple[FragmentKey, int]]
+    ) -> list[tuple[FragmentHead, memoryview] | None]:
+        """Reads and verifies whole fragments of the given lengths, in disk order. Large reads skip the page cache.
+
+        The result is None for a fragment that cannot be returned. `read` follows a move, or raises the reason.
+        """
+        places = [self._overlay.get(key, _NOT_IN_OVERLAY) for key, _ in wanted]
+        return await self.run(lambda: self._read_many(wanted, places))
+
+    def _read_many(
+        self, wanted: Sequence[tuple[FragmentKey, int]], unflushed: Sequence[Place | None]
+    ) -> list[tuple[FragmentHead, memoryview] | None]:
+        keys = [key for (key, _), place in zip(wanted, unflushed, strict=True) if place is _NOT_IN_OVERLAY]
+        indexed = iter(self.index.find_many(keys))
+        places = (next(indexed) if place is _NOT_IN_OVERLAY else place for place in unflushed)
+        found = [(at, place) for at, place in enumerate(places) if place is not None and place.length == wanted[at][1]]
+        results: list[tuple[FragmentHead, memoryview] | None] = [None] * len(wanted)
+        for number, content in read_in_runs(self._read_uncached, [place for _, place in found]):
+            at, place = found[number]
+            if isinstance(content, memoryview):
+                with contextlib.suppress(DwError):
+                    results[at] = verify_content(wanted[at][0], place, content), content[place.head :]
+        return results
+
+    def _read_uncached(self, segment: int, offset: int, length: int) -> Buffer:
+        with self.open_files.open_for_read(segment) as file:
+            return read_uncached(file, offset, length)
 
     async def flush(self) -> None:
         """Moves the overlay into the index table and advances the checkpoint."""

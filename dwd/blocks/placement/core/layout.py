@@ -105,6 +105,8 @@ class Layout:
         """Returns the assigned device of each fragment. Devices repeat if there are fewer devices than fragments."""
         start = self.partition_of(block) * self.width
         slots, devices, width = self.slots, self.devices, self.width
+        if fragments <= width:
+            return tuple([devices[slot].device for slot in slots[start : start + fragments]])
         return tuple(devices[slots[start + i % width]].device for i in range(fragments))
 
 

@@ -41,7 +41,7 @@ def test_counts_are_taken_anew_when_a_flush_failed(tmp_path: Path) -> None:
     place = Place(1, 9, 50, 10)
     index.flush([(FragmentKey(BlockId(b"a" * 16), 0), place)], None)
     with pytest.raises(StorageFailed):
-        index.flush([(FragmentKey(BlockId(None), 0), place)], None)  # type: ignore[arg-type]
+        index.flush([(FragmentKey(BlockId(b"b" * 16), 0), Place(None, 9, 50, 10))], None)  # type: ignore[arg-type]
     assert index.get_usage() == {1: VolumeUse(fragments=1, bytes=60, end=69)}
 
 
