@@ -1,7 +1,8 @@
 """Decides, on each node, whether to divert clients or reject writes while the region cannot reach a majority.
 
 A region holds a lease for LEASE_MS after it last reached a majority of regions. If the region is set to reject writes
-without a lease, a failover waits for that lease to expire.
+without a lease, a failover waits for that lease to expire. Under a lag limit, only regions that also reach this one
+count toward the majority. Otherwise it could keep its lease, and its clients, while the others have lost it.
 
 Hazard: the leader of the control Raft group records when the lease began, but each node checks it with its own clock. A
 node whose clock is behind therefore sees the lease expire late, so a failover waits CLOCKS_APART_MS longer. A node that
@@ -53,7 +54,8 @@ class Isolation:
         policy = get_isolation_policy(self._view, federation)
         if policy is WhenCutOff.SERVE or (report := self._read_own_report(federation)) is None:
             return ""
-        if policy is WhenCutOff.DIVERT and report.has_majority():  # such a report is renewed too seldom to expire
+        is_timed = policy is WhenCutOff.REFUSE_WRITES or federation.charter.auto_failover_lag_seconds_max
+        if not is_timed and report.has_majority():  # such a report is renewed too seldom to expire
             return ""
         silent_ms = self._clock.unix_ms() - report.majority_unix_ms
         if silent_ms < LEASE_MS:

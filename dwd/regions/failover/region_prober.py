@@ -173,9 +173,11 @@ class RegionProber:
         )
         promised_ms = lease_ms if self._meta.version(CONTROL_GROUP) >= isolation.LEASE_VERSION else 0
         report = RegionReport(region=own, at_unix_ms=now, observations=own_observations, lease_ms=promised_ms)
+        has_majority = report.has_majority()
         if federation.charter.auto_failover_lag_seconds_max:
             report = self._add_lag_limit_times(report)
-        before = None if report.has_majority() else self._seen.find_report(own)
+            has_majority = report.has_two_way_majority(reports)
+        before = None if has_majority else self._seen.find_report(own)
         reports[own] = replace(report, majority_unix_ms=(before and before.majority_unix_ms) or began_unix_ms)
         members = federation.charter.members()
         return Outlook(

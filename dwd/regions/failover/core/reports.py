@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
 from dwd.base.frozen import frozen
@@ -74,6 +74,16 @@ class RegionReport:
     def has_majority(self) -> bool:
         """Returns whether the reporting region and the regions that answered its probes form a majority."""
         return is_majority(sum(not probe.trouble for probe in self.observations), len(self.observations))
+
+    def has_two_way_majority(self, others: Mapping[RegionId, RegionReport]) -> bool:
+        """Like `has_majority`, but leaves out the regions whose report in `others` says that they miss this one."""
+
+        def is_missed_by(region: RegionId) -> bool:
+            seen = others[region].find_observation(self.region) if region in others else None
+            return seen is not None and bool(seen.trouble)
+
+        peers = sum(not probe.trouble and not is_missed_by(probe.region) for probe in self.observations)
+        return is_majority(peers, len(self.observations))
 
     def find_observation(self, region: int) -> Observation | None:
         """Returns the observation of `region`, if any."""

@@ -380,6 +380,26 @@ def diverted(site: Site) -> str:
     return isolation.Isolation(site.meta.view, CLOCK).why_diverted(site.meta.view.federation())
 
 
+@pytest.mark.parametrize("policy", ["refuse-writes", "divert"])
+async def test_region_that_nobody_reaches_loses_its_lease_under_a_lag_limit(three, monkeypatch, policy):
+    eu, us, _ = three.sites
+    await when_cut_off(eu, policy)
+    await us.parts.failover.change_config(partial(replace, auto_failover_seconds=600, auto_failover_lag_seconds_max=30))
+    await until(lambda: charter(eu).auto_failover_lag_seconds_max)
+    monkeypatch.setattr(isolation, "LEASE_MS", 1_000)
+
+    def drop_requests_to_eu(_, receiver, request):
+        if receiver == "eu":
+            raise Unavailable("test.cut", "cut")
+        return request
+
+    await until(lambda: not diverted(eu))
+    three.wires.meddle = drop_requests_to_eu
+    await until(lambda: diverted(eu))
+    three.wires.meddle = lambda _sender, _receiver, request: request
+    await until(lambda: not diverted(eu))
+
+
 async def test_a_region_lets_go_of_its_clients_only_without_a_majority(
     three: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
