@@ -64,19 +64,25 @@ class ReturnedDevices:
             self._sampled.update(unsampled - list_unchecked(self._group).items())
         return {device for device, up_ms in unsampled if self._sampled.get(device) != up_ms}
 
-    async def sample(self, due: Mapping[DeviceId, int], epoch: LayoutEpoch) -> bool:
+    async def sample(self, due: Mapping[DeviceId, int], epochs: Sequence[LayoutEpoch]) -> bool:
         """Samples the devices that came up since their last sample, newest first. Returns whether one became suspect.
 
-        `epoch` names the layout that most of the shard's blocks use. Raises whatever the catalogue raises.
+        `epochs` names the layouts of the shard's blocks, the most used first. A device's sample comes from the first
+        one that has the device. Raises whatever the catalogue raises.
         """
         waiting = sorted(due.items() - self._sampled.items(), key=lambda entry: -entry[1])
-        asking, layout = dict(waiting[:DEVICES_AT_ONCE]), self._topology.layout_of(epoch)
-        if not asking or layout is None:
+        asking = dict(waiting[:DEVICES_AT_ONCE])
+        layouts = [layout for epoch in epochs if (layout := self._topology.layout_of(epoch)) is not None]
+        if not asking or not layouts:
             return False
         rows: dict[BlockId, OwnedBlock] = {}
         shift = self._clock.unix_ms()  # an earlier leader's sample has been repaired, so this one must differ
-        for partition in sorted({p for device in asking for p in _choose_partitions(layout, device, shift)}):
-            rows.update((owned.stored.block, owned) for owned in await self._read_sample(layout, partition, shift))
+        unplaced = set(asking)
+        for layout in layouts:
+            chosen = {device: _choose_partitions(layout, device, shift) for device in unplaced}
+            unplaced = {device for device, partitions in chosen.items() if not partitions}
+            for partition in sorted(set[int]().union(*chosen.values())):
+                rows.update((owned.stored.block, owned) for owned in await self._read_sample(layout, partition, shift))
         page = list(rows.values())
         changed = await self._presence.check(self._group, page, asking)
         self._sampled.update(asking)  # `check` has removed the devices that did not respond

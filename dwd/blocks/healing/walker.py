@@ -264,8 +264,8 @@ class Walker:
         due = self._presence.due(shard.group)
         if not due or await self._is_small(shard):
             return
-        most_used = max((await self._read_counts(shard)).epochs, key=lambda use: use.blocks, default=None)
-        if most_used is not None and await shard.returned.sample(due, most_used.epoch):
+        uses = sorted((await self._read_counts(shard)).epochs, key=lambda use: -use.blocks)
+        if await shard.returned.sample(due, [use.epoch for use in uses]):
             await self._presence_passes.restart(self._create_walk(shard, world))
             shard.presence = None
 

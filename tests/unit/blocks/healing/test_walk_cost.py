@@ -210,11 +210,23 @@ async def test_devices_of_a_removed_node_count_as_lost(shard, is_new_leader):
     assert shard.walker.sum_counts().degraded == held
 
 
+async def test_returning_device_is_sampled_when_only_a_newer_layout_has_it(shard):
+    shard.cluster.views[5] = replace(shard.cluster.views[4], device=5, node=5)
+    shard.cluster.relayout()
+    topology, presence = NodeTopology(shard.cluster, 1), Mock(check=AsyncMock(), count_misses=Mock(return_value=()))
+    shard.block_page = AsyncMock(wraps=shard.block_page)
+    await ReturnedDevices(1, catalogue=shard, topology=topology, presence=presence, clock=shard).sample({5: 1}, [1, 2])
+    layout = topology.layout_of(2)
+    places = [call.kwargs["first"] for call in shard.block_page.await_args_list]
+    firsts = {layout.devices[layout.slots[place * layout.partitions // 65_536 * layout.width]] for place in places}
+    assert {placed.device for placed in firsts} == {5}
+
+
 async def test_new_leader_samples_other_blocks_of_a_returning_device(shard):
     topology, presence = NodeTopology(shard.cluster, 1), Mock(check=AsyncMock(), count_misses=Mock(return_value=()))
     for unix_ms in (1_000, 1_001):
         clock = Mock(unix_ms=Mock(return_value=unix_ms), monotonic=shard.monotonic)
-        await ReturnedDevices(1, catalogue=shard, topology=topology, presence=presence, clock=clock).sample({4: 1}, 1)
+        await ReturnedDevices(1, catalogue=shard, topology=topology, presence=presence, clock=clock).sample({4: 1}, [1])
     first, second = ({row.stored.block for row in call.args[1]} for call in presence.check.await_args_list)
     assert second - first
 
