@@ -298,7 +298,8 @@ async def _append(volumes: Volumes, piece: _Piece) -> None:
 
     The check and the submission run on the event loop with no `await` between them, so no other change can intervene.
     """
-    copies = [c for c in piece.copies if not volumes.has_pending_delete(c[0])]
+    repaired = {key for key, _ in piece.bad if volumes.has_recent_write(key)}  # recovery would prefer the later copy
+    copies = [c for c in piece.copies if not volumes.has_pending_delete(c[0]) and c[0] not in repaired]
     tombstones = [key for key in piece.tombstones if not volumes.has_recent_write(key)]
     frames = [Frame(kind=FRAME_FRAGMENT, group=0, replica=key.index, pieces=(payload,)) for key, _, payload in copies]
     frames.extend(

@@ -8,6 +8,7 @@ import pytest
 from dwd.base.errors import Corrupt
 from dwd.blocks.devices.service import LocalFragments
 from dwd.blocks.devices.volume_workers import CompactionWorker
+from dwd.blocks.devices.volumes import compaction
 from dwd.blocks.devices.volumes.compaction import compact
 from dwd.blocks.devices.volumes.fragment import PAGE_BYTES
 from dwd.blocks.devices.volumes.index import IndexDamaged
@@ -125,3 +126,24 @@ async def test_wrong_index_row_does_not_cost_the_fragment(site):
     with pytest.raises(IndexDamaged):
         await compact(volumes, 1)
     assert site.path.exists()
+
+
+async def test_damaged_copy_does_not_outlive_a_repair_that_lands_during_compaction(site, monkeypatch):
+    site.flip(site.place.end - 1)
+    append = compaction._append
+
+    async def repair_first(volumes, piece):
+        if piece.bad:
+            await site.device.put([fragment(site.device, 1, DATA)])
+        await append(volumes, piece)
+
+    monkeypatch.setattr(compaction, "_append", repair_first)
+    await compact(site.device.volumes, 1)
+    await site.device.close()
+    for path in site.device.path.glob("index.sqlite*"):
+        path.unlink()
+    reopened = await site.made.open()
+    try:
+        assert [held.sound for held in await reopened.held([key(1).block], verify=True)] == [True]
+    finally:
+        await reopened.close()
