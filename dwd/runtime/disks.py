@@ -20,7 +20,8 @@ MACHINE_ID_CHARS = 13
 LAYERS_MAX = 8
 """The deepest stack of block devices that is followed, such as LVM on encryption on RAID."""
 VIRTUAL_DISKS = ("vd", "xvd", "rbd", "nbd")
-"""The name prefixes of disks that claim to rotate, whatever lies behind them."""
+VIRTUAL_VENDORS = frozenset({"QEMU", "VMware", "Msft", "Google"})
+"""Disks with those name prefixes or these SCSI vendors claim to rotate, whatever lies behind them."""
 _PARITY_DISKS = {"raid4": 1, "raid5": 1, "raid6": 2, "raid10": 1}
 _NVME_NAMESPACE = re.compile(r"(nvme\d+)n\d+")
 _NETWORK_SOURCE = re.compile(r"//([^/]+)/.*|(.+):/.*")
@@ -68,6 +69,7 @@ def is_rotating(path: Path, root: Path = ROOT) -> bool:
         read_kernel_file(root / "sys/block" / name / "queue/rotational") == "1"
         for name in names
         if not name.startswith(VIRTUAL_DISKS)
+        and read_kernel_file(root / "sys/block" / name / "device/vendor") not in VIRTUAL_VENDORS
     )
 
 

@@ -117,3 +117,6 @@ def test_directory_rotates_when_a_real_disk_under_it_does(machine, name, claim, 
     (machine.root / "sys/block" / name / "queue/rotational").write_text(claim)
     assert is_rotating(machine.root, machine.root) is rotates
     assert not is_rotating(machine.root / "absent", machine.root)
+    (machine.root / "sys/block" / name / "device").mkdir()
+    (machine.root / "sys/block" / name / "device/vendor").write_text("QEMU    \n")
+    assert not is_rotating(machine.root, machine.root)
