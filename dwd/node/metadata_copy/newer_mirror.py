@@ -5,7 +5,7 @@ restored node therefore compares each group with the other members. If one of th
 restored replicas that add nothing, and runs a recovery from quorum loss, which restarts those groups on that member.
 
 Invariant: a restored replica is deleted only if a working replica elsewhere has all of its entries. After an
-interruption, the groups have no leader, and `dwctl status` names the command that recovers them.
+interruption, either the node asks for another restore, or `dwctl status` names the command that recovers the groups.
 """
 
 from __future__ import annotations
