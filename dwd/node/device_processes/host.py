@@ -152,8 +152,11 @@ class _Steps:
     async def _run_step(self, process: DeviceProcess) -> bool:
         progress = Progress.THROTTLED
         while progress is Progress.THROTTLED:  # the step is still under way there, and each call waits for it
-            progress, self._idle_seconds[process.id] = await process.call(DeviceServer.work, self.name)
+            progress, self._idle_seconds[process.id] = await self._request_step(process)
         return progress is Progress.BUSY
+
+    async def _request_step(self, process: DeviceProcess) -> tuple[Progress, float]:
+        return await process.call(DeviceServer.work, self.name)
 
     def _list_serving(self) -> Sequence[DeviceProcess]:
         return [process for process in self._processes.values() if process.serves]
@@ -176,6 +179,9 @@ class _Scrub(_Steps):
     @property
     def quiet_seconds(self) -> float:
         return compute_idle_sleep_seconds(self.period_days)
+
+    async def _request_step(self, process: DeviceProcess) -> tuple[Progress, float]:
+        return await process.call(DeviceServer.scrub, process.setup.pace())
 
     def states(self) -> dict[DeviceId, tuple[ScrubState, float]]:
         """Returns the last reported scrub state of each device."""

@@ -61,7 +61,7 @@ class DeviceServer:
         pacing = host.fragments.pacing
         pacing.ceiling, pacing.fixed = pace.repair_ceiling, pace.repair_fixed
         pacing.lag = lambda: max(pace.lag, self.rebuilds.lag_seconds if self.rebuilds else 0.0)
-        host.scrub_days, host.scrub_limits = lambda: pace.scrub_days, lambda: pace.scrub_limits
+        self._apply_scrub_settings(pace)
         host.findings.remove(findings := host.findings.peek(FINDINGS_MAX))
         has_new_purge, self._has_new_purge = self._has_new_purge, False
         metrics = self._metrics.collect_increments()
@@ -147,6 +147,14 @@ class DeviceServer:
         """Runs one step of the worker called `name`, and returns the worker's progress and `idle_seconds`."""
         worker = next(item for item in (*self._host.upkeep, self._host.scrub) if item.name == name)
         return await worker.work(), worker.idle_seconds
+
+    async def scrub(self, pace: Pace) -> tuple[Progress, float]:
+        """Runs one step of the scrub worker. A step can come before the heartbeat with the settings, so it has them."""
+        self._apply_scrub_settings(pace)
+        return await self.work(self._host.scrub.name)
+
+    def _apply_scrub_settings(self, pace: Pace) -> None:
+        self._host.scrub_days, self._host.scrub_limits = lambda: pace.scrub_days, lambda: pace.scrub_limits
 
     def _flag_new_purge(self) -> None:
         self._has_new_purge = True
