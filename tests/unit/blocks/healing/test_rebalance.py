@@ -116,9 +116,9 @@ async def test_the_old_copy_stays_when_the_new_one_cannot_be_read_back(
         cluster.topology.relayout()
 
         async def unreadable(_self: Any, _device: Any, held: Any, _deadline: float) -> Any:
-            return replace(held, sound=False)
+            return [replace(fragment, sound=False) for fragment in held]
 
-        monkeypatch.setattr(LocalFragments, "_verify_fragment", unreadable)
+        monkeypatch.setattr(LocalFragments, "_verify_fragments", unreadable)
         before = dict(heal.catalogue.rows)
         await heal.walker.work()
         await heal.run(heal.repairs)
