@@ -1,136 +1,137 @@
-"""Throttles repair on each local device, using a token bucket and feedback from client latency.
+"""Throttles repair and scrubs on each local device, using feedback from client latency.
 
 The throttle runs on the node that has the disk. Repairs from all shard leaders therefore share one budget, and the
 throttle sees the latency of client requests from every node.
 
-In "auto" mode the rate follows additive increase and multiplicative decrease. It grows while the clients' p99 latency
-is below twice its baseline and the event loop is not lagging. Otherwise it shrinks. When clients return after an idle
-period, repair slows immediately and the baseline is measured again. Without clients, repair runs at its maximum rate.
+In "auto" mode, an `AdaptivePacer` sets the rate. It compares disk reads, writes, cached reads and the event loop's lag
+with a baseline each. While a lost device is being rebuilt, repair has a floor that follows from a deadline
+(`dwd.blocks.healing.core.rebuild_floor`). Scrubs have no such floor.
 
-Urgent repairs, for blocks that one more loss would make unreadable, have their own token bucket. Feedback never slows
-them below a quarter of the maximum rate, because data loss is worse than latency.
+A lower rate makes it rarer that a client waits behind repair, but not shorter. While repair gives way, it therefore
+also keeps the disk's queue short.
 
-Source: the rate control is TCP's (Jacobson 1988). As in Ceph and MinIO, the rate is in bytes and has a minimum.
+Urgent repairs, for blocks that one more loss would make unreadable, have their own token bucket. They never pause, and
+feedback never slows them below URGENT_SHARE of CEILING_BYTES, because data loss is worse than latency.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Callable
+import math
+from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB
-from dwd.runtime.pacing import TokenBucket
+from dwd.runtime import pacing as adaptive
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.pacing import LOOK_SECONDS, AdaptivePacer, TokenBucket
 
 CEILING_BYTES = 256 * MIB
-"""The maximum repair rate in bytes per second while clients are active. It overrides a higher configured ceiling."""
+"""The bytes per second of a fast hard disk. It limits re-encoding, and is the basis of URGENT_SHARE."""
 FLOOR_BYTES = 2 * MIB
-"""The minimum bytes per second, so that repair finishes even under constant client load."""
-LOOK_SECONDS = 0.25
-"""How often the rate is adjusted."""
-WINDOW_SECONDS = 2.0
-"""How long a client latency sample counts. Without a sample in this time, clients count as idle."""
-SAMPLES_MAX = 512
-SAMPLES_MIN = 8
-"""The fewest samples that give a meaningful percentile."""
-SLOWER_FACTOR = 2.0
-"""The factor by which repair may increase client latency."""
+"""The minimum bytes per second of work without a deadline, so that it finishes even under constant client load."""
 SLOW_SECONDS_MIN = 0.01
 """The client latency that is always acceptable. Below it, client latency never slows repair down."""
 LAG_SECONDS = 0.1
-"""The event loop lag above which the node counts as overloaded, so that repair slows down."""
-CALM_LOOKS = 4
-"""For how many intervals of LOOK_SECONDS repair runs at its minimum rate after clients become active.
-
-The clients' baseline latency is measured during this time.
-"""
-CALM_WEIGHT = 0.3
-GROWTH = 0.005
-"""The rate increase per interval, as a share of the ceiling.
-
-The step is small because all devices speed up together, and the p99 latency reacts with a delay.
-"""
-SHRINK = 0.6
+"""The event loop lag that is always acceptable, unless clients read from the page cache."""
+LAG_DELAY_SECONDS = 1.5
+"""How long the measured lag takes to show a change."""
+QUEUE_BYTES = MIB
+"""The most bytes of repair in progress on a device while repair gives way. A larger request runs alone."""
+SEEK_BYTES = QUEUE_BYTES // 4
+"""The fewest bytes that a request counts for in QUEUE_BYTES, because even a small one needs a seek."""
 URGENT_SHARE = 0.25
 URGENT_FACTOR = 4.0
 """The rate of urgent repairs as a multiple of the normal rate, when an operator has fixed that rate."""
 
+# Programs may import these names from here.
+CALM_LOOKS, CALM_WEIGHT, GROWTH, SHRINK = adaptive.CALM_LOOKS, adaptive.CALM_WEIGHT, adaptive.GROWTH, adaptive.SHRINK
+SAMPLES_MAX, SAMPLES_MIN = adaptive.SAMPLES_MAX, adaptive.SAMPLES_MIN
+SLOWER_FACTOR, WINDOW_SECONDS = adaptive.SLOWER_FACTOR, adaptive.WINDOW_SECONDS
+
 
 class DevicePacer:
-    def __init__(self, clock: Clock, pacing: Pacing) -> None:
-        self._clock, self._pacing = clock, pacing
-        self._latencies: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)
-        self._rate = float(pacing.ceiling)
-        self._baseline: float | None = None
-        self._baseline_intervals_left = 0
-        self._looked_at = clock.monotonic()
-        self._bucket = TokenBucket(clock, rate=self._rate, burst=BLOCK_BYTES)
-        self._urgent = TokenBucket(clock, rate=self._rate, burst=BLOCK_BYTES)
+    """Throttles one device. `get_floor` returns the bytes per second that the rebuild deadline requires of it."""
+
+    def __init__(self, clock: Clock, pacing: Pacing, get_floor: Callable[[], float] = float) -> None:
+        self._clock, self._pacing, self._get_floor = clock, pacing, get_floor
+        self._auto = auto = AdaptivePacer(clock, minimum=FLOOR_BYTES, ceiling=pacing.ceiling, burst=BLOCK_BYTES)
+        self._reads = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN)
+        self._writes = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN)
+        self._cached_reads = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN, delay_seconds=LAG_DELAY_SECONDS)
+        self._lag = auto.add_signal(acceptable_seconds=LAG_SECONDS, delay_seconds=LAG_DELAY_SECONDS)
+        self._lag_sampled_at = {self._cached_reads: -math.inf, self._lag: -math.inf}
+        self._fixed, self._urgent, self._scrub = (
+            TokenBucket(clock, rate=pacing.ceiling, burst=BLOCK_BYTES) for _ in range(3)
+        )
+        self._queue = ByteBudget(clock, QUEUE_BYTES, name="repair requests on a busy device")
         self._locks = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     @property
     def rate(self) -> float:
-        """The current rate in bytes per second."""
-        return self._rate
+        """The current limit for repair in bytes per second."""
+        return self._pacing.fixed or self._auto.rate
 
     def record_client_latency(self, seconds: float) -> None:
-        """Records the latency of a client request on this device."""
-        now = self._clock.monotonic()
-        if not self._latencies or now - self._latencies[-1][0] > WINDOW_SECONDS:
-            self._baseline_intervals_left = CALM_LOOKS  # clients are back, so measure their latency without repair
-        self._latencies.append((now, seconds))
+        """Records the latency of a client's read from the disk."""
+        self._reads.record(seconds)
+        self._sample_lag(self._lag)
+
+    def record_client_write(self, seconds: float) -> None:
+        """Records the latency of a client's write, including its sync."""
+        self._writes.record(seconds)
+        self._sample_lag(self._lag)
+
+    def record_cached_read(self) -> None:
+        """Records a client's read from the page cache. The event loop is all that it waits for."""
+        self._sample_lag(self._cached_reads)
 
     async def admit(self, size: int, *, urgent: bool) -> None:
         """Waits until repair may transfer `size` bytes. Callers queue in order, so large requests do not starve."""
-        bucket = self._urgent if urgent else self._bucket
         async with self._locks[urgent]:
-            self._adjust_rate()
-            while pause := bucket.take(size):
+            while pause := self._take(size, urgent=urgent):  # noqa: ASYNC110 - waits for time
                 await asyncio.sleep(min(pause, LOOK_SECONDS))
-                self._adjust_rate()
 
-    def _adjust_rate(self) -> None:
-        """Adjusts the rate from client latency and event loop lag, or applies the fixed rate."""
-        now = self._clock.monotonic()
-        if now - self._looked_at < LOOK_SECONDS and self._pacing.fixed is None:
-            return
-        self._looked_at = now
-        fixed = self._pacing.fixed
+    def limit_queue(self, size: int, *, urgent: bool, deadline: float) -> AbstractAsyncContextManager[object]:
+        """Keeps the disk's queue short while repair gives way. Hold it during an admitted transfer. Raises Busy."""
+        if urgent or self._pacing.fixed is not None or not self._auto.is_giving_way:
+            return nullcontext()
+        return self._queue.hold(max(size, SEEK_BYTES), deadline=deadline)
+
+    async def admit_scrub(self, size: int) -> None:
+        """Waits until a scrub may read `size` bytes. It shares the rate of repair, but not the floor."""
+        while self._pacing.fixed is None:
+            self._auto.adjust()
+            self._scrub.set_rate(rate=self._auto.tolerated_rate, burst=BLOCK_BYTES)
+            if not (pause := self._scrub.take(size)):
+                break
+            await asyncio.sleep(min(pause, LOOK_SECONDS))
+        await self.admit(size, urgent=False)
+
+    def _take(self, size: int, *, urgent: bool) -> float:
+        """Tries to admit `size` bytes. Returns 0.0 on success, or else the seconds to wait before retrying."""
+        auto, fixed = self._auto, self._pacing.fixed
+        auto.ceiling, auto.floor = self._pacing.ceiling, self._get_floor()
         if fixed is not None:
-            self._rate = fixed
-            self._apply_rates(urgent=URGENT_FACTOR * fixed)
-            return
-        ceiling = min(self._pacing.ceiling, CEILING_BYTES)
-        waits = sorted(seconds for sampled_at, seconds in self._latencies if now - sampled_at <= WINDOW_SECONDS)
-        if not waits:
-            self._rate = self._pacing.ceiling
-        elif self._baseline_intervals_left > 0:
-            self._baseline_intervals_left -= 1
-            self._rate = FLOOR_BYTES
-            self._update_baseline(waits)
-        elif self._pacing.lag() > LAG_SECONDS or (
-            len(waits) >= SAMPLES_MIN and _p99(waits) > self._get_latency_limit()
-        ):
-            self._rate = max(FLOOR_BYTES, self._rate * SHRINK)
+            bucket, rate = (self._urgent, URGENT_FACTOR * fixed) if urgent else (self._fixed, fixed)
+        elif urgent:
+            auto.adjust()
+            bucket, rate = self._urgent, max(auto.rate, URGENT_SHARE * min(auto.ceiling, CEILING_BYTES))
         else:
-            self._rate = min(ceiling, self._rate + ceiling * GROWTH)
-        self._apply_rates(urgent=max(self._rate, ceiling * URGENT_SHARE))
+            return auto.take(size)
+        bucket.set_rate(rate=rate, burst=BLOCK_BYTES)
+        if not (pause := bucket.take(size)):
+            auto.record_work(size)
+        return pause
 
-    def _apply_rates(self, *, urgent: float) -> None:
-        self._bucket.set_rate(rate=self._rate, burst=BLOCK_BYTES)
-        self._urgent.set_rate(rate=urgent, burst=BLOCK_BYTES)
-
-    def _update_baseline(self, waits: list[float]) -> None:
-        if len(waits) >= SAMPLES_MIN:
-            p99 = _p99(waits)
-            self._baseline = p99 if self._baseline is None else self._baseline + CALM_WEIGHT * (p99 - self._baseline)
-
-    def _get_latency_limit(self) -> float:
-        baseline = self._baseline if self._baseline is not None else SLOW_SECONDS_MIN
-        return max(SLOW_SECONDS_MIN, SLOWER_FACTOR * baseline)
+    def _sample_lag(self, signal: adaptive.LatencySignal) -> None:
+        now = self._clock.monotonic()
+        if now - self._lag_sampled_at[signal] >= LOOK_SECONDS:
+            self._lag_sampled_at[signal] = now
+            signal.record(self._pacing.lag())
 
 
 class Pacing:
@@ -145,6 +146,8 @@ class Pacing:
         self.ceiling = max(float(ceiling), float(FLOOR_BYTES))
         self.fixed: float | None = None
         self.lag = lag
+        self.get_floors: Callable[[], Mapping[DeviceId, float]] = dict
+        """Returns the bytes per second that the rebuild deadline requires of each device. It must be cheap."""
         self.reported: dict[DeviceId, float] = {}
         """The repair rates, in bytes per second, of the devices that other processes serve."""
         self._pacers: dict[DeviceId, DevicePacer] = {}
@@ -155,9 +158,5 @@ class Pacing:
     def get_pacer(self, device: DeviceId) -> DevicePacer:
         pacer = self._pacers.get(device)
         if pacer is None:
-            pacer = self._pacers[device] = DevicePacer(self._clock, self)
+            pacer = self._pacers[device] = DevicePacer(self._clock, self, lambda: self.get_floors().get(device, 0.0))
         return pacer
-
-
-def _p99(ordered: list[float]) -> float:
-    return ordered[min(len(ordered) - 1, int(0.99 * len(ordered)))]

@@ -127,7 +127,7 @@ class ScrubWorker:
         if not current.order and self._refill_credit(scrub) <= 0:
             return False
         if not current.full_speed:
-            await self._local.pacing.get_pacer(scrub.device.id).admit(PIECE_BYTES, urgent=False)
+            await self._local.pacing.get_pacer(scrub.device.id).admit_scrub(PIECE_BYTES)
         async with self._local.reserve_memory(scrub.device.id, PIECE_BYTES):
             size = await scrub.step()
         _READ.add(size)

@@ -97,7 +97,7 @@ class LocalFragments:
     async def put(self, fragment: PutFragment, *, deadline: float) -> None:
         device = self._get_device(fragment.device)
         async with (
-            self._throttle(device.id, fragment.purpose, len(fragment.content), deadline),
+            self._throttle(device.id, fragment.purpose, len(fragment.content), deadline, is_write=True),
             self._enforce_deadline(deadline),
         ):
             await self._write(device, (fragment,))
@@ -110,7 +110,7 @@ class LocalFragments:
         """
         device, purpose = self._get_device(fragments[0].device), fragments[0].purpose
         size = sum(len(fragment.content) for fragment in fragments)
-        async with self._throttle(device.id, purpose, size, deadline):
+        async with self._throttle(device.id, purpose, size, deadline, is_write=True):
             error = await self._try_write(device, fragments, deadline)
             if error is None or len(fragments) == 1 or isinstance(error, (StorageFailed, DeadlineExceeded)):
                 return [error] * len(fragments)
@@ -159,9 +159,7 @@ class LocalFragments:
             span.began = began
             span.end()
         telemetry.record_transfer(device, "read", len(read[1]), self.clock.monotonic() - began)
-        self.pacing.get_pacer(device).record_client_latency(
-            self.pacing.lag()
-        )  # the event loop is all that it waits for
+        self.pacing.get_pacer(device).record_cached_read()
         return Fetched(head=read[0], content=read[1])
 
     async def _read_from_disk(
@@ -285,19 +283,23 @@ class LocalFragments:
             raise InvalidArgument("blocks.too_many", f"{count} blocks in one request; the limit is {BLOCKS_ASKED_MAX}")
 
     @asynccontextmanager
-    async def _throttle(self, device: DeviceId, purpose: Purpose, size: int, deadline: float) -> AsyncIterator[None]:
+    async def _throttle(
+        self, device: DeviceId, purpose: Purpose, size: int, deadline: float, *, is_write: bool = False
+    ) -> AsyncIterator[None]:
         """Throttles a repair operation, or records a client operation's latency as feedback for the throttle."""
         pacer = self.pacing.get_pacer(device)
         if purpose is not Purpose.CLIENT:
             async with self._enforce_deadline(deadline):
                 await pacer.admit(size, urgent=purpose is Purpose.URGENT)
-            yield
+            async with pacer.limit_queue(size, urgent=purpose is Purpose.URGENT, deadline=deadline):
+                yield
             return
         began = self.clock.monotonic()
         try:
             yield
         finally:
-            pacer.record_client_latency(self.clock.monotonic() - began)
+            record = pacer.record_client_write if is_write else pacer.record_client_latency
+            record(self.clock.monotonic() - began)
 
     @asynccontextmanager
     async def _enforce_deadline(self, deadline: float) -> AsyncIterator[None]:

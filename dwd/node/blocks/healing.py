@@ -11,6 +11,7 @@ from dwd.base.ids import CONTROL_GROUP, DeviceId, NodeId
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, YEARLY_BUDGET, ScrubLimits, resolve_limits
 from dwd.blocks.devices.device_facts import DeviceOptions
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
+from dwd.blocks.devices.pacing import Pacing
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.context import HealContext
 from dwd.blocks.healing.converter import FREE_SHARE_MIN, Converter
@@ -19,6 +20,7 @@ from dwd.blocks.healing.heal_queue import HealQueue
 from dwd.blocks.healing.inventory import Inventory
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.rebuild import Rebuilder
+from dwd.blocks.healing.rebuild_deadline import RebuildDeadline
 from dwd.blocks.healing.rebuild_messages import NodeRebuilder
 from dwd.blocks.healing.rebuildable import RebuildChecker
 from dwd.blocks.healing.recount import Recount
@@ -97,9 +99,9 @@ async def open_healing(
             repairer=repairer, catalogue=catalogue, queue=queue, walker=walker, ledger=log, clock=clock
         )
         unwatch = register_healing_gauges(walker.sum_counts, lambda: len(queue.parked), clock)
-        storage.fragments.pacing.ceiling = float(settings.repair.bytes_per_second)
         try:
-            yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=storage.fragments.pacing)
+            async with _open_pacing(node_context, storage, meta, topology) as pacing:
+                yield HealContext(walker=walker, worker=worker, queue=queue, ledger=log, pacing=pacing)
         finally:
             unwatch()
             await worker.close()
@@ -190,6 +192,20 @@ def _build_presence_checker(
     )
     salvager = Salvager(recount=recount, reader=reader, catalogue=catalogue, topology=topology, clock=clock)
     return Presence(recount=recount, catalogue=catalogue, topology=topology, clock=clock, salvager=salvager)
+
+
+@asynccontextmanager
+async def _open_pacing(
+    node_context: NodeContext, storage: Storage, meta: MetaClient, topology: Topology
+) -> AsyncIterator[Pacing]:
+    settings, pacing = node_context.settings, storage.fragments.pacing
+    dead_after_ms = int(settings.blocks.dead_after_seconds * 1000)
+    deadline = RebuildDeadline(meta, topology, node_context.clock, dead_after_ms=dead_after_ms)
+    pacing.ceiling, pacing.get_floors = float(settings.repair.bytes_per_second), deadline.get_floors
+    try:
+        yield pacing
+    finally:
+        await deadline.close()
 
 
 def watch_repair_pace(view: ControlView, storage: Storage, node: NodeId) -> None:

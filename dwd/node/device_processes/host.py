@@ -117,6 +117,7 @@ class ProcessHost:
         return Pace(
             repair_ceiling=pacing.ceiling,
             repair_fixed=pacing.fixed,
+            repair_floors=tuple(pacing.get_floors().items()),
             lag=pacing.lag(),
             scrub_days=self.scrub_days(),
             scrub_limits=self.scrub_limits(),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from dwd.base.frozen import frozen
+from dwd.base.ids import DeviceId
 from dwd.blocks.devices.bad_fragments import BadFragment
 from dwd.blocks.devices.core.scrub_schedule import ScrubLimits, ScrubState
 from dwd.blocks.devices.device_facts import DeviceState
@@ -54,6 +55,7 @@ class Pace:
     lag: float
     scrub_days: float
     scrub_limits: ScrubLimits = ScrubLimits()
+    repair_floors: tuple[tuple[DeviceId, float], ...] = ()
 
 
 @frozen

@@ -9,6 +9,7 @@ import asyncio
 import socket
 from collections import deque
 from functools import cache
+from statistics import median
 from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 
 IDLE_SECONDS = 15.0
 PROBE_SECONDS = 0.25
-PROBES_KEPT = 8
+PROBES_KEPT = 5
 
 
 class RebuildService:
@@ -51,7 +52,7 @@ class RebuildService:
 
     @property
     def lag_seconds(self) -> float:
-        return max(self._lags, default=0.0)
+        return median(self._lags) if self._lags else 0.0
 
     async def rebuild(self, call: bytes) -> bytes:
         self._running += 1

@@ -60,6 +60,7 @@ class DeviceServer:
         host = self._host
         pacing = host.fragments.pacing
         pacing.ceiling, pacing.fixed = pace.repair_ceiling, pace.repair_fixed
+        pacing.get_floors = dict(pace.repair_floors).copy
         pacing.lag = lambda: max(pace.lag, self.rebuilds.lag_seconds if self.rebuilds else 0.0)
         self._apply_scrub_settings(pace)
         host.findings.remove(findings := host.findings.peek(FINDINGS_MAX))

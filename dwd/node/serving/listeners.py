@@ -68,7 +68,7 @@ class Listeners:
         node_context, network, metadata = background.node_context, background.network, background.metadata
         settings = node_context.settings
         async with AsyncExitStack() as feature_stack, AsyncExitStack() as after_drain, AsyncExitStack() as stack:
-            background.healing.pacing.lag = lag.seconds
+            background.healing.pacing.lag = lag.sustained_seconds
             worker_pool = WorkerPool(node_context, metadata)
             context = build_feature_context(background, worker_pool, lag, shutdown, feature_stack)
             for name, check in (start_checks or {}).items():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET
-from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, FULLY_REDUNDANT, PACE
+from dwd.blocks.healing.core.heal_settings import DEADLINE, EXPOSURE_MINUTES, FULLY_REDUNDANT, PACE
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
@@ -29,6 +29,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     *CLASS_PLACES.values(),
     CLASSIC_BUCKETS,
     DAY,
+    DEADLINE,
     DEFAULT_COMPRESSION,
     DEFAULT_ENCRYPTION,
     DEFAULT_PROFILE,

@@ -1,4 +1,4 @@
-"""How fast repair may go at a device: beside clients, alone, when exposed, and when an operator says."""
+"""Repair gives way to clients only where that helps them. The pacers run on modelled disks in virtual time."""
 
 from __future__ import annotations
 
@@ -8,99 +8,202 @@ import pytest
 
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
-from dwd.blocks.devices import pacing
-from dwd.blocks.devices.pacing import FLOOR_BYTES, Pacing
-from tests.support.fakes.manual_clock import ManualClock
+from dwd.blocks.devices.pacing import CEILING_BYTES, URGENT_SHARE
+from dwd.runtime.pacing import PAUSE_PERIOD_SECONDS, ROUTINE_PAUSE_PERIODS, WINDOW_SECONDS
+from tests.support.meta.virtual_time import virtually
+from tests.unit.blocks.healing.disk_model import IDLE_RATE, PIECE_BYTES, Model
 
-CEILING = 200 * MIB
-ONE = DeviceId(1)
-
-
-class Disk:
-    """A device's pacer, and clients who wait `seconds` each."""
-
-    def __init__(self) -> None:
-        self.clock = ManualClock()
-        self.pacing = Pacing(self.clock, ceiling=CEILING)
-        self.pacer = self.pacing.get_pacer(ONE)
-
-    async def clients(self, waits: float, *, looks: int) -> float:
-        """The rate after so many looks with busy clients."""
-        for _ in range(looks):
-            self.clock.advance(pacing.LOOK_SECONDS)
-            for _ in range(10):
-                self.pacer.record_client_latency(waits)
-            await self.pacer.admit(1, urgent=False)
-        return self.pacer.rate
+QUEUED = 8
+"""How many requests repair offers a disk at once."""
 
 
-async def test_repair_goes_at_the_ceiling_when_no_client_is_there() -> None:
-    disk = Disk()
-    disk.clock.advance(10)
-    await disk.pacer.admit(1, urgent=False)
-    assert disk.pacer.rate == CEILING
+async def start_repair_beside(model, start_clients):
+    """Returns the clients' p99 latency before repair started."""
+    start_clients()
+    _, undisturbed = await model.measure(30)
+    model.start_loops(model.repair, QUEUED * len(model.disks))
+    return undisturbed
 
 
-async def test_repair_steps_aside_at_once_when_clients_come_after_a_rest() -> None:
-    disk = Disk()
-    disk.clock.advance(10)
-    await disk.pacer.admit(1, urgent=False)
-    assert await disk.clients(0.02, looks=1) == FLOOR_BYTES
+def overload(model):
+    """Makes every write slow that follows soon after background work."""
+
+    async def write(disk):
+        disk.pacer.record_client_write(0.2 if model.clock.monotonic() < disk.free_at + 0.4 else 0.02)
+
+    model.start_clients(write, 20)
 
 
-async def test_repair_grows_beside_clients_as_long_as_they_do_not_wait_longer() -> None:
-    disk = Disk()
-    slow = await disk.clients(0.02, looks=pacing.CALM_LOOKS)
-    faster = await disk.clients(0.02, looks=10)
-    assert slow == FLOOR_BYTES < faster < CEILING
-    assert await disk.clients(0.02, looks=320) == CEILING
+@virtually
+async def test_repair_uses_the_whole_disk_without_clients():
+    model = Model()
+    model.start_loops(model.repair, QUEUED)
+    assert (await model.measure(PAUSE_PERIOD_SECONDS + 5))[0] > 0.98
 
 
-@pytest.mark.parametrize("lag", [0.0, 1.0])
-async def test_repair_slows_down_when_clients_wait_more_than_twice_as_long_or_the_loop_is_late(lag: float) -> None:
-    disk = Disk()
-    await disk.clients(0.02, looks=480)
-    disk.pacing.lag = lambda: lag
-    waits = 0.02 if lag else 0.05
-    assert await disk.clients(waits, looks=12) < CEILING / 20
+@pytest.mark.parametrize("has_baseline", [True, False])
+@virtually
+async def test_slow_syncs_beside_cached_reads_do_not_slow_repair(has_baseline):
+    model = Model()
+    model.start_clients(model.read_cached, 30)
+    if has_baseline:
+        await start_repair_beside(model, lambda: model.start_clients(model.write, 3))
+    else:
+        model.start_loops(model.repair, QUEUED)
+        await asyncio.sleep(5)
+        model.start_clients(model.write, 3)
+        await asyncio.sleep(PAUSE_PERIOD_SECONDS)
+    assert (await model.measure(60))[0] > 0.85
 
 
-async def test_clients_that_wait_next_to_nothing_do_not_slow_repair_down() -> None:
-    disk = Disk()
-    await disk.clients(0.000_1, looks=480)
-    assert await disk.clients(0.005, looks=10) == CEILING
+@virtually
+async def test_slow_writes_do_not_hide_that_repair_slows_reads():
+    model = Model()
+
+    undisturbed = await start_repair_beside(model, lambda: model.start_clients(model.read, 30))
+
+    async def write(disk):
+        disk.pacer.record_client_write(0.3)
+
+    model.start_clients(write, 5)
+    await asyncio.sleep(PAUSE_PERIOD_SECONDS + 5)
+    assert (await model.measure(60))[1] < 2.2 * undisturbed
 
 
-async def test_exposed_blocks_go_on_when_other_repair_is_at_its_floor() -> None:
-    disk = Disk()
-    await disk.clients(0.02, looks=480)
-    await disk.clients(1.0, looks=30)
-    assert disk.pacer.rate == FLOOR_BYTES
-    assert disk.pacer._urgent._rate == CEILING * pacing.URGENT_SHARE
+@pytest.mark.parametrize(("reads_per_second", "share_min"), [(5, 0.5), (30, 0.25), (90, 0.05)])
+@virtually
+async def test_cold_reads_take_about_twice_as_long_at_most(reads_per_second, share_min):
+    model = Model()
+    undisturbed = await start_repair_beside(model, lambda: model.start_clients(model.read, reads_per_second))
+    await asyncio.sleep(10)
+    share, p99 = await model.measure(90)
+    assert share > share_min
+    assert p99 < 2.2 * undisturbed
 
 
-async def test_rate_is_what_an_operator_says_whatever_clients_wait() -> None:
-    disk = Disk()
-    disk.pacing.fixed = 50.0 * MIB
-    assert await disk.clients(5.0, looks=8) == 50 * MIB
-    disk.pacing.fixed = None
-    assert await disk.clients(5.0, looks=8) < 50 * MIB
+@virtually
+async def test_repair_and_clients_share_a_saturated_disk():
+    model = Model()
+    undisturbed = await start_repair_beside(model, lambda: model.start_loops(model.read, 8))
+    await asyncio.sleep(10)
+    share, p99 = await model.measure(60)
+    assert share > 0.1
+    assert p99 < 2 * undisturbed
 
 
-async def test_a_high_ceiling_counts_only_when_clients_are_idle() -> None:
-    disk = Disk()
-    disk.pacing.ceiling = 2_048 * MIB
-    assert await disk.clients(0.02, looks=480) == pacing.CEILING_BYTES
-    disk.clock.advance(10)
-    await disk.pacer.admit(1, urgent=False)
-    assert disk.pacer.rate == 2_048 * MIB
+@virtually
+async def test_repair_resumes_when_clients_became_slower_by_themselves():
+    model = Model()
+    await start_repair_beside(model, lambda: model.start_clients(model.write, 10))
+    await asyncio.sleep(10)
+    model.sync_seconds *= 5
+    await asyncio.sleep(PAUSE_PERIOD_SECONDS + 5)
+    assert (await model.measure(60))[0] > 0.85
 
 
-async def test_a_small_fragment_waits_its_turn_when_a_large_one_came_first() -> None:
-    disk = Disk()
-    await disk.pacer.admit(3 * MIB, urgent=False)
-    async with asyncio.TaskGroup() as tasks:
-        waiting = [tasks.create_task(disk.pacer.admit(size, urgent=False)) for size in (2 * MIB, 1)]
-        await tasks.create_task(disk.pacer.admit(1, urgent=True))
-        assert not any(task.done() for task in waiting)
-        disk.clock.advance(1)
+@virtually
+async def test_limit_falls_when_heavy_load_becomes_light():
+    model = Model()
+    heavy = model.start_loops(model.read, 8)
+    await start_repair_beside(model, lambda: model.start_clients(model.read, 20))
+    await asyncio.sleep(10)
+    for task in heavy:
+        task.cancel()
+    await asyncio.sleep(2 * ROUTINE_PAUSE_PERIODS * PAUSE_PERIOD_SECONDS)
+    assert (await model.measure(30))[1] < 0.06, "a full queue of repair would take 0.1 s"
+
+
+@pytest.mark.parametrize("lags_from_start", [True, False])
+@virtually
+async def test_lag_that_repair_does_not_cause_does_not_slow_it(lags_from_start):
+    model = Model()
+    model.pacing.lag = lambda: 0.3 if lags_from_start or model.clock.monotonic() > 40 else 0.001
+    model.start_clients(model.write, 3)
+    await start_repair_beside(model, lambda: model.start_clients(model.read_cached, 30))
+    await asyncio.sleep(PAUSE_PERIOD_SECONDS + 15)
+    assert (await model.measure(60))[0] > 0.85
+
+
+@virtually
+async def test_repair_slows_down_until_the_lag_that_it_causes_ends():
+    model, lags = Model(), [0.0]
+    model.pacing.lag = lambda: lags[-1]
+    await start_repair_beside(model, lambda: model.start_clients(model.read_cached, 30))
+    shares = []
+    for _ in range(120):
+        shares.append((await model.measure(1))[0])
+        lags.append(0.2 if shares[-1] > 0.5 else 0.001)
+    assert sum(lag > 0.1 for lag in lags) < 0.2 * len(lags)
+    assert sum(shares) / len(shares) > 0.25
+
+
+@virtually
+async def test_pauses_of_many_disks_do_not_add_up():
+    model = Model(disks=6)
+    model.start_clients(model.write, 20)
+    await asyncio.sleep(20)
+
+    async def rebuild_from_all(_):
+        await asyncio.gather(*(model.repair(disk) for disk in model.disks))
+
+    model.start_loops(rebuild_from_all, 2)
+    model.sync_seconds *= 5  # every disk now needs a pause
+    await asyncio.sleep(PAUSE_PERIOD_SECONDS + 5)
+    assert (await model.measure(PAUSE_PERIOD_SECONDS))[0] > 0.7
+
+
+@pytest.mark.parametrize("work", ["repair", "scrub"])
+@virtually
+async def test_deadline_holds_for_repair_but_not_for_scrubs(work):
+    model = Model()
+    model.pacing.get_floors = lambda: {DeviceId(0): IDLE_RATE / 2}
+    overload(model)
+    await asyncio.sleep(10)
+    model.start_loops(getattr(model, work), QUEUED)
+    await asyncio.sleep(20)
+    share, _ = await model.measure(2 * PAUSE_PERIOD_SECONDS)
+    assert 0.5 <= share < 0.6 if work == "repair" else 0.01 < share < 0.1
+
+
+@virtually
+async def test_repair_returns_to_full_speed_when_clients_leave():
+    model = Model()
+    clients = model.start_clients(model.read, 90)
+    await start_repair_beside(model, lambda: None)
+    await asyncio.sleep(10)
+    clients.cancel()
+    await asyncio.sleep(WINDOW_SECONDS + 1)
+    assert (await model.measure(5))[0] > 0.98
+
+
+@virtually
+async def test_exposed_blocks_are_repaired_whatever_clients_experience():
+    model = Model()
+    overload(model)
+    await asyncio.sleep(10)
+    model.start_loops(lambda disk: model.repair(disk, urgent=True), QUEUED)
+    await asyncio.sleep(20)
+    assert (await model.measure(30))[0] * IDLE_RATE == pytest.approx(URGENT_SHARE * CEILING_BYTES, rel=0.03)
+
+
+@virtually
+async def test_fixed_rate_holds_whatever_clients_experience():
+    model = Model()
+    model.pacing.fixed = 20.0 * MIB
+    await start_repair_beside(model, lambda: overload(model))
+    assert (await model.measure(40))[0] * IDLE_RATE == pytest.approx(20 * MIB, rel=0.03)
+    model.pacing.fixed = None
+    await asyncio.sleep(PAUSE_PERIOD_SECONDS)
+    assert (await model.measure(20))[0] * IDLE_RATE < 10 * MIB
+
+
+@virtually
+async def test_small_fragment_waits_its_turn_when_a_large_one_came_first():
+    model = Model()
+    model.pacing.fixed, pacer = float(MIB), model.disks[0].pacer
+    await pacer.admit(3 * PIECE_BYTES, urgent=False)
+    waiting = [model.start(pacer.admit(size, urgent=False)) for size in (2 * PIECE_BYTES, 1)]
+    await model.start(pacer.admit(1, urgent=True))
+    await asyncio.sleep(0.5)
+    assert not any(task.done() for task in waiting)
+    await asyncio.gather(*waiting)
