@@ -12,7 +12,16 @@ from dwd.base.errors import Conflict
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.commands import NEVER, AckGc, AdvanceBlocks, ReplaceBlock, UpdateBlock, UpdateBlocks
-from dwd.meta.core.shard.queries import BlockPage, BlockPageAnswer, FindBlocks, GcAnswer, GcPage, RepairPage
+from dwd.meta.core.shard.queries import (
+    BlockPage,
+    BlockPageAnswer,
+    BlocksAfter,
+    BlocksAfterAnswer,
+    FindBlocks,
+    GcAnswer,
+    GcPage,
+    RepairPage,
+)
 from dwd.meta.core.shard.rows import ShardCounts
 
 
@@ -127,6 +136,10 @@ class ClientCatalogue:
         self, group: GroupId, *, first: int, last: int, after: BlockId, limit: int, deadline: float
     ) -> BlockPageAnswer:
         query = BlockPage(first=first, last=last, after=after, limit=limit)
+        return await self._client.read_group(group, query, deadline=deadline)
+
+    async def list_blocks_after(self, group: GroupId, query: BlocksAfter, *, deadline: float) -> BlocksAfterAnswer:
+        """Reads the next block IDs from one part of the shard's table, for a scan in ID order."""
         return await self._client.read_group(group, query, deadline=deadline)
 
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:

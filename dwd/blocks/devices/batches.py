@@ -17,6 +17,7 @@ from dwd.base.ids import DeviceId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.blocks.devices.fragments import (
     BATCH_FRAGMENTS_MAX,
+    BLOCKS_ASKED_MAX,
     UNKNOWN_REQUEST,
     Fetched,
     Fragments,
@@ -25,7 +26,7 @@ from dwd.blocks.devices.fragments import (
     WantedFragment,
     as_batching,
 )
-from dwd.blocks.devices.volumes.fragment import FragmentKey, decode_keys
+from dwd.blocks.devices.volumes.fragment import KEY_BYTES, FragmentKey, decode_keys
 from dwd.runtime.concurrency import map_concurrent, run_all
 
 SINGLES_AT_ONCE = 32
@@ -104,8 +105,15 @@ async def put_many(fragments: Fragments, puts: Sequence[PutFragment], *, deadlin
     return [error for errors in await run_all([write(request) for request in requests]) for error in errors]
 
 
-async def list_absent(fragments: Fragments, device: DeviceId, keys: bytes, *, deadline: float) -> Sequence[FragmentKey]:
-    """Returns the fragments that the device's index lacks. `keys` are at most BLOCKS_ASKED_MAX, from `encode_keys`."""
+async def list_absent(fragments: Fragments, device: DeviceId, keys: bytes, *, deadline: float) -> list[FragmentKey]:
+    """Returns the fragments that the device's index lacks. `keys` come from `encode_keys`."""
+    absent, step = list[FragmentKey](), BLOCKS_ASKED_MAX * KEY_BYTES
+    for start in range(0, len(keys), step):
+        absent += await _list_absent(fragments, device, keys[start : start + step], deadline)
+    return absent
+
+
+async def _list_absent(fragments: Fragments, device: DeviceId, keys: bytes, deadline: float) -> Sequence[FragmentKey]:
     try:
         return await as_batching(fragments).list_absent(device, keys, deadline=deadline)
     except InvalidArgument as error:

@@ -1,12 +1,14 @@
 """A bounded priority queue of repairs for the shards that this node leads, with one entry per block.
 
 When the queue is full, it drops entries and records which shards they belonged to. A background scan of those shards
-later queues the dropped blocks again.
+later queues the dropped blocks again. That scan goes in the order of block IDs, which is nearly disk order. Other scans
+therefore leave most repairs to it (`postpone`).
 """
 
 from __future__ import annotations
 
 import asyncio
+import heapq
 from collections.abc import Callable, Container, Iterable
 
 from dwd.base import backoff
@@ -21,6 +23,8 @@ from dwd.meta.core.shard.rows import OwnedBlock
 QUEUE_MAX = 8_192
 BATCH_BYTES = 64 * MIB
 """The total size of blocks at which a repair batch is full."""
+BATCH_ORDERS = 4
+"""The size of a batch of small blocks, in rebuild requests of ORDER_BLOCKS_MAX blocks."""
 PARKED_MAX = 10_000
 PARKED_SECONDS = 5.0
 PARKED_SECONDS_MAX = 600.0
@@ -102,8 +106,7 @@ class HealQueue:
         Returns False if the queue is full and has no less urgent repair to evict.
         """
         block = item.block
-        deferred = self.parked.get(block)
-        if block in self._working or (deferred is not None and deferred.again_at > self._clock.monotonic()):
+        if self._is_running_or_deferred(block):
             return True
         queued = self._items.get(block)
         if queued is not None:
@@ -120,6 +123,17 @@ class HealQueue:
         if self._next_offer is not None and not self._next_offer.done():
             self._next_offer.set_result(None)
         return True
+
+    def postpone(self, item: Item) -> None:
+        """Leaves the block to the scan for dropped entries, unless it would go before a queued block."""
+        if item.block in self._items or (self._subqueues and item.rank < max(self._subqueues)):
+            _ = self.try_enqueue(item)
+        elif not self._is_running_or_deferred(item.block):
+            self.overflowed.setdefault(item.group, set()).add(item.urgency)
+
+    def _is_running_or_deferred(self, block: BlockId) -> bool:
+        deferred = self.parked.get(block)
+        return block in self._working or (deferred is not None and deferred.again_at > self._clock.monotonic())
 
     def watch_next_enqueue(self) -> asyncio.Future[None]:
         """Returns a future that resolves when a block is queued, or changes its rank or target."""
@@ -148,21 +162,32 @@ class HealQueue:
         one failure from unreadable, only such blocks are returned. Each item counts as in progress until `mark_done` is
         called.
         """
+        return self._take(busy, ORDER_BLOCKS_MAX, across_shards=False)
+
+    def take_across_shards(self, busy: Container[DeviceId | None] = ()) -> list[Item]:
+        """Works like `take`, but returns the target's lowest block IDs of all shards. They lie together on disk."""
+        return self._take(busy, BATCH_ORDERS * ORDER_BLOCKS_MAX, across_shards=True)
+
+    def _take(self, busy: Container[DeviceId | None], blocks_max: int, *, across_shards: bool) -> list[Item]:
         ranks = sorted(rank for rank in self._subqueues if not (self.moves_held and rank[0] == Urgency.MOVE))
         for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:
             subqueues = self._subqueues[rank]
             next_key = next(((group, target) for group, target in subqueues if target not in busy), None)
-            if next_key is not None:
-                subqueue = subqueues[next_key] = subqueues.pop(next_key)
-                batch: list[Item] = []
-                size = 0
-                while subqueue and len(batch) < ORDER_BLOCKS_MAX and size < BATCH_BYTES:
-                    item = next(iter(subqueue.values()))
-                    self._remove(item)
-                    self._working.add(item.block)
-                    batch.append(item)
-                    size += item.owned.stored.length
-                return batch
+            if next_key is None:
+                continue
+            candidates: dict[BlockId, Item] = {}
+            for key in [key for key in subqueues if key[1] == next_key[1]] if across_shards else [next_key]:
+                subqueues[key] = subqueues.pop(key)
+                candidates |= subqueues[key]
+            batch, size = list[Item](), 0
+            for block in heapq.nsmallest(blocks_max, candidates):
+                if size >= BATCH_BYTES:
+                    break
+                batch.append(candidates[block])
+                self._remove(batch[-1])
+                self._working.add(block)
+                size += batch[-1].owned.stored.length
+            return batch
         return []
 
     def mark_done(self, item: Item) -> None:

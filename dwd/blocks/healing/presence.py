@@ -5,7 +5,8 @@ for a long time, so each shard leader checks while it scans its rows (`dwd.block
 a device or node comes up, after a leader change, and daily. Repair then rebuilds what is missing. In a large shard, the
 check resumes after a restart (`dwd.blocks.healing.presence_passes`).
 
-The check uses only the devices' indexes. Fragments are read only to recover a block that is otherwise unreadable.
+The check uses only the devices' indexes, which a large shard goes through in their own order.
+Fragments are read only to recover a block that is otherwise unreadable.
 """
 
 from __future__ import annotations
@@ -114,6 +115,17 @@ class Presence:
                 self._schedule_retry(group, device, devices, AGAIN_SECONDS)
         return list(changed.values())
 
+    async def find_doubtful(
+        self, group: GroupId, expected: Mapping[DeviceId, bytes], devices: dict[DeviceId, int]
+    ) -> set[BlockId]:
+        """Returns the blocks that need `check`, because a device lacks one of the `expected` keys (`encode_keys`).
+
+        Removes unresponsive devices from `devices`.
+        """
+        absent = await self._recount.list_absent(expected, deadline=self._clock.monotonic() + ASK_SECONDS)
+        self._record_answers(group, absent, devices)
+        return {key.block for keys in absent.values() for key in keys or ()}
+
     def count_misses(self, page: Sequence[OwnedBlock], changed: Sequence[OwnedBlock]) -> Counter[DeviceId]:
         """Counts, by device, the fragments that `check` found absent. `changed` is what it returned for `page`."""
         missing = {owned.stored.block: owned.stored.missing for owned in changed}
@@ -148,13 +160,8 @@ class Presence:
             for device in set(holders.values()):
                 expected.setdefault(device, []).append(owned.stored.block)
         held = await self._recount.ask(expected, verify=False, deadline=self._clock.monotonic() + ASK_SECONDS)
-        for device, answer in held.items():
-            if answer is None:
-                up_ms = view.changed_ms if (view := self._topology.devices().get(device)) else 0
-                self._schedule_retry(group, device, devices, self._record_silence(device, up_ms))
-            elif self._silent_since.pop(device, None):
-                self._retry_at.pop(device, None)
-        degraded = []
+        self._record_answers(group, held, devices)
+        degraded, lacking = [], set[DeviceId]()
         for owned, holders in zip(page, places, strict=True):
             missing = [
                 index
@@ -162,10 +169,20 @@ class Presence:
                 if (answer := held.get(device)) is not None and (owned.stored.block, index) not in answer
             ]
             if missing:
-                names = sorted({hex_id(holders[index]) for index in missing})
-                _log.warning("fragments are missing from their devices", block=owned.stored.block.hex(), devices=names)
+                lacking.update(holders[index] for index in missing)
                 degraded.append((owned, mark_fragments_missing(owned.stored, missing)))
+        if degraded:
+            first, names = degraded[0][1].block.hex(), sorted(map(hex_id, lacking))
+            _log.warning("fragments are missing from their devices", block=first, blocks=len(degraded), devices=names)
         return await self._commit_missing(group, degraded)
+
+    def _record_answers(self, group: GroupId, answers: Mapping[DeviceId, object], devices: dict[DeviceId, int]) -> None:
+        for device, answer in answers.items():
+            if answer is None:
+                up_ms = view.changed_ms if (view := self._topology.devices().get(device)) else 0
+                self._schedule_retry(group, device, devices, self._record_silence(device, up_ms))
+            elif self._silent_since.pop(device, None):
+                self._retry_at.pop(device, None)
 
     def _locate_on_devices(self, owned: OwnedBlock, devices: Mapping[DeviceId, int]) -> dict[int, DeviceId]:
         """Returns the locations of the block's fragments that should be on `devices`."""

@@ -10,7 +10,7 @@ from collections.abc import Collection
 
 from dwd.base.clock import Clock
 from dwd.base.former_keywords import accepts_keywords
-from dwd.base.ids import BlockId, DeviceId, GroupId
+from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.row_scanner import REST_SHARE, Walk
@@ -48,7 +48,10 @@ class PresencePasses:
         current = await self._passes.resume(_pass_name(walk), period_seconds=0)
         if current is None:
             return None
-        walk.after, walk.asking = BlockId(current.cursor), self._list_devices_up_since(math.inf)
+        prefix = _get_cursor_prefix(walk)
+        is_same_order = len(current.cursor) == len(prefix) + BLOCK_ID_BYTES
+        walk.after = BlockId(current.cursor[len(prefix) :] if is_same_order else b"")
+        walk.asking = self._list_devices_up_since(math.inf)
         return walk
 
     async def restart(self, walk: Walk) -> None:
@@ -58,7 +61,7 @@ class PresencePasses:
             await self._passes.advance(_pass_name(walk), b"")
 
     async def advance(self, walk: Walk) -> None:
-        await self._passes.advance(_pass_name(walk), walk.after)
+        await self._passes.advance(_pass_name(walk), _get_cursor_prefix(walk) + walk.after)
 
     async def finish(self, walk: Walk) -> None:
         """Ends the pass and delays the next, so that a failing or flapping device cannot cause nonstop scans."""
@@ -71,6 +74,11 @@ class PresencePasses:
     def _list_devices_up_since(self, since_ms: float) -> dict[DeviceId, int]:
         up = (view for view in self._topology.devices().values() if view.health is DeviceHealth.UP)
         return {view.device: view.changed_ms for view in up if view.changed_ms <= since_ms}
+
+
+def _get_cursor_prefix(walk: Walk) -> bytes:
+    """Marks a cursor in ID order. To release 1.3, which scans in placement order, it then comes before every row."""
+    return bytes(BLOCK_ID_BYTES) if walk.is_in_id_order else b""
 
 
 def _pass_name(walk: Walk) -> str:

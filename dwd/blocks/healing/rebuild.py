@@ -2,7 +2,8 @@
 
 This usually runs on the node that will store the fragments. A fragment that only moves is copied from its current
 device. A missing or unreadable fragment is decoded from the block's other fragments, which are verified against the
-block's checksum. Blocks are rebuilt in parallel, so a device syncs many fragments at once.
+block's checksum. The blocks of all waiting orders are merged into batches (`dwd.blocks.healing.rebuild_batches`). Each
+batch is read, written and read back with few requests to each device, and in disk order.
 
 Invariants:
 * This module chooses no device, changes no metadata and deletes nothing. A late or repeated order therefore leaves
@@ -13,21 +14,34 @@ Invariants:
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections import deque
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import TypeAlias
 
 from dwd.base import wire
-from dwd.base.blocks import Owner
+from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.clock import Clock
-from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, InvariantViolation, NoSpace, NotFound
+from dwd.base.errors import (
+    Conflict,
+    Corrupt,
+    DwError,
+    InvalidArgument,
+    InvariantViolation,
+    NoSpace,
+    NotFound,
+    Unavailable,
+)
 from dwd.base.ids import DeviceId, hex_id
 from dwd.base.limits import BLOCK_BYTES, PACKED_BLOCK_BYTES_MAX
+from dwd.blocks.batch_reads import is_expected, read_fragments, read_or_skip, read_singly
 from dwd.blocks.codec import rebuild
-from dwd.blocks.devices.fragments import Fragments, Purpose, PutFragment
+from dwd.blocks.devices.batches import put_many
+from dwd.blocks.devices.fragments import Fetched, Fragments, Purpose, PutFragment
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_head, page_checksums
-from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
+from dwd.blocks.expected_fragments import locate_fragments
+from dwd.blocks.healing.rebuild_batches import Batcher, Job, Request
 from dwd.blocks.healing.rebuild_messages import (
     ORDER_BLOCKS_MAX,
     BlockOrder,
@@ -40,18 +54,20 @@ from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, parse_scheme
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import BlockReader, FetchedPieces
-from dwd.runtime.budget import ByteBudget, Lease
+from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import run_all
 from dwd.runtime.files import Buffer
 
-BEGIN_SECONDS = 2.0
+BEGIN_SECONDS = 5.0
 """How long the blocks of a rebuild request may wait to start.
 
 Blocks not started by then are returned to the leader, so that throttling does not time out the request.
 """
 WRITE_SHARE = 0.8
 """The share of a request's time for reading and writing. The rest is for reading the new fragments back."""
-CHARGE_BYTES_MIN = BLOCK_BYTES // 16
+BATCH_READ_SHARE = 0.5
+"""The share of that time for reading a batch. The rest is for writing, and for reading around a hung device."""
+CHARGE_BYTES_MIN = BLOCK_BYTES // 64
 """The fewest bytes that one block takes from the budget for concurrent rebuilds.
 
 This limits how many small blocks are rebuilt at once.
@@ -59,17 +75,6 @@ This limits how many small blocks are rebuilt at once.
 
 _FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
 """The bytes of a fragment and the checksums of its pages."""
-
-
-@dataclass(slots=True, kw_only=True, eq=False)
-class _Run:
-    """The state shared by the blocks of one rebuild request."""
-
-    layout: Layout
-    purpose: Purpose
-    deadline: float
-    full: dict[DeviceId, bytes] = field(default_factory=dict)
-    """The encoded NoSpace error of each full device. A block whose targets are all full is not read."""
 
 
 class Rebuilder:
@@ -87,9 +92,15 @@ class Rebuilder:
     ) -> None:
         self._topology, self._fragments, self._readers = topology, fragments, readers
         self._memory, self._clock = memory, clock
-        self._windows = {
-            purpose: ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="blocks being rebuilt")
-            for purpose in readers
+        self._batchers = {
+            purpose: Batcher(
+                window=ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="blocks being rebuilt"),
+                charge=lambda block: max(block.owned.stored.length, CHARGE_BYTES_MIN),
+                run=partial(self._rebuild_batch, purpose),
+                tasks=reader.tasks,
+                clock=clock,
+            )
+            for purpose, reader in readers.items()
         }
 
     def answers(self, device: DeviceId) -> bool:
@@ -103,29 +114,15 @@ class Rebuilder:
         device or a layout (placement table) that this node does not know yet.
         """
         now = self._clock.monotonic()
-        run = _Run(
+        request = Request(
             layout=self._validate_order(order),
-            purpose=Purpose.URGENT if order.urgent else Purpose.REPAIR,
-            deadline=now + WRITE_SHARE * (deadline - now),
+            waiting=deque(order.blocks),
+            write_by=now + WRITE_SHARE * (deadline - now),
+            deadline=deadline,
         )
-        window, begin_by = self._windows[run.purpose], min(now + BEGIN_SECONDS, run.deadline)
-        begun: list[tuple[BlockOrder, RebuiltBlock]] = []
-        leases: list[Lease] = []
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                for block in order.blocks:
-                    size = max(block.owned.stored.length, CHARGE_BYTES_MIN)
-                    try:  # the first block keeps its place in the line, or a slow pace could starve this leader
-                        leases.append(await window.take(size, deadline=begin_by if begun else run.deadline, line=run))
-                    except Busy:
-                        break
-                    begun.append((block, RebuiltBlock(unread=block.unread)))
-                    _ = tasks.create_task(self._rebuild_block(run, *begun[-1], leases[-1]))
-        finally:
-            for lease in leases:  # a task that is cancelled before it runs gives nothing back
-                lease.release()
-        await self._verify_written(begun, deadline)
-        return RebuildReport(blocks=tuple(report for _, report in begun))
+        batcher = self._batchers[Purpose.URGENT if order.urgent else Purpose.REPAIR]
+        await batcher.serve(request, min(BEGIN_SECONDS, request.write_by - now))
+        return RebuildReport(blocks=tuple(request.reports))
 
     def _validate_order(self, order: RebuildOrder) -> Layout:
         """Validates the rebuild request and returns the layout that it was planned with."""
@@ -142,122 +139,156 @@ class Rebuilder:
             )
         return layout
 
-    async def _rebuild_block(self, run: _Run, block: BlockOrder, report: RebuiltBlock, lease: Lease) -> None:
+    async def _rebuild_batch(self, purpose: Purpose, batch: Sequence[Job], release: Callable[[], None]) -> None:
+        jobs = [job for job in batch if not _refuse_if_full(job)]
+        write_by, size = min(job.request.write_by for job in batch), sum(_estimate_memory(job.block) for job in jobs)
         try:
-            if all(target.device in run.full for target in block.make):
-                report.refusal = run.full[block.make[0].device]
-                return
-            async with self._memory.hold(_estimate_memory(block), deadline=run.deadline, line=run.purpose):
-                contents = await self._fetch_copies(run, block, report) or await self._reconstruct_fragments(
-                    run, block, report
-                )
-                await run_all(
-                    [self._write_fragment(run, block, report, *pair) for pair in zip(block.make, contents, strict=True)]
-                )
+            async with self._memory.hold(size, deadline=write_by, line=purpose):
+                await self._read_and_write(purpose, jobs, write_by)
         except InvariantViolation:
             raise
         except DwError as error:
-            report.failure = wire.encode(error)
-        finally:
-            lease.release()
+            for job in jobs:
+                job.report.failure = wire.encode(error)
+        release()
+        await self._verify_written(jobs, min(job.request.deadline for job in batch))
 
-    async def _fetch_copies(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData] | None:
-        """Fetches existing copies of the requested fragments. Returns None if any is unavailable."""
-        row = block.owned.stored
-        places, length = locate_fragments(self._topology, row), parse_scheme(row.profile).fragment_length(row.length)
-        indexes = [target.index for target in block.make]
-        if not all(index in places and index not in report.unread and self.answers(places[index]) for index in indexes):
-            return None
-        contents: list[_FragmentData] = []
-        for index in indexes:
-            key = FragmentKey(row.block, index)
-            try:
-                fetched = await self._fragments.get(
-                    places[index], key, offset=0, length=length, deadline=run.deadline, purpose=run.purpose
-                )
-            except (NotFound, Corrupt):
-                fetched = None
-            except DwError:
-                return None
-            if (
-                fetched is None
-                or contradicts_row(fetched.head, row)
-                or fetched.head.key != key
-                or len(fetched.content) != length
-            ):
-                report.unread += (index,)
-                return None
-            report.read += (FragmentAt(index=index, device=places[index]),)
-            report.read_bytes += length
-            contents.append((fetched.content, fetched.head.page_checksums))
-        return contents
+    async def _read_and_write(self, purpose: Purpose, jobs: Sequence[Job], deadline: float) -> None:
+        """Copies or decodes the fragments, and writes them. Blocks that the batch fails to read come last."""
+        reader, now = self._readers[purpose], self._clock.monotonic()
+        read_by = now + BATCH_READ_SHARE * (deadline - now)
+        made = await self._fetch_copies(reader, jobs, read_by)
+        rows = {job: _omit_unread(job) for job in jobs if job not in made}
+        for job, views in zip(rows, await read_or_skip(reader, list(rows.values()), deadline=read_by), strict=True):
+            if views is not None:
+                made[job] = self._reconstruct_fragments(job, rows[job], views)
+        left = [job for job in rows if job not in made]
+        await self._write_fragments(purpose, {job: made.pop(job) for job in jobs if job in made}, deadline)
+        results = await read_singly(reader, [(rows[job], _get_owner(job.block)) for job in left], deadline=deadline)
+        for job, result in zip(left, results, strict=True):
+            if isinstance(result, DwError):
+                job.report.failure = wire.encode(result)
+            else:
+                made[job] = self._reconstruct_fragments(job, rows[job], result)
+        await self._write_fragments(purpose, made, deadline)
 
-    async def _reconstruct_fragments(self, run: _Run, block: BlockOrder, report: RebuiltBlock) -> list[_FragmentData]:
-        """Reads and verifies the whole block, then computes only the requested fragments."""
-        row = block.owned.stored
-        if report.unread:
-            row = replace(row, missing=tuple(sorted({*row.missing, *report.unread})))
-        views = await self._readers[run.purpose].read(
-            row, owner=_get_owner(block), offset=0, length=row.length, deadline=run.deadline
-        )
-        profile, places = parse_scheme(row.profile), locate_fragments(self._topology, row)
+    async def _fetch_copies(
+        self, reader: BlockReader, jobs: Sequence[Job], deadline: float
+    ) -> dict[Job, list[_FragmentData]]:
+        """Fetches existing copies of the requested fragments. Omits the blocks for which any is unavailable."""
+        sources = {job: copies for job in jobs if (copies := self._locate_copies(job))}
+        wanted = [(job.block.owned.stored, at.index, at.device) for job, copies in sources.items() for at in copies]
+        results, made = iter(await read_fragments(reader, wanted, deadline=deadline)), {}
+        for job, copies in sources.items():
+            report, contents = job.report, list[_FragmentData]()
+            for at, result in zip(copies, results, strict=False):
+                if isinstance(result, Fetched) and is_expected(result, job.block.owned.stored, at.index):
+                    report.read += (at,)
+                    report.read_bytes += len(result.content)
+                    contents.append((result.content, result.head.page_checksums))
+                elif isinstance(result, (Fetched, NotFound, Corrupt)):
+                    report.unread += (at.index,)
+            if len(contents) == len(copies):
+                made[job] = contents
+        return made
+
+    def _locate_copies(self, job: Job) -> list[FragmentAt]:
+        """Returns where the requested fragments can be copied from, or nothing unless all can."""
+        try:
+            places = locate_fragments(self._topology, job.block.owned.stored)
+        except Unavailable:
+            return []  # the block's read waits for its layout
+        indexes = [target.index for target in job.block.make]
+        if all(index in places and index not in job.report.unread and self.answers(places[index]) for index in indexes):
+            return [FragmentAt(index=index, device=places[index]) for index in indexes]
+        return []
+
+    def _reconstruct_fragments(self, job: Job, row: StoredBlock, views: Sequence[memoryview]) -> list[_FragmentData]:
+        """Computes only the requested fragments from the verified block."""
+        profile, places, report = parse_scheme(row.profile), locate_fragments(self._topology, row), job.report
         size = profile.fragment_length(row.length)
         report.decoded = True
         report.read_bytes += profile.data * size
         if isinstance(views, FetchedPieces):
             report.read += tuple(FragmentAt(index=index, device=places[index]) for index in views.sources)
         columns = {index: _slice_zero_padded(views, index * size, size) for index in range(profile.data)}
-        return [
-            (data, page_checksums(data)) for data in rebuild(profile, columns, [target.index for target in block.make])
-        ]
+        return [(data, page_checksums(data)) for data in rebuild(profile, columns, [at.index for at in job.block.make])]
 
-    async def _write_fragment(
-        self, run: _Run, block: BlockOrder, report: RebuiltBlock, at: FragmentAt, made: _FragmentData
+    async def _write_fragments(
+        self, purpose: Purpose, made: Mapping[Job, Sequence[_FragmentData]], deadline: float
     ) -> None:
-        row, (content, pages) = block.owned.stored, made
-        key = FragmentKey(row.block, at.index)
-        head = encode_head(
-            key=key,
-            profile=parse_scheme(row.profile),
-            block_length=row.length,
-            block_crc32c=row.crc32c,
-            length=len(content),
-            partition=run.layout.partition_of(row.block),
-            layout_epoch=run.layout.epoch,
-            owner=_get_owner(block),
-            pages=pages,
-        )
-        fragment = PutFragment(
-            device=at.device, key=key, layout_epoch=run.layout.epoch, head=head, content=content, purpose=run.purpose
-        )
-        try:
-            await self._fragments.put(fragment, deadline=run.deadline)
-        except DwError as error:
-            report.refusal = wire.encode(error)
-            if isinstance(error, NoSpace):
-                run.full[at.device] = report.refusal
-        else:
-            report.written += (at,)
+        writes: dict[DeviceId, list[tuple[Job, FragmentAt, PutFragment]]] = {}
+        for job, contents in made.items():
+            for at, content in zip(job.block.make, contents, strict=True):
+                writes.setdefault(at.device, []).append((job, at, _build_put(job, at, content, purpose)))
 
-    async def _verify_written(self, begun: Sequence[tuple[BlockOrder, RebuiltBlock]], deadline: float) -> None:
-        """Reads back the written fragments, with one call per device."""
-        written: dict[DeviceId, dict[FragmentKey, RebuiltBlock]] = {}
-        for block, report in begun:
-            for target in report.written:
-                written.setdefault(target.device, {})[FragmentKey(block.owned.stored.block, target.index)] = report
+        async def write(entries: Sequence[tuple[Job, FragmentAt, PutFragment]]) -> None:
+            errors = await put_many(self._fragments, [put for _, _, put in entries], deadline=deadline)
+            for (job, at, _), error in zip(entries, errors, strict=True):
+                if error is None:
+                    job.report.written += (at,)
+                    continue
+                job.report.refusal = wire.encode(error)
+                if isinstance(error, NoSpace):
+                    job.request.full[at.device] = job.report.refusal
 
-        async def read_back(device: DeviceId, reports: Mapping[FragmentKey, RebuiltBlock]) -> None:
+        await run_all([write(entries) for entries in writes.values()])
+
+    async def _verify_written(self, jobs: Sequence[Job], deadline: float) -> None:
+        """Reads back the written fragments, with one call per device. Two orders may name the same block."""
+        written: dict[DeviceId, list[tuple[FragmentKey, RebuiltBlock]]] = {}
+        for job in jobs:
+            for at in job.report.written:
+                written.setdefault(at.device, []).append(
+                    (FragmentKey(job.block.owned.stored.block, at.index), job.report)
+                )
+
+        async def read_back(device: DeviceId, reports: Sequence[tuple[FragmentKey, RebuiltBlock]]) -> None:
             failure: DwError = Corrupt(
                 "blocks.copy_unsound", f"cannot read back the copy just written to device {hex_id(device)}"
             )
             try:
-                held = await self._fragments.held(device, [k.block for k in reports], verify=True, deadline=deadline)
+                blocks = list(dict.fromkeys(key.block for key, _ in reports))
+                held = await self._fragments.held(device, blocks, verify=True, deadline=deadline)
             except DwError as error:
                 held, failure = (), error
-            for key in reports.keys() - {fragment.key for fragment in held if fragment.sound}:
-                reports[key].failure = wire.encode(failure)
+            sound = {fragment.key for fragment in held if fragment.sound}
+            for key, report in reports:
+                if key not in sound:
+                    report.failure = wire.encode(failure)
 
         await run_all([read_back(*entry) for entry in written.items()])
+
+
+def _refuse_if_full(job: Job) -> bool:
+    """Records a refusal if all of the block's target devices are full, and returns whether it did."""
+    if is_full := all(at.device in job.request.full for at in job.block.make):
+        job.report.refusal = job.request.full[job.block.make[0].device]
+    return is_full
+
+
+def _omit_unread(job: Job) -> StoredBlock:
+    row = job.block.owned.stored
+    return replace(row, missing=tuple(sorted({*row.missing, *job.report.unread}))) if job.report.unread else row
+
+
+def _build_put(job: Job, at: FragmentAt, made: _FragmentData, purpose: Purpose) -> PutFragment:
+    row, layout, (content, pages) = job.block.owned.stored, job.request.layout, made
+    key = FragmentKey(row.block, at.index)
+    head = encode_head(
+        key=key,
+        profile=parse_scheme(row.profile),
+        block_length=row.length,
+        block_crc32c=row.crc32c,
+        length=len(content),
+        partition=layout.partition_of(row.block),
+        layout_epoch=layout.epoch,
+        owner=_get_owner(job.block),
+        pages=pages,
+    )
+    return PutFragment(
+        device=at.device, key=key, layout_epoch=layout.epoch, head=head, content=content, purpose=purpose
+    )
 
 
 def _is_well_formed(block: BlockOrder) -> bool:

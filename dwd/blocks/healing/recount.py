@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from enum import Enum
+from typing import TypeVar
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId
+from dwd.blocks.devices.batches import list_absent
 from dwd.blocks.devices.fragments import BLOCKS_ASKED_MAX, Fragments, HeldFragment
+from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.topology import DeviceHealth, Topology
@@ -17,6 +20,8 @@ from dwd.runtime.concurrency import fan_out
 
 ASKS_AT_ONCE = 16
 ASK_SECONDS = 10.0
+
+T = TypeVar("T")
 
 
 class FragmentState(Enum):
@@ -84,9 +89,22 @@ class Recount:
                     held[fragment.key.block, fragment.key.index] = fragment
             return held
 
+        return await self._ask_devices(asked, query_device)
+
+    async def list_absent(
+        self, asked: Mapping[DeviceId, bytes], *, deadline: float
+    ) -> dict[DeviceId, Sequence[FragmentKey] | None]:
+        """Returns those of the encoded keys that each device lacks, or None for an unresponsive device."""
+        return await self._ask_devices(
+            asked, lambda device: list_absent(self._fragments, device, asked[device], deadline=deadline)
+        )
+
+    async def _ask_devices(
+        self, asked: Collection[DeviceId], query: Callable[[DeviceId], Awaitable[T]]
+    ) -> dict[DeviceId, T | None]:
         views = self._topology.devices()
         up = [device for device in asked if device in views and views[device].health is DeviceHealth.UP]
-        answers = await fan_out(up, query_device, at_once=ASKS_AT_ONCE)
+        answers = await fan_out(up, query, at_once=ASKS_AT_ONCE)
         return {device: answers.get(device) for device in asked}
 
 

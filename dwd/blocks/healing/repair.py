@@ -35,6 +35,7 @@ from dwd.blocks.healing.converter import Converter
 from dwd.blocks.healing.core.needs import ClusterState, choose_rebuild_target, cluster_state_of
 from dwd.blocks.healing.gc import delete_all
 from dwd.blocks.healing.rebuild_messages import (
+    ORDER_BLOCKS_MAX,
     BlockOrder,
     FragmentAt,
     NodeRebuilder,
@@ -82,7 +83,6 @@ class _Plan:
 class _Batch:
     """The state shared by the blocks of one repair. All their new fragments are written after `began`."""
 
-    group: GroupId
     layout: Layout
     space: SpaceRules
     urgent: bool
@@ -94,6 +94,7 @@ class _Batch:
 class _Work:
     """The state of one block under repair. A device that refused a fragment is not tried again."""
 
+    group: GroupId
     owned: OwnedBlock
     layout: Layout
     world: ClusterState
@@ -155,33 +156,43 @@ class Repairer:
     async def repair(
         self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool = False
     ) -> list[RepairResult]:
-        """Repairs up to ORDER_BLOCKS_MAX blocks and returns a result for each. Raises Unavailable without a layout."""
+        """Repairs one batch of a shard's blocks and returns a result for each. Raises Unavailable without a layout."""
+        return await self.repair_across_shards([(group, owned) for owned in blocks], deadline=deadline, urgent=urgent)
+
+    async def repair_across_shards(
+        self, blocks: Sequence[tuple[GroupId, OwnedBlock]], *, deadline: float, urgent: bool = False
+    ) -> list[RepairResult]:
+        """Works like `repair`, for blocks of several shards. Their fragments are rebuilt together, in this order."""
         converted: dict[BlockId, RepairResult] = {}
-        if self._converter is not None:
-            converted = await self._converter.convert(group, blocks, deadline=deadline, urgent=urgent)
+        if (converter := self._converter) is not None:
+            by_group: dict[GroupId, list[OwnedBlock]] = {}
+            for group, owned in blocks:
+                by_group.setdefault(group, []).append(owned)
+            calls = [converter.convert(*entry, deadline=deadline, urgent=urgent) for entry in by_group.items()]
+            converted = {block: result for results in await run_all(calls) for block, result in results.items()}
         # A block that could not be converted is still rebuilt or moved as it is, if that fits the layout.
         width = len(self._topology.layout().devices)
         rest = {
-            owned.stored.block: owned
-            for owned in blocks
+            owned.stored.block: (group, owned)
+            for group, owned in blocks
             if (result := converted.get(owned.stored.block)) is None
             or (result.error is not None and parse_scheme(owned.stored.profile).fragments <= width)
         }
-        repaired = await self._restore_redundancy(group, list(rest.values()), deadline=deadline, urgent=urgent)
+        repaired = await self._restore_redundancy(list(rest.values()), deadline=deadline, urgent=urgent)
         results = dict(zip(rest, repaired, strict=True)) | converted
-        return [results[owned.stored.block] for owned in blocks]
+        return [results[owned.stored.block] for _, owned in blocks]
 
     async def _restore_redundancy(
-        self, group: GroupId, blocks: Sequence[OwnedBlock], *, deadline: float, urgent: bool
+        self, blocks: Sequence[tuple[GroupId, OwnedBlock]], *, deadline: float, urgent: bool
     ) -> list[RepairResult]:
         """Rebuilds or moves fragments until each block has all of them, on the devices of the newest layout."""
         layout, now_ms = self._topology.layout(), self._clock.unix_ms()
         state = cluster_state_of(layout.epoch, self._topology.devices(), now_ms, self._dead_after_ms)
         state = state.without_maintenance_exemption() if urgent else state
         space, began = SpaceRules.of(self._topology.devices()), stamp_from_unix_ms(now_ms)
-        batch = _Batch(group=group, layout=layout, space=space, urgent=urgent, began=began, deadline=deadline)
+        batch = _Batch(layout=layout, space=space, urgent=urgent, began=began, deadline=deadline)
         results, works = [RepairResult() for _ in blocks], []
-        for owned, result in zip(blocks, results, strict=True):
+        for (group, owned), result in zip(blocks, results, strict=True):
             try:
                 upgraded = await self._reencoder.upgrade(self._catalogue, group, owned, deadline=deadline)
                 if upgraded is not None:
@@ -193,7 +204,11 @@ class Repairer:
                 result.fail(error)
                 continue
             target = layout.assigned_devices(owned.stored.block, parse_scheme(owned.stored.profile).fragments)
-            works.append(_Work(owned=owned, layout=layout, world=state, places=places, target=target, account=result))
+            works.append(
+                _Work(
+                    group=group, owned=owned, layout=layout, world=state, places=places, target=target, account=result
+                )
+            )
         await self._commit_or_rebuild(batch, works)
         return results
 
@@ -246,10 +261,10 @@ class Repairer:
 
         The recursion ends because each round writes a fragment, excludes a device, or moves the work to this node.
         """
-        pending = []
-        for (work, order), report in zip(
-            ordered, await self._request_rebuild(batch, node, [o for _, o in ordered]), strict=True
-        ):
+        blocks, pending = [order for _, order in ordered], []
+        orders = (blocks[start : start + ORDER_BLOCKS_MAX] for start in range(0, len(blocks), ORDER_BLOCKS_MAX))
+        reports = await run_all([self._request_rebuild(batch, node, order) for order in orders])
+        for (work, order), report in zip(ordered, chain.from_iterable(reports), strict=True):
             if report is None:
                 work.account.outcome = Outcome.LATER
                 continue
@@ -303,7 +318,7 @@ class Repairer:
                 degraded = new.lacks_target_redundancy or not work.world.dead.isdisjoint(work.places.values())
                 work.account.outcome = Outcome.WAITING if degraded else Outcome.WHOLE
         old_copies = await self._find_replaced_copies(changed, batch.deadline)
-        errors = await update_rows(self._catalogue, batch.group, updates, deadline=batch.deadline)
+        errors = await self._update_rows([work.group for work, _ in changed], updates, batch.deadline)
         swapped: set[BlockId] = set()
         deleted: dict[DeviceId, list[FragmentKey]] = {}
         for (work, _), update, error in zip(changed, updates, errors, strict=True):
@@ -325,6 +340,17 @@ class Repairer:
             {device: [c for c in copies if c.key.block in swapped] for device, copies in old_copies.items()}
         )
         await run_all([delete_all(self._fragments, self._clock, *entry) for entry in deleted.items()])
+
+    async def _update_rows(
+        self, groups: Sequence[GroupId], updates: Sequence[UpdateBlock], deadline: float
+    ) -> list[DwError | None]:
+        """Sends the updates to their shards, with one command to each, and returns None or an error for each."""
+        by_group: dict[GroupId, list[UpdateBlock]] = {}
+        for group, update in zip(groups, updates, strict=True):
+            by_group.setdefault(group, []).append(update)
+        answers = await run_all([update_rows(self._catalogue, *entry, deadline=deadline) for entry in by_group.items()])
+        errors = dict(zip(by_group, map(iter, answers), strict=True))
+        return [next(errors[group]) for group in groups]
 
     def _plan_placement(self, work: _Work) -> _Plan:
         """Assigns each fragment a device.

@@ -16,6 +16,8 @@ import json
 import threading
 from collections.abc import Iterator, Sequence
 from enum import Enum
+from functools import lru_cache
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -134,14 +136,18 @@ class RepairLog:
     def flush(self, entries: Sequence[Entry], now_ms: int) -> None:
         """Writes the entries and prunes old ones. Raises StorageFailed."""
         with self._transaction():
-            for entry in entries:
-                if entry.state is not RepairState.DONE:
-                    self._db.execute("DELETE FROM repairs WHERE block = ? AND state <> 'done'", (entry.block,))
-                else:
-                    self._db.execute("DELETE FROM repairs WHERE block = ? AND state = 'parked'", (entry.block,))
-                self._db.execute(
+            for is_done, run in groupby(entries, key=lambda entry: entry.state is RepairState.DONE):
+                some = list(run)
+                if not is_done:
+                    some = list({entry.block: entry for entry in some}.values())
+                outdated = "state = 'parked'" if is_done else "state <> 'done'"
+                self._db.executemany(
+                    f"DELETE FROM repairs INDEXED BY repairs_block WHERE block = ? AND {outdated}",
+                    [(entry.block,) for entry in some],
+                )
+                self._db.executemany(
                     f"INSERT INTO repairs ({_COLUMNS}) VALUES (?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
-                    _encode_entry(entry),
+                    map(_encode_entry, some),
                 )
             if abs(now_ms - self._expired_ms) >= HOUR_MS:  # this reads every row
                 self._db.execute("DELETE FROM repairs WHERE at_ms < ?", (now_ms - AGE_MS_MAX,))
@@ -260,7 +266,8 @@ def _decode_entry(row: Sequence[Any]) -> Entry:
     )
 
 
-def _encode_fragments(fragments: Sequence[Fragment]) -> str:
+@lru_cache(maxsize=1_024)
+def _encode_fragments(fragments: tuple[Fragment, ...]) -> str:
     return json.dumps([[index, hex_id(device)] for index, device in fragments], separators=(",", ":"))
 
 

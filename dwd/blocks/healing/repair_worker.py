@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter, deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 import structlog
@@ -16,7 +16,7 @@ import structlog
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.base.ids import DeviceId, GroupId
+from dwd.base.ids import BlockId, DeviceId, GroupId
 from dwd.base.limits import BLOCK_COPY_SECONDS_MAX, CALL_SECONDS
 from dwd.blocks.healing.core.needs import Cause, Urgency
 from dwd.blocks.healing.heal_queue import HealQueue, Item
@@ -28,6 +28,7 @@ from dwd.blocks.healing.walker import Walker
 from dwd.blocks.reports import Reports
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.runtime.concurrency import run_all
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
@@ -144,7 +145,7 @@ class RepairWorker:
             counts = Counter(target for target, exposed in self._batches.values() if exposed == urgent)
             per_target = TARGET_BATCHES_MAX if counts.total() < BATCHES_MAX else 1
             busy = {target for target, count in counts.items() if count >= per_target}
-            items = self._queue.take(busy) if len(counts) < TARGETS_MAX else []
+            items = self._queue.take_across_shards(busy) if len(counts) < TARGETS_MAX else []
             if not items:
                 return
             self._batches[self._tasks.spawn(self._run_batch(items), name="batch")] = (items[0].target, urgent)
@@ -153,47 +154,85 @@ class RepairWorker:
         """Repairs one batch of queued blocks, and records each block's result."""
         began, retries = self._clock.monotonic(), self._queue.retries
         try:
-            healed = await self._repair(items, began) if items[0].group in self._catalogue.groups() else []
+            healed = await self._repair(items, began)
         except DwError as error:
             healed = [(item.owned, RepairResult(outcome=Outcome.FAILED, error=error)) for item in items]
         finally:
             for item in items:
                 self._queue.mark_done(item)
         waiting = {item.block: item for item in items}
+        self._record_metrics(waiting, healed, began)
+        whole: list[tuple[GroupId, OwnedBlock]] = []
         for owned, result in healed:
             item = waiting.pop(owned.stored.block)
             if result.error is not None:
                 self._record_failure(item, result.error, began)
             elif result.outcome is not Outcome.LATER:
-                self._record_result(item, owned, result, began)
+                self._record_result(item, result, began)
             else:
                 _ = self._queue.try_enqueue(item)
+            if result.outcome is Outcome.WHOLE:
+                whole.append((item.group, owned))
             if self._queue.retries != retries:
                 _ = self._queue.retry_deferred(item.block)
+        self._walker.record_repairs(whole)
         for block in waiting:  # deleted meanwhile, or another node's work now
             _ = self._queue.parked.pop(block, None)
 
     async def _repair(self, items: Sequence[Item], began: float) -> list[tuple[OwnedBlock, RepairResult]]:
         """Reloads the blocks' metadata rows, since the queued copies may be stale, and repairs the blocks."""
-        group, urgent = items[0].group, items[0].urgency is Urgency.EXPOSED
-        current = await self._catalogue.find(group, tuple(item.block for item in items), deadline=began + CALL_SECONDS)
-        results = await self._repairer.repair(group, current.blocks, deadline=began + BATCH_SECONDS, urgent=urgent)
-        return list(zip(current.blocks, results, strict=True))
+        led, by_group = set(self._catalogue.groups()), dict[GroupId, list[Item]]()
+        for item in items:
+            if item.group in led:
+                by_group.setdefault(item.group, []).append(item)
+        failed: list[tuple[OwnedBlock, RepairResult]] = []
+
+        async def reload(group: GroupId, queued: Sequence[Item]) -> list[tuple[GroupId, OwnedBlock]]:
+            try:
+                rows = await self._catalogue.find(group, tuple(i.block for i in queued), deadline=began + CALL_SECONDS)
+            except DwError as error:
+                failed.extend((item.owned, RepairResult(outcome=Outcome.FAILED, error=error)) for item in queued)
+                return []
+            return [(group, owned) for owned in rows.blocks]
+
+        pages = await run_all([reload(*entry) for entry in by_group.items()])
+        blocks = sorted((entry for page in pages for entry in page), key=lambda entry: entry[1].stored.block)
+        rows, urgent, deadline = (
+            [owned for _, owned in blocks],
+            items[0].urgency is Urgency.EXPOSED,
+            began + BATCH_SECONDS,
+        )
+        if not blocks:
+            return failed
+        if len(by_group) == 1:
+            results = await self._repairer.repair(next(iter(by_group)), rows, deadline=deadline, urgent=urgent)
+        else:
+            results = await self._repairer.repair_across_shards(blocks, deadline=deadline, urgent=urgent)
+        return [*zip(rows, results, strict=True), *failed]
+
+    def _record_metrics(
+        self, items: Mapping[BlockId, Item], healed: Sequence[tuple[OwnedBlock, RepairResult]], began: float
+    ) -> None:
+        ended = [
+            (items[owned.stored.block].cause, result) for owned, result in healed if result.outcome is not Outcome.LATER
+        ]
+        for (cause, outcome), count in Counter((cause, result.outcome) for cause, result in ended).items():
+            _REPAIRS.add(count, cause=cause.value, outcome=outcome.value)
+        results, seconds = [result for _, result in ended if result.error is None], self._clock.monotonic() - began
+        _READ.add(sum(result.read_bytes for result in results))
+        _WRITTEN.add(sum(result.written_bytes for result in results))
+        for _ in results:
+            _SECONDS.record(seconds)
 
     def _record_failure(self, item: Item, error: DwError, began: float) -> None:
         deferred = self._queue.defer(item, error.code, error.message)
         self.healed.failures += 1
-        _REPAIRS.add(1, cause=item.cause.value, outcome=Outcome.FAILED.value)
         _log.warning("block repair failed", block=item.block.hex(), cause=item.cause.value, error=str(error))
         self._log_repair(
             item, RepairResult(), began, RepairState.FAILED, f"{error.code}: {error.message}", deferred.tries + 1
         )
 
-    def _record_result(self, item: Item, owned: OwnedBlock, result: RepairResult, began: float) -> None:
-        _REPAIRS.add(1, cause=item.cause.value, outcome=result.outcome.value)
-        _READ.add(result.read_bytes)
-        _WRITTEN.add(result.written_bytes)
-        _SECONDS.record(self._clock.monotonic() - began)
+    def _record_result(self, item: Item, result: RepairResult, began: float) -> None:
         self.healed.read_bytes += result.read_bytes
         self.healed.written_bytes += result.written_bytes
         if result.outcome is Outcome.WITHHELD:  # the scan queues the block again when there is space
@@ -211,8 +250,6 @@ class RepairWorker:
             self.healed.blocks += result.outcome is Outcome.WHOLE
             self.healed.untold[item.cause, item.group] += result.outcome is Outcome.WHOLE
             self._log_repair(item, result, began, RepairState.DONE, result.outcome.value, 0)
-        if result.outcome is Outcome.WHOLE:
-            self._walker.record_repair(item.group, owned)
 
     def _log_repair(
         self, item: Item, account: RepairResult, began: float, state: RepairState, reason: str, tries: int

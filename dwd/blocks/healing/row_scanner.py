@@ -2,36 +2,37 @@
 
 Each row names a layout: the version (epoch) of the placement table under which the block is stored. If a block's
 fragments already match the newest layout, the scan just updates the epoch in its row.
+
+A scan in placement order reads every row, in the order of the table. A scan in ID order (`dwd.blocks.healing.id_order`)
+reads only the rows that may need something: those that are marked for repair, lack a fragment, or lie in a partition
+whose blocks need repair.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-
-import structlog
+from typing import cast
 
 from dwd.base.blocks import StoredBlock, get_placement_bits
 from dwd.base.clock import Clock
-from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, DeviceId, GroupId, LogIndex, NodeId
-from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.auto_profiles import AutoProfiles
 from dwd.blocks.healing.core.needs import (
     BlockNeeds,
     ClusterState,
     Urgency,
     add_conversion,
-    assess_block,
     choose_rebuild_target,
 )
 from dwd.blocks.healing.counts import WalkCounts
 from dwd.blocks.healing.heal_queue import HealQueue, Item
+from dwd.blocks.healing.id_order import IdOrder, Listed, ListsBlocks
 from dwd.blocks.healing.inventory import Candidate
 from dwd.blocks.healing.presence import Presence
-from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.healing.verdicts import Verdict, Verdicts, judge_row, map_device_nodes
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.meta.catalogue import BlockCatalogue
@@ -46,11 +47,15 @@ NO_SPACE_DEFERRED_MAX = 1_000
 
 At the limit, the scan stops queuing blocks that need only a conversion to another redundancy scheme.
 """
+EXPOSED_AT_ONCE = 128
+"""The exposed blocks that a scan queues as it meets them, even if it postpones the others."""
+SKIPPED_PAGES_MAX = 16
+"""How many pages of IDs one step of a scan in ID order may pass over to find a page of rows that need something."""
 LAST_PLACEMENT = 0xFFFF
 UNREADABLE = -1
 """The loss tolerance reported for an unreadable block."""
 
-_log = structlog.get_logger("dwd.blocks")
+_INDEXES = tuple(bytes((index,)) for index in range(256))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -93,6 +98,14 @@ class Walk:
     is_mixed: bool = False
     """Whether the cluster changed during the pass, so that its rows were judged by different states."""
 
+    is_in_id_order: bool = False
+    id_order: IdOrder | None = None
+    postpones: bool = False
+    """Whether the pass leaves its repairs to a refill in ID order (`HealQueue.postpone`)."""
+    seeks_unmarked_work: bool = True
+    """False if a pass in ID order may skip the repairs of unmarked rows, because a count of all rows finds them."""
+    met_conversion: bool = False
+
     def __post_init__(self) -> None:
         self.always_down = self.ever_down = self.world.down
 
@@ -117,48 +130,100 @@ class RowScanner:
     presence: Presence
     profiles: AutoProfiles | None
     clock: Clock
+    converting: set[GroupId] = field(default_factory=set)
+    """The shards in which a scan found conversions. Only the whole row shows those, so a refill reads every row."""
+    verdicts: Verdicts = field(default_factory=Verdicts)
+
+    @property
+    def can_scan_in_id_order(self) -> bool:
+        """False if the catalogue or the presence check was written for release 1.3."""
+        return hasattr(self.catalogue, "list_blocks_after") and hasattr(self.presence, "find_doubtful")
 
     async def scan_page(self, walk: Walk, limit: int) -> bool:
         """Scans the next page, and returns whether more follow. Raises whatever the catalogue raises."""
-        group, deadline = walk.group, self.clock.monotonic() + PAGE_SECONDS
+        if walk.is_in_id_order:
+            return await self._scan_in_id_order(walk, limit)
+        group, deadline = walk.group, self._make_deadline()
         if walk.full:
             page = await self.catalogue.block_page(
                 group, first=0, last=LAST_PLACEMENT, after=walk.after, limit=limit, deadline=deadline
             )
         else:
             page = await self.catalogue.repair_page(group, after=walk.after, limit=limit, deadline=deadline)
-        changed = await self.presence.check(group, page.blocks, walk.asking)
-        if changed:
-            walk.misses += self.presence.count_misses(page.blocks, changed)
-        rows, nodes = {owned.stored.block: owned for owned in (*page.blocks, *changed)}, self._map_device_nodes()
-        deferred = sum(repair.code == "blocks.no_space" for repair in self.queue.parked.values())
-        walk.is_out_of_space = deferred >= NO_SPACE_DEFERRED_MAX
-        behind = tuple(owned.stored for owned in rows.values() if self._scan_row(owned, walk, nodes))
-        if behind:
-            deadline = self.clock.monotonic() + PAGE_SECONDS
-            _ = await self.catalogue.advance(group, behind, walk.world.epoch, deadline=deadline)
+        walk.postpones &= page.more or bool(walk.after)  # a single page is sorted by the queue
+        await self._scan_rows(walk, page.blocks)
         if page.more and page.blocks:
             walk.after = page.blocks[-1].stored.block
             return True
         return False
 
+    async def _scan_in_id_order(self, walk: Walk, limit: int) -> bool:
+        if walk.id_order is None:
+            catalogue = cast("ListsBlocks", self.catalogue)
+            walk.id_order = IdOrder(catalogue, walk.group, after=walk.after, only_marked=not walk.full)
+        listed = await walk.id_order.peek(limit * (1 if walk.asking else SKIPPED_PAGES_MAX), self._make_deadline)
+        wanted, expected, count = self._select(walk, listed, limit)
+        if expected:
+            wanted |= await self.presence.find_doubtful(walk.group, expected, walk.asking)
+        if wanted:
+            page = await self.catalogue.find(walk.group, tuple(sorted(wanted)), deadline=self._make_deadline())
+            await self._scan_rows(walk, page.blocks)
+        walk.counting.blocks += count - len(wanted)
+        walk.id_order.advance(count)
+        walk.after = listed[count - 1].block if count else walk.after
+        return walk.id_order.has_more
+
+    def _select(
+        self, walk: Walk, listed: Sequence[Listed], limit: int
+    ) -> tuple[set[BlockId], dict[DeviceId, bytes], int]:
+        """Goes through `listed` until `limit` rows must be read.
+
+        Returns those blocks, the keys that each device in `walk.asking` should have of the others, and how far it came.
+        """
+        self.verdicts.prepare(self.topology, walk.world)
+        wanted, expected, count = set[BlockId](), {device: list[bytes]() for device in walk.asking}, 0
+        reads_all = walk.urgency is not None and walk.group in self.converting
+        for block, kind in listed:
+            if len(wanted) == limit:
+                break
+            count += 1
+            if is_remote_tier(kind.profile):
+                continue
+            verdict = None if kind.is_marked or reads_all else self.verdicts.judge_unmarked(block, kind)
+            if verdict is None or _needs_row(verdict.needs, walk):
+                wanted.add(block)
+            elif expected:
+                for index, device in verdict.places.items():
+                    if device in expected:
+                        expected[device].append(block + _INDEXES[index])
+        return wanted, {device: b"".join(keys) for device, keys in expected.items() if keys}, count
+
+    async def _scan_rows(self, walk: Walk, page: Sequence[OwnedBlock]) -> None:
+        changed = await self.presence.check(walk.group, page, walk.asking)
+        if changed:
+            walk.misses += self.presence.count_misses(page, changed)
+        rows = {owned.stored.block: owned for owned in (*page, *changed)}
+        deferred = sum(repair.code == "blocks.no_space" for repair in self.queue.parked.values())
+        walk.is_out_of_space = deferred >= NO_SPACE_DEFERRED_MAX
+        self.verdicts.prepare(self.topology, walk.world)
+        behind = tuple(owned.stored for owned in rows.values() if self._scan_row(owned, walk))
+        if behind:
+            _ = await self.catalogue.advance(walk.group, behind, walk.world.epoch, deadline=self._make_deadline())
+
+    def _make_deadline(self) -> float:
+        return self.clock.monotonic() + PAGE_SECONDS
+
+    def assess_many(self, rows: Iterable[StoredBlock], world: ClusterState) -> list[BlockNeeds | None]:
+        """Returns what `assess` returns for each row."""
+        self.verdicts.prepare(self.topology, world)
+        return [None if (verdict := self.verdicts.judge(row)) is None else verdict.needs for row in rows]
+
     def assess(
         self, row: StoredBlock, world: ClusterState, nodes: Mapping[DeviceId, NodeId] | None = None
     ) -> BlockNeeds | None:
         """Returns the block's repair needs, ignoring conversions, or None if this node lacks the block's layout."""
-        fragments = parse_scheme(row.profile).fragments
-        layout = self.topology.layout_of(row.layout_epoch)
-        if layout is None:
-            _log.warning("block has an unknown layout", block=row.block.hex(), epoch=row.layout_epoch)
-            return None
-        try:
-            where = locate_fragments(self.topology, row)
-        except Unavailable:
-            return None
-        target = self.topology.layout().assigned_devices(row.block, fragments)
-        return assess_block(
-            row, where, layout.assigned_devices(row.block, fragments), target, world, nodes or self._map_device_nodes()
-        )
+        verdict = judge_row(self.topology, row, world, nodes or map_device_nodes(self.topology))
+        return None if verdict is None else verdict.needs
 
     def include_conversion(self, owned: OwnedBlock, needs: BlockNeeds, walk: Walk) -> BlockNeeds:
         """Returns `needs` plus the block's conversion to another scheme, if one is due and is possible now.
@@ -179,10 +244,7 @@ class RowScanner:
         size = conversion.scheme.fragments * conversion.scheme.fragment_length(owned.stored.length)
         return add_conversion(needs, size, is_required=conversion.is_required)
 
-    def _map_device_nodes(self) -> dict[DeviceId, NodeId]:
-        return {device: view.node for device, view in self.topology.devices().items()}
-
-    def _scan_row(self, owned: OwnedBlock, walk: Walk, nodes: Mapping[DeviceId, NodeId]) -> bool:
+    def _scan_row(self, owned: OwnedBlock, walk: Walk) -> bool:
         """Counts one block, and queues its repair if needed.
 
         Returns True if the block needs only an update of the layout epoch in its row.
@@ -190,15 +252,17 @@ class RowScanner:
         row = owned.stored
         if is_remote_tier(row.profile):
             return row.layout_epoch != walk.world.epoch
-        needs = self.assess(row, walk.world, nodes)
-        if needs is None:
+        if (verdict := self.verdicts.judge(row)) is None:
             walk.counting.degraded += 1
             walk.counting.at_risk += 1
             walk.counting.record_tolerance(owned.bucket, UNREADABLE)
             walk.counting.mark_degraded(owned.bucket)
             return False
-        needs = self.include_conversion(owned, needs, walk)
-        since_ms = self._find_degraded_since(row, walk, needs) if needs.degraded else self.clock.unix_ms()
+        needs = self.include_conversion(owned, verdict.needs, walk)
+        if needs is not verdict.needs:
+            walk.met_conversion = True
+            self.converting.add(walk.group)
+        since_ms = self._find_degraded_since(row, walk, verdict, needs) if needs.degraded else self.clock.unix_ms()
         walk.counting.count(row, needs, since_ms)
         walk.counting.record_tolerance(owned.bucket, needs.survives)
         if needs.degraded:
@@ -215,18 +279,33 @@ class RowScanner:
                 target=choose_rebuild_target(row, homes) if homes else None,
             )
             walk.met_unmarked_work |= not row.lacks_target_redundancy
-            _ = self.queue.try_enqueue(item)
+            if _should_postpone(item, walk):
+                self.queue.postpone(item)
+            else:
+                _ = self.queue.try_enqueue(item)
         return needs.advance
 
-    def _find_degraded_since(self, row: StoredBlock, walk: Walk, needs: BlockNeeds) -> int:
+    def _find_degraded_since(self, row: StoredBlock, walk: Walk, verdict: Verdict, needs: BlockNeeds) -> int:
         """Returns when the block became degraded, in Unix milliseconds.
 
         If some of its devices are down, this is when the last of them went down, and otherwise it is now. If the
         previous scan found the block one failure from unreadable at an earlier time, that time is used.
         """
         now = self.clock.unix_ms()
-        views = list(map(self.topology.devices().get, locate_fragments(self.topology, row).values()))
+        views = list(map(self.topology.devices().get, verdict.places.values()))
         down_since = [view.down_since_ms for view in views if view and view.health is not DeviceHealth.UP]
         walk.met_down_device |= bool(down_since) or None in views
         exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now
         return min(exposed_since, max(down_since, default=now), now)
+
+
+def _needs_row(needs: BlockNeeds, walk: Walk) -> bool:
+    """Returns whether a scan in ID order must read a row with these needs. Salvage needs those that are unreadable."""
+    is_work = needs.cause is not None and not needs.advance and walk.urgency in {None, needs.urgency}
+    return (is_work and walk.seeks_unmarked_work) or (needs.survives < 0 and walk.urgency is None)
+
+
+def _should_postpone(item: Item, walk: Walk) -> bool:
+    if not walk.postpones or (item.urgency is Urgency.EXPOSED and len(walk.counting.exposed) <= EXPOSED_AT_ONCE):
+        return False
+    return item.owned.stored.lacks_target_redundancy or not walk.is_in_id_order  # a refill may read only marked rows

@@ -6,8 +6,9 @@ problem, such as a missing fragment. There are four kinds of scan (pass):
   an outage, a layout change or a conversion, when it reads all rows.
 * marked: reads the marked rows. It runs during and between counts of all rows, so new damage need not wait for them.
 * refill: reads the same rows as the count, to queue the repairs that did not fit in the queue. It advances only as fast
-  as the queue drains.
-* presence: reads all rows, and asks the devices whether they have the fragments. It runs daily, and after a device
+  as the queue drains. In a large shard the other scans leave their repairs to it, because it goes in the order of block
+  IDs, which is nearly disk order. The refills of all shards advance together.
+* presence: asks the devices whether they have the fragments of all rows, in ID order. It runs daily, and after a device
   returns. A small shard does this check as part of its count.
 
 A count from before a loss never stands for the present (`dwd.blocks.healing.shard_scans`). Every change of the
@@ -46,9 +47,11 @@ from dwd.runtime.worker import Progress
 PAGE = 512
 SMALL_SHARD_ROWS = 2 * PAGE
 """The row count up to which a shard counts as small. Its scan takes at most two pages, so no progress is saved."""
+REFILL_PAGE_MIN = 16
+"""The smallest page of a refill. Pages shrink so that the queue has room for one of each refill."""
 REFRESH_SECONDS = 60.0
 """The longest pause before a shard's blocks are counted again, once the repairs from the last count are done."""
-QUEUE_LOW = QUEUE_MAX // 4
+QUEUE_LOW = QUEUE_MAX // 2
 """The queue length at which a refill scan pauses.
 
 This length includes only the queued repairs that are at least as urgent as those that the scan adds.
@@ -204,9 +207,19 @@ class Walker:
 
     def record_repair(self, group: GroupId, row: OwnedBlock | StoredBlock) -> None:
         """Removes a repaired block from the counts, without waiting for the next pass."""
-        shard, stored = self._shards.get(group), row.stored if isinstance(row, OwnedBlock) else row
-        if shard is None or (needs := self.assess(stored)) is None:
+        self.record_repairs([(group, row)])
+
+    def record_repairs(self, repaired: Sequence[tuple[GroupId, OwnedBlock | StoredBlock]]) -> None:
+        """Works like `record_repair`, for a batch."""
+        if not (led := [(self._shards[group], row) for group, row in repaired if group in self._shards]):
             return
+        rows = [row.stored if isinstance(row, OwnedBlock) else row for _, row in led]
+        for (shard, row), needs in zip(led, self._scanner.assess_many(rows, self._read_cluster_state()), strict=True):
+            if needs is not None:
+                self._subtract_repair(shard, row, needs)
+
+    def _subtract_repair(self, shard: ShardScans, row: OwnedBlock | StoredBlock, needs: BlockNeeds) -> None:
+        stored = row.stored if isinstance(row, OwnedBlock) else row
         if stored.lacks_target_redundancy:
             shard.marked_rows = max(0, shard.marked_rows - 1)
         for walk in shard.list_counting_walks():
@@ -249,14 +262,10 @@ class Walker:
                 await self._learn_devices_in_use(shard)
                 world = self._read_cluster_state()
             await self._sample_returned_devices(shard, world)
-            for step in (
-                self._advance_count,
-                self._advance_marked_scan,
-                self._advance_refill,
-                self._advance_presence_scan,
-            ):
+            for step in (self._advance_count, self._advance_marked_scan, self._advance_presence_scan):
                 busy |= await step(shard, world)
             shard.marked_rows = (await self._read_counts(shard)).not_fully_redundant
+        busy |= await self._advance_refills(world)
         return Progress.BUSY if busy else Progress.IDLE
 
     async def _sample_returned_devices(self, shard: ShardScans, world: ClusterState) -> None:
@@ -288,6 +297,8 @@ class Walker:
         shard.finish_count(walk, self._clock.monotonic())
         shard.returned.record_checked(walk.asking)
         self._presence.asked(shard.group, walk.asking)
+        if walk.full and not walk.met_conversion:
+            self._scanner.converting.discard(shard.group)
         if walk.full and self._inventory is not None:
             ruled_out = frozenset(candidate for candidate in walk.candidates if candidate[:2] not in walk.to_convert)
             await self._inventory.save_exemptions(shard.group, ruled_out)
@@ -301,8 +312,9 @@ class Walker:
         is_needless = walk.full and not await self._needs_full_pass(shard, world)
         if shard.record_interruption(walk, world) or is_needless:
             # The outdated pass goes on as a refill, or a flapping node would keep repair from the last rows.
-            walk.asking = {}
-            shard.refill, shard.count = shard.refill or walk, None
+            walk.asking, shard.count = {}, None
+            if not walk.postpones:  # otherwise a refill in ID order has begun, if the pass found any work
+                shard.refill = shard.refill or walk
         else:
             walk.follow(world)
 
@@ -316,6 +328,7 @@ class Walker:
         walk.full = bool(walk.asking) or await self._needs_full_pass(shard, world)
         if last is not None and is_valid and walk.full == last.full and self._is_too_soon_to_recount(shard, last):
             return None
+        walk.postpones = await self._has_id_order(shard)
         return walk
 
     def _is_too_soon_to_recount(self, shard: ShardScans, last: Walk) -> bool:
@@ -345,6 +358,7 @@ class Walker:
             if self._clock.monotonic() < shard.marked_rest_until:
                 return False
             shard.marked = self._create_walk(shard, world, full=False)
+            shard.marked.postpones = await self._has_id_order(shard)
         walk = shard.marked
         walk.follow(world)
         if await self._scanner.scan_page(walk, PAGE):
@@ -354,33 +368,52 @@ class Walker:
         shard.marked_rest_until = now + (REST_SHARE * (now - walk.began) if walk.after else 0.0)
         return False
 
-    async def _advance_refill(self, shard: ShardScans, world: ClusterState) -> bool:
-        """Scans one page to queue the blocks that did not fit into the repair queue earlier.
+    async def _advance_refills(self, world: ClusterState) -> bool:
+        """Scans up to PAGE rows for each refill, always in the most urgent one with the lowest position."""
+        for shard in self._shards.values():
+            await self._begin_refill_if_due(shard, world)
+        refills = {shard.group: shard.refill for shard in self._shards.values() if shard.refill is not None}
+        limit, busy = min(PAGE, max(REFILL_PAGE_MIN, QUEUE_LOW // (2 * len(refills) or 1))), False
+        for _ in range(len(refills) * PAGE // limit):
+            walk = min(refills.values(), key=_rank_refill, default=None)
+            if walk is None or self._is_paused(walk):
+                break
+            walk.world, busy = world, True
+            if not await self._scanner.scan_page(walk, limit):
+                self._shards[refills.pop(walk.group).group].refill = None
+        return busy
+
+    def _is_paused(self, refill: Walk) -> bool:
+        return refill.urgency is not None and self._queue.count_with_min_urgency(refill.urgency) >= QUEUE_LOW
+
+    async def _begin_refill_if_due(self, shard: ShardScans, world: ClusterState) -> None:
+        """Begins a pass that queues the blocks that were postponed, or did not fit into the repair queue.
 
         Each pass handles one urgency, so a long rebuild reads each row only a few times.
         """
         walk, overflowed = shard.refill, self._queue.overflowed.setdefault(shard.group, set())
         if walk is not None and walk.urgency is not None and overflowed and min(overflowed) < walk.urgency:
             overflowed.add(walk.urgency)
-            walk = shard.refill = None
-        if walk is None:
-            if not overflowed:
-                return False
-            walk = shard.refill = self._create_walk(shard, world, full=await self._needs_full_pass(shard, world))
-            walk.urgency = min(overflowed)
-            overflowed.remove(walk.urgency)
-        if walk.urgency is not None and self._queue.count_with_min_urgency(walk.urgency) >= QUEUE_LOW:
-            return False
-        walk.world = world
-        if not await self._scanner.scan_page(walk, PAGE):
             shard.refill = None
-        return True
+        if shard.refill is None and overflowed:
+            shard.refill = await self._create_refill(shard, world)
+            shard.refill.urgency = min(overflowed)
+            overflowed.remove(shard.refill.urgency)
+
+    async def _create_refill(self, shard: ShardScans, world: ClusterState) -> Walk:
+        walk = self._create_walk(shard, world, full=await self._needs_full_pass(shard, world))
+        walk.is_in_id_order = await self._has_id_order(shard)
+        return walk
 
     async def _advance_presence_scan(self, shard: ShardScans, world: ClusterState) -> bool:
         if shard.presence is None and self._presence.due(shard.group) and not await self._is_small(shard):
-            shard.presence = await self._presence_passes.resume(self._create_walk(shard, world))
+            first = self._create_walk(shard, world)
+            first.is_in_id_order = first.postpones = self._scanner.can_scan_in_id_order
+            shard.presence = await self._presence_passes.resume(first)
         if (walk := shard.presence) is None:
             return False
+        count = shard.count or shard.counted
+        walk.seeks_unmarked_work = count is None or not count.full
         walk.world = world
         # A suspect device that missed some pages is asked again, or its flapping would keep it suspect for ever.
         if suspects := shard.returned.list_suspects():
@@ -408,6 +441,9 @@ class Walker:
             exposed_before={} if shard.counted is None else shard.counted.counting.exposed,
             candidates=frozenset(self._get_inventory(shard.group).candidates),
         )
+
+    async def _has_id_order(self, shard: ShardScans) -> bool:
+        return self._scanner.can_scan_in_id_order and not await self._is_small(shard)
 
     async def _is_small(self, shard: ShardScans) -> bool:
         return (await self._read_counts(shard)).blocks <= SMALL_SHARD_ROWS
@@ -441,6 +477,7 @@ class Walker:
         """Drops the state of all shards except `groups`. Other nodes lead the rest, so their state would go stale."""
         self._shards = {group: self._shards.get(group) or self._create_scans(group) for group in groups}
         self._presence.keep(groups)
+        self._scanner.converting.intersection_update(groups)
         self._presence_passes.retain_groups(groups)
         self._queue.retain_groups(groups)
         if self._inventory is not None:
@@ -458,6 +495,10 @@ class Walker:
         if up - self._seen[0] or world.epoch != self._seen[1]:
             _ = self._queue.retry_deferred()
         self._seen = (up, world.epoch)
+
+
+def _rank_refill(walk: Walk) -> tuple[int, bytes]:
+    return -1 if walk.urgency is None else walk.urgency, walk.after
 
 
 def _is_settled(count: Walk, world: ClusterState) -> bool:

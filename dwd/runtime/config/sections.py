@@ -392,7 +392,7 @@ class Repair(Section):
         default=8,
         ge=1,
         le=64,
-        description="Full-size blocks rebuilt at once per node or device process; up to 16 times as many small ones.",
+        description="Full-size blocks rebuilt at once per node or device process; up to 64 times as many small ones.",
     )
 
 

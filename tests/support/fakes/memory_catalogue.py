@@ -11,7 +11,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.ids import BlockId, GroupId, LayoutEpoch, LogIndex, Stamp
 from dwd.meta.core.shard.commands import NEVER, UpdateBlock
-from dwd.meta.core.shard.queries import BlockPageAnswer, GcAnswer
+from dwd.meta.core.shard.queries import BlockKind, BlockPageAnswer, BlocksAfter, BlocksAfterAnswer, GcAnswer
 from dwd.meta.core.shard.rows import EpochUse, GcRow, OwnedBlock, ShardCounts
 
 
@@ -52,6 +52,15 @@ class MemoryCatalogue:
         start = (get_placement_bits(after), after) if after else (-1, after)
         keys = sorted((get_placement_bits(b), b) for b in self.rows if first <= get_placement_bits(b) <= last)
         return self._page([b for bits, b in keys if (bits, b) > start], limit)
+
+    async def list_blocks_after(self, group: GroupId, query: BlocksAfter, *, deadline: float) -> BlocksAfterAnswer:
+        rows = [row for block, row in sorted(self.rows.items()) if block > query.after]
+        rows = [row for row in rows if row.lacks_target_redundancy or not query.only_marked]
+        kinds = (
+            BlockKind(profile=row.profile, layout_epoch=row.layout_epoch, is_marked=row.lacks_target_redundancy)
+            for row in rows
+        )
+        return BlocksAfterAnswer(kinds=tuple(kinds), ids=tuple(row.block for row in rows))
 
     async def find(self, group: GroupId, blocks: tuple[BlockId, ...], *, deadline: float) -> BlockPageAnswer:
         return self._page([b for b in blocks if b in self.rows], len(blocks))

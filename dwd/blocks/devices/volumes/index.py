@@ -85,6 +85,12 @@ _EACH_KEY = (
 """Looks up the encoded keys ?1 in one statement. ?2 is _EVERY_BYTE, with which `instr` turns a byte into its number."""
 _PLACES_OF = _EACH_KEY.format(columns=", segment, offset, head, length", join="CROSS JOIN", where="")
 _ABSENT = _EACH_KEY.format(columns="", join="LEFT JOIN", where="WHERE block IS NULL")
+_VISIT = _EACH_KEY.format(
+    columns="",
+    join="CROSS JOIN",
+    where="WHERE NOT EXISTS (SELECT 1 FROM fragments AS other INDEXED BY places"
+    " WHERE other.segment = fragments.segment AND other.offset = fragments.offset)",
+)
 _EVERY_BYTE = bytes(range(256))
 _DAMAGED = (apsw.CorruptError, apsw.NotADBError, apsw.FormatError, apsw.SQLError, apsw.MismatchError)
 
@@ -246,6 +252,7 @@ class FragmentIndex:
         changes = sorted(changes, key=lambda change: change[0].block)  # so each page of the table is visited once
         pieces = [changes[start : start + FLUSH_ROWS_MAX] for start in range(0, len(changes), FLUSH_ROWS_MAX)] or [()]
         for number, piece in enumerate(pieces, 1):
+            self._load_pages([key for key, place in piece if place is None])
             with self._lock_database():
                 uses = self._load_usage()
                 self._uses = None  # a failed transaction would leave the cached usage wrong
@@ -316,6 +323,12 @@ class FragmentIndex:
         finally:
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
+
+    def _load_pages(self, keys: Sequence[FragmentKey]) -> None:
+        """Reads the pages that deleting these fragments changes, so that the transaction blocks no reader for seeks."""
+        for start in range(0, len(keys), LOOKUPS_MAX):
+            with self._lock_database():
+                _ = self._db.execute(_VISIT, (encode_keys(keys[start : start + LOOKUPS_MAX]), _EVERY_BYTE)).fetchall()
 
     def _look_up(self, keys: Sequence[FragmentKey]) -> list[Place | None]:
         places: list[Place | None] = [None] * len(keys)

@@ -67,6 +67,7 @@ LONG = (
     queries.BlockPage,
     queries.BucketBlocks,
     queries.FindBlocks,
+    queries.BlocksAfter,
     queries.CountPlaced,
     queries.ChangesPage,
     commands.AgedVersions,
@@ -157,6 +158,8 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
             return read_blocks.list_bucket_blocks(reader, query)
         case queries.FindBlocks():
             return read_blocks.find_blocks(reader, query)
+        case queries.BlocksAfter():
+            return read_blocks.list_blocks_after(reader, query)
         case queries.CountPlaced():
             return read_blocks.count_blocks_on_devices(reader, query)
         case queries.ChangesPage():

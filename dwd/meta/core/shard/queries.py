@@ -357,6 +357,42 @@ class FindBlocks(ShardQuery[BlockPageAnswer]):
 
 
 @frozen
+class BlockKind:
+    """What several block rows have in common. Unless they are marked for repair, it locates their fragments."""
+
+    profile: str
+    layout_epoch: LayoutEpoch
+    is_marked: bool
+
+
+@frozen
+class BlocksAfterAnswer:
+    """Block IDs by kind: `ids[n]` is the concatenation of those of `kinds[n]`.
+
+    `last` is the highest ID if the answer was cut short there. `next_first` is where the next part of the table begins.
+    """
+
+    kinds: tuple[BlockKind, ...]
+    ids: tuple[bytes, ...]
+    last: BlockId | None = None
+    next_first: int | None = None
+
+
+@frozen
+class BlocksAfter(ShardQuery[BlocksAfterAnswer]):
+    """Asks for the lowest block IDs above `after`, and at most `last`, in one part of the table.
+
+    The part begins at the placement bits `first`. The shard chooses its width, so that an answer reads few pages. With
+    `only_marked`, only the rows that `RepairPage` lists are considered.
+    """
+
+    first: int = 0
+    after: BlockId = FROM_THE_START
+    last: BlockId | None = None
+    only_marked: bool = False
+
+
+@frozen
 class PlacedCount:
     """One row of the answer to `CountPlaced`: a number of blocks and their total size.
 

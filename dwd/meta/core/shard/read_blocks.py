@@ -11,8 +11,11 @@ from dwd.meta.core.shard import blocks, classes
 from dwd.meta.core.shard.commands import DueBlocks, DueBlocksAnswer
 from dwd.meta.core.shard.queries import (
     QUERY_PAGE_MAX,
+    BlockKind,
     BlockPage,
     BlockPageAnswer,
+    BlocksAfter,
+    BlocksAfterAnswer,
     BucketBlocks,
     BucketBlocksAnswer,
     CountPlaced,
@@ -32,6 +35,18 @@ from dwd.meta.core.tx import Reader, Row, Value
 
 _OWNED = f"SELECT {blocks.OWNED_COLUMNS} FROM blocks"
 _PLACE_MAX = 0xFFFF
+PART_ROWS = 4_096
+"""The rows that a part of the table should have in `BlocksAfter`."""
+PART_PLACES_MIN = 1_024
+WINDOW_IDS = 32_768
+"""The most IDs that the answers to `BlocksAfter` hold together, over all parts of the table."""
+SEEK_ROWS_MIN = 4 * (_PLACE_MAX + 1)
+"""The rows from which `BlocksAfter` seeks to each value of the placement bits, instead of reading a whole part."""
+_IS_MARKED = "(handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL)"
+_IN_PART = (
+    "place IN (WITH RECURSIVE part (at) AS (SELECT ?1 UNION ALL SELECT at + 1 FROM part WHERE at < ?2)"
+    " SELECT at FROM part)"
+)
 _IN_SAMPLE = (
     "place IN (WITH RECURSIVE sample (at) AS (SELECT 0 UNION ALL SELECT at + ?4 FROM sample WHERE at < 65536)"
     " SELECT at FROM sample)"
@@ -54,7 +69,7 @@ def list_garbage(reader: Reader, query: GcPage) -> GcAnswer:
 
 def list_blocks_to_repair(reader: Reader, query: RepairPage) -> BlockPageAnswer:
     limit = cap_page_limit(query.limit)
-    where = " WHERE (handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL) AND (place, block) > (?, ?)"
+    where = f" WHERE {_IS_MARKED} AND (place, block) > (?, ?)"
     rows = reader.rows(
         _OWNED
         + " INDEXED BY blocks_repair"
@@ -73,6 +88,31 @@ def list_blocks(reader: Reader, query: BlockPage) -> BlockPageAnswer:
         (*_make_start_key(query.after, query.first - 1), min(query.last, _PLACE_MAX), limit + 1),
     )
     return _build_page(reader, list(rows), limit)
+
+
+def list_blocks_after(reader: Reader, query: BlocksAfter) -> BlocksAfterAnswer:
+    if not 0 <= query.first <= _PLACE_MAX:
+        raise InvalidArgument("meta.limit", f"placement bits are at most {_PLACE_MAX}")
+    counter = "degraded" if query.only_marked else "blocks"
+    (total,) = reader.row("SELECT value FROM counters WHERE name = ?", (counter,)) or (0,)
+    width = min(_PLACE_MAX + 1, max(PART_PLACES_MIN, (_PLACE_MAX + 1) * PART_ROWS // max(1, total)))
+    end, limit = query.first + width, max(1, WINDOW_IDS * width // (_PLACE_MAX + 1))
+    rows = reader.rows(
+        f"SELECT block, profile, layout_epoch, {_IS_MARKED} FROM blocks"
+        f" {'INDEXED BY blocks_repair WHERE ' + _IS_MARKED + ' AND' if query.only_marked else 'WHERE'}"
+        f" {_IN_PART if total >= SEEK_ROWS_MIN else 'place BETWEEN ?1 AND ?2'} AND block > ?3 AND block <= ?4"
+        f" AND {bounds.own_rows_sql(reader)} ORDER BY block LIMIT ?5",
+        (query.first, end - 1, query.after, query.last or b"\xff" * 16, limit),
+    )
+    ids: dict[Row, list[BlockId]] = {}
+    for row in rows:
+        ids.setdefault(row[1:], []).append(row[0])
+    return BlocksAfterAnswer(
+        kinds=tuple(BlockKind(profile=name, layout_epoch=epoch, is_marked=bool(marked)) for name, epoch, marked in ids),
+        ids=tuple(map(b"".join, ids.values())),
+        last=max(some[-1] for some in ids.values()) if sum(map(len, ids.values())) == limit else None,
+        next_first=end if end <= _PLACE_MAX else None,
+    )
 
 
 def list_bucket_blocks(reader: Reader, query: BucketBlocks) -> BucketBlocksAnswer:

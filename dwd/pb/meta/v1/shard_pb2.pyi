@@ -2839,6 +2839,98 @@ class PlacedCounts(_message.Message):
 Global___PlacedCounts: _TypeAlias = PlacedCounts  # noqa: Y015
 
 @_typing.final
+class BlockKind(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PROFILE_FIELD_NUMBER: _builtins.int
+    LAYOUT_EPOCH_FIELD_NUMBER: _builtins.int
+    IS_MARKED_FIELD_NUMBER: _builtins.int
+    profile: _builtins.str
+    layout_epoch: _builtins.int
+    is_marked: _builtins.bool
+    def __init__(
+        self,
+        *,
+        profile: _builtins.str = ...,
+        layout_epoch: _builtins.int = ...,
+        is_marked: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["is_marked", b"is_marked", "layout_epoch", b"layout_epoch", "profile", b"profile"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BlockKind: _TypeAlias = BlockKind  # noqa: Y015
+
+@_typing.final
+class BlocksAfter(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FIRST_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    LAST_FIELD_NUMBER: _builtins.int
+    ONLY_MARKED_FIELD_NUMBER: _builtins.int
+    first: _builtins.int
+    after: _builtins.bytes
+    last: _builtins.bytes
+    only_marked: _builtins.bool
+    def __init__(
+        self,
+        *,
+        first: _builtins.int = ...,
+        after: _builtins.bytes = ...,
+        last: _builtins.bytes | None = ...,
+        only_marked: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last", b"_last", "last", b"last"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last", b"_last", "after", b"after", "first", b"first", "last", b"last", "only_marked", b"only_marked"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__last: _TypeAlias = _typing.Literal["last"]  # noqa: Y015
+    _WhichOneofArgType__last: _TypeAlias = _typing.Literal["_last", b"_last"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last) -> _WhichOneofReturnType__last | None: ...
+
+Global___BlocksAfter: _TypeAlias = BlocksAfter  # noqa: Y015
+
+@_typing.final
+class BlocksAfterAnswer(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KINDS_FIELD_NUMBER: _builtins.int
+    IDS_FIELD_NUMBER: _builtins.int
+    LAST_FIELD_NUMBER: _builtins.int
+    NEXT_FIRST_FIELD_NUMBER: _builtins.int
+    last: _builtins.bytes
+    next_first: _builtins.int
+    @_builtins.property
+    def kinds(self) -> _containers.RepeatedCompositeFieldContainer[Global___BlockKind]: ...
+    @_builtins.property
+    def ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
+    def __init__(
+        self,
+        *,
+        kinds: _abc.Iterable[Global___BlockKind] | None = ...,
+        ids: _abc.Iterable[_builtins.bytes] | None = ...,
+        last: _builtins.bytes | None = ...,
+        next_first: _builtins.int | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_last", b"_last", "_next_first", b"_next_first", "last", b"last", "next_first", b"next_first"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_last", b"_last", "_next_first", b"_next_first", "ids", b"ids", "kinds", b"kinds", "last", b"last", "next_first", b"next_first"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__last: _TypeAlias = _typing.Literal["last"]  # noqa: Y015
+    _WhichOneofArgType__last: _TypeAlias = _typing.Literal["_last", b"_last"]  # noqa: Y015
+    _WhichOneofReturnType__next_first: _TypeAlias = _typing.Literal["next_first"]  # noqa: Y015
+    _WhichOneofArgType__next_first: _TypeAlias = _typing.Literal["_next_first", b"_next_first"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__last) -> _WhichOneofReturnType__last | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__next_first) -> _WhichOneofReturnType__next_first | None: ...
+
+Global___BlocksAfterAnswer: _TypeAlias = BlocksAfterAnswer  # noqa: Y015
+
+@_typing.final
 class Expired(_message.Message):
     """Walks over versions by their age."""
 

@@ -62,7 +62,7 @@ async def lose(heal: Heal, count: int, node: NodeId = TARGET) -> dict[FragmentKe
 
 
 def one_at_a_time(heal: Heal) -> None:
-    heal.rebuilds.of(TARGET)._windows[Purpose.REPAIR] = ByteBudget(heal.cluster.clock, 1)
+    heal.rebuilds.of(TARGET)._batchers[Purpose.REPAIR].window = ByteBudget(heal.cluster.clock, 1)
 
 
 @pytest.fixture(autouse=True)
@@ -140,7 +140,7 @@ async def test_no_block_is_parked_when_devices_changed_while_it_was_under_way(tm
 
 
 async def test_other_targets_go_on_when_one_hangs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
+    monkeypatch.setattr(heal_queue, "BATCH_BYTES", 1)
     monkeypatch.setattr("dwd.blocks.healing.repair_worker.BATCHES_MAX", 4)
     async with MemoryCluster(tmp_path) as cluster, asyncio.TaskGroup() as tasks:
         heal, wakes = Heal(cluster), asyncio.Event()
@@ -203,7 +203,7 @@ async def test_nothing_more_is_read_when_the_target_is_full(tmp_path: Path) -> N
         heal = Heal(cluster)
         await lose(heal, 3)
         one_at_a_time(heal)
-        put = cluster.wire.services[TARGET].put = AsyncMock(side_effect=NoSpace("blocks.device_full", "full"))
+        put = cluster.wire.services[TARGET].put_many = AsyncMock(side_effect=NoSpace("blocks.device_full", "full"))
         await heal.heal()
         assert put.await_count == len(heal.rebuilds.orders)
         assert [parked.code for parked in heal.queue.parked.values()] == ["blocks.device_full"] * 3
@@ -277,7 +277,7 @@ async def test_a_new_block_is_begun_at_once_when_another_batch_hangs(monkeypatch
 async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
+    monkeypatch.setattr(heal_queue, "BATCH_BYTES", 1)
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         heal = Heal(cluster)
         batches = heal.repairs._run_batch = AsyncMock()
@@ -289,7 +289,7 @@ async def test_an_exposed_block_is_begun_when_slow_batches_keep_its_target_busy(
 
 
 async def test_every_device_gets_a_batch_when_there_are_many(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(heal_queue, "ORDER_BLOCKS_MAX", 1)
+    monkeypatch.setattr(heal_queue, "BATCH_BYTES", 1)
     async with MemoryCluster(tmp_path, nodes=2) as cluster:
         heal = Heal(cluster)
         batches = heal.repairs._run_batch = AsyncMock()

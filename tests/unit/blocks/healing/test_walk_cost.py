@@ -1,12 +1,13 @@
 """How many block rows the walker reads in a large shard, and what it reports meanwhile."""
 
 import asyncio
-from dataclasses import replace
+from dataclasses import astuple, replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from dwd.base.blocks import StoredBlock
+from dwd.blocks.devices.volumes.fragment import decode_keys
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import heal_queue, walker
 from dwd.blocks.healing.presence import Presence
@@ -48,6 +49,17 @@ class Shard(MemoryCatalogue):
             self.rows_read += len(page.blocks)
             self.seconds += 10
         return page
+
+    async def find(self, group, blocks, **options):
+        self.rows_read += len(blocks)
+        self.seconds += 10
+        return await super().find(group, blocks, **options)
+
+    async def list_absent(self, asked, **_):
+        keys = {device: decode_keys(encoded) for device, encoded in asked.items()}
+        self.rows_read += len({key.block for some in keys.values() for key in some})
+        self.seconds += 10
+        return {d: [key for key in some if astuple(key) in self.absent.get(d, ())] for d, some in keys.items()}
 
     async def ask(self, asked, **_):
         return {
