@@ -30,6 +30,7 @@ QUICK = {
     "cores": "--quick",
     "fairness": "--seconds 5",
     "hard_disks": "--seconds 2",
+    "healing": "--gib 0.5 --shards 1 --objects 5_000",
     "overload": "--seconds 3",
     "growth": "--volumes 2_000 --rounds 1 --seconds 5",
     "slow_device": "--seconds 3 --rounds 1",
