@@ -20,6 +20,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex,
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.notifications import OUTBOX_VERSION, RequestOrigin
 from dwd.meta import bucket_settings, deletion, foreign_blocks, listings
+from dwd.meta.backlog_counter import BacklogCounter
 from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
@@ -108,6 +109,7 @@ class MetaClient:
         self._proposer = Proposer(
             self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.check_command, check=check
         )
+        self.backlogs = BacklogCounter(self.read_group, clock)
         self.deletion_checks: list[deletion.Hook] = []
         self.deletion_finalizers: list[deletion.Hook] = []
 

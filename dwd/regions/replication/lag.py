@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from functools import partial
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId, RegionId, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId, stamp_ms
 from dwd.base.regions import Federation
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetUsage
+from dwd.meta.core.shard.replication.backlog_pages import sum_parts
 from dwd.meta.core.shard.replication.filters import fingerprint
-from dwd.meta.core.shard.replication.queries import GetBacklogs
-from dwd.meta.core.shard.replication.rows import Backlog, Share
+from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, GetBacklogs
+from dwd.meta.core.shard.replication.rows import Backlog, Feed, Share
 from dwd.regions.replication import shard_config
+
+COUNT_SECONDS = 1.0
+"""The time that one call spends on counting long backlogs, in all shards together (`dwd.meta.backlog_counter`)."""
 
 
 @frozen
@@ -45,7 +49,8 @@ async def read_backlogs(
 ) -> tuple[Backlog, ...]:
     """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
 
-    An empty result proves that every write before the call has been replicated. Raises as `MetaClient` does.
+    An empty result proves that every write before the call has been replicated. The figures of a backlog of
+    millions may be too high. Raises as `MetaClient` does.
     """
     await meta.refresh_view(deadline=deadline)
     per_shard: list[Backlog] = []
@@ -58,11 +63,10 @@ async def read_backlogs(
 
 def sum_backlogs(found: Iterable[Backlog]) -> tuple[Backlog, ...]:
     """Sums the backlogs by bucket and region, and returns them sorted."""
-    sums: dict[tuple[str, RegionId], Backlog] = {}
+    parts: dict[tuple[str, RegionId], list[Backlog]] = {}
     for backlog in found:
-        before = sums.get((backlog.bucket, backlog.region))
-        sums[backlog.bucket, backlog.region] = backlog if before is None else _add_backlogs(before, backlog)
-    return tuple(sums[key] for key in sorted(sums))
+        parts.setdefault((backlog.bucket, backlog.region), []).append(backlog)
+    return tuple(filter(None, (sum_parts(tuple(parts[key])) for key in sorted(parts))))
 
 
 async def read_shard_backlogs(
@@ -73,11 +77,14 @@ async def read_shard_backlogs(
     if federation is None:
         return []
     shares = await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)
+    behind = sum(not _is_delivered(share, feed) for share in shares.values() for feed in share.feeds)
+    seconds = COUNT_SECONDS / max(1, behind * len(meta.holders(bucket) if bucket else meta.shards()))
+    count = partial(_count_feeds, meta, group, without_parked=without_parked, seconds=seconds, deadline=deadline)
     per_bucket: list[Backlog] = []
     for row in (meta.view.bucket(bucket),) if bucket else meta.view.buckets():
         if row is not None and group in meta.holders(row.name):
             per_bucket += await _read_bucket_backlogs(
-                meta, group, federation, row, shares.get(row.name), without_parked=without_parked, deadline=deadline
+                meta, group, federation, row, shares.get(row.name), count=count, deadline=deadline
             )
     return per_bucket
 
@@ -89,7 +96,7 @@ async def _read_bucket_backlogs(
     row: BucketRow,
     share: Share | None,
     *,
-    without_parked: bool,
+    count: Callable[[Share], Awaitable[Sequence[Backlog]]],
     deadline: float,
 ) -> list[Backlog]:
     """Returns one bucket's backlogs in a shard.
@@ -103,11 +110,7 @@ async def _read_bucket_backlogs(
         following = (
             set() if share.adopting else {feed.region for feed in share.feeds if feed.filters == peers.get(feed.region)}
         )
-        states = {(feed.cursor, feed.small_due_unix_ms, feed.large_due_unix_ms) for feed in share.feeds}
-        if states - {(share.head, None, None)}:
-            query = GetBacklogs(bucket=row.name, without_parked=without_parked)
-            answer = await meta.read_group(group, query, deadline=deadline)
-            by_region = {backlog.region: backlog for backlog in answer.backlogs}
+        by_region = {backlog.region: backlog for backlog in await count(share)}
     if unknown := set(peers) - following:
         for usage in (await meta.read_group(group, GetUsage(bucket=row.name), deadline=deadline)).buckets:
             for region in unknown if usage.objects else ():
@@ -115,6 +118,28 @@ async def _read_bucket_backlogs(
                     bucket=row.name, region=region, operations=usage.objects, bytes=usage.bytes, oldest=row.created
                 )
     return [by_region[region] for region in peers if region in by_region]
+
+
+async def _count_feeds(
+    meta: MetaClient, group: GroupId, share: Share, *, without_parked: bool, seconds: float, deadline: float
+) -> Sequence[Backlog]:
+    """Returns the backlogs of the regions that the shard replicates the bucket to, spending `seconds` on each."""
+    if meta.version(CONTROL_GROUP) < BATCHES_VERSION and not all(_is_delivered(share, feed) for feed in share.feeds):
+        query = GetBacklogs(bucket=share.bucket, without_parked=without_parked)
+        return (await meta.read_group(group, query, deadline=deadline)).backlogs
+    backlogs = []
+    for feed in share.feeds:
+        if _is_delivered(share, feed):
+            meta.backlogs.forget(group, share.bucket, feed.region)
+        elif backlog := await meta.backlogs.count(
+            group, share, feed, without_parked=without_parked, seconds=seconds, deadline=deadline
+        ):
+            backlogs.append(backlog)
+    return backlogs
+
+
+def _is_delivered(share: Share, feed: Feed) -> bool:
+    return (feed.cursor, feed.small_due_unix_ms, feed.large_due_unix_ms) == (share.head, None, None)
 
 
 def _get_filters_by_peer(
@@ -129,14 +154,3 @@ def _get_filters_by_peer(
         return {region.number: fingerprint(settings.encode_filters(region)) for region in settings.peers(federation)}
     members = {region.number: "" for region in federation.peers()}
     return members if share is None else {feed.region: feed.filters for feed in share.feeds if feed.region in members}
-
-
-def _add_backlogs(first: Backlog, second: Backlog) -> Backlog:
-    return replace(
-        first,
-        operations=first.operations + second.operations,
-        bytes=first.bytes + second.bytes,
-        oldest=min(first.oldest, second.oldest),
-        parked=first.parked + second.parked,
-        newest=max(first.newest, second.newest),
-    )

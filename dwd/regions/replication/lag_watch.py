@@ -74,6 +74,7 @@ class _Scan:
     control: int
     began: float
     backlogs: tuple[Backlog, ...]
+    is_exact: bool
 
 
 class LagWatch:
@@ -132,6 +133,7 @@ class LagWatch:
         limit = federation.charter.auto_failover_lag_seconds_max
         if limit and self._meta.leads(CONTROL_GROUP):
             self.invalidate()
+        guesses = self._meta.backlogs.guesses
         self._scans = {group: await self._scan(group) for group in self._meta.shards()}
         self.backlogs = sum_backlogs(backlog for scan in self._scans.values() for backlog in scan.backlogs)
         self._by_bucket = {}
@@ -146,17 +148,20 @@ class LagWatch:
         rest = min(seconds * REST_FACTOR, REST_SECONDS_MAX)
         if limit:  # an older scan would hold a failover back
             rest = min(rest, max(seconds, limit / 10))
-        self.idle_seconds = max(LOOK_SECONDS, rest)
+        awaits_first_count = self._meta.backlogs.guesses != guesses
+        self.idle_seconds = LOOK_SECONDS if awaits_first_count else max(LOOK_SECONDS, rest)
         return Progress.IDLE
 
     async def _scan(self, group: GroupId) -> _Scan:
         position, control, now = self._meta.position(group), self._control, self._clock.monotonic()
         cached = self._scans.get(group)
         unchanged = cached is not None and position > 0 and (cached.position, cached.control) == (position, control)
-        if cached is not None and unchanged and (self._meta.leads(group) or now < cached.began + DOUBT_SECONDS):
+        if cached and unchanged and cached.is_exact and (self._meta.leads(group) or now < cached.began + DOUBT_SECONDS):
             return cached
+        estimates = self._meta.backlogs.estimates
         backlogs = await read_shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
-        return _Scan(position=position, control=control, began=now, backlogs=tuple(backlogs))
+        is_exact = self._meta.backlogs.estimates == estimates
+        return _Scan(position=position, control=control, began=now, backlogs=tuple(backlogs), is_exact=is_exact)
 
     def _build_reading(self, pick: Callable[[Lag], float]) -> Reading:
         return [(pick(lag), {"region": name}) for name, lag in self._by_region.items()]

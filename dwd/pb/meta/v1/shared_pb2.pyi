@@ -1370,3 +1370,88 @@ class GetBacklogs(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetBacklogs: _TypeAlias = GetBacklogs  # noqa: Y015
+
+@_typing.final
+class CountPosition(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CURSOR_FIELD_NUMBER: _builtins.int
+    CHANGED_FIELD_NUMBER: _builtins.int
+    QUEUED_FIELD_NUMBER: _builtins.int
+    IS_QUEUE_COUNTED_FIELD_NUMBER: _builtins.int
+    cursor: _builtins.int
+    changed: _builtins.int
+    is_queue_counted: _builtins.bool
+    @_builtins.property
+    def queued(self) -> Global___Slot: ...
+    def __init__(
+        self,
+        *,
+        cursor: _builtins.int = ...,
+        changed: _builtins.int = ...,
+        queued: Global___Slot | None = ...,
+        is_queue_counted: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["queued", b"queued"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changed", b"changed", "cursor", b"cursor", "is_queue_counted", b"is_queue_counted", "queued", b"queued"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CountPosition: _TypeAlias = CountPosition  # noqa: Y015
+
+@_typing.final
+class BacklogPage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARTS_FIELD_NUMBER: _builtins.int
+    POSITION_FIELD_NUMBER: _builtins.int
+    MORE_FIELD_NUMBER: _builtins.int
+    more: _builtins.bool
+    @_builtins.property
+    def parts(self) -> _containers.RepeatedCompositeFieldContainer[Global___Backlog]: ...
+    @_builtins.property
+    def position(self) -> Global___CountPosition: ...
+    def __init__(
+        self,
+        *,
+        parts: _abc.Iterable[Global___Backlog] | None = ...,
+        position: Global___CountPosition | None = ...,
+        more: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["position", b"position"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["more", b"more", "parts", b"parts", "position", b"position"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BacklogPage: _TypeAlias = BacklogPage  # noqa: Y015
+
+@_typing.final
+class CountBacklog(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    REGION_FIELD_NUMBER: _builtins.int
+    ROWS_MAX_FIELD_NUMBER: _builtins.int
+    POSITION_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    region: _builtins.int
+    rows_max: _builtins.int
+    @_builtins.property
+    def position(self) -> Global___CountPosition: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        region: _builtins.int = ...,
+        rows_max: _builtins.int = ...,
+        position: Global___CountPosition | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["position", b"position"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "position", b"position", "region", b"region", "rows_max", b"rows_max"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CountBacklog: _TypeAlias = CountBacklog  # noqa: Y015

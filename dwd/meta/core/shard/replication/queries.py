@@ -18,6 +18,9 @@ from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, S
 
 PARCEL_BLOCKS_MAX = 16
 KEY_PAGE_MAX = 64
+COUNTED_ROWS_MAX = 50_000
+BATCHES_VERSION = 21
+"""The first cluster version whose nodes support `CountBacklog`."""
 CLOSED = -1
 """The offset reported for a part that accepts no more blocks, because an object owns it or it is being deleted."""
 
@@ -202,6 +205,41 @@ class GetBacklogs(ShardQuery[BacklogsAnswer]):
     without_parked: bool = False
 
 
+@frozen
+class CountPosition:
+    """How far the count of a backlog has come."""
+
+    cursor: int
+    """The region's cursor in the feed when the count began."""
+    changed: int
+    """The feed position up to which entries have been counted."""
+    queued: Slot | None = None
+    """The last item of the retry queue that has been counted."""
+    is_queue_counted: bool = False
+
+
+@frozen
+class BacklogPage:
+    """Sums of pending changes. A part consists either of dead letters or of other changes, and is never empty."""
+
+    parts: tuple[Backlog, ...]
+    position: CountPosition
+    more: bool
+
+
+@frozen
+class CountBacklog(ShardQuery[BacklogPage]):
+    """Asks for the next page of the count of one region's backlog. Without `position`, a new count begins.
+
+    The page covers up to `rows_max` entries of the feed, and as many items of the retry queue.
+    """
+
+    bucket: str
+    region: RegionId
+    rows_max: int
+    position: CountPosition | None = None
+
+
 # The queries that compare regions, and that show which entries are pending and why.
 
 
@@ -322,6 +360,7 @@ SharedQuery = (
     | GetParcel
     | GetArrived
     | GetBacklogs
+    | CountBacklog
     | SurveyQuery
     | ConflictQuery
 )

@@ -6,13 +6,14 @@ from typing import assert_never
 
 from dwd.base.crdt import merkle
 from dwd.base.errors import InvariantViolation, Unavailable
-from dwd.base.ids import RegionId, Stamp
+from dwd.base.ids import Stamp
 from dwd.base.limits import INLINE_BYTES_MAX
 from dwd.base.versions import DISPLACED, NULL_VERSION, is_draft
 from dwd.meta.core.shard import read_objects
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, QUERY_PAGE_MAX, GetObject
 from dwd.meta.core.shard.replication import (
     anti_entropy,
+    backlog_pages,
     entries,
     feed,
     filters,
@@ -33,7 +34,6 @@ from dwd.meta.core.shard.replication.queries import (
 )
 from dwd.meta.core.shard.replication.rows import (
     HERE,
-    Backlog,
     Content,
     ContentPart,
     Debt,
@@ -55,14 +55,6 @@ SELECT region, cursor, filters,
     (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 0 AND {own}),
     (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 1 AND {own})
 FROM feeds WHERE bucket = ?1 ORDER BY region
-"""
-_BACKLOG = """
-SELECT count(*), sum(size), min(since), sum(parked), max(changed) FROM (
-    SELECT size, max(since, ?3) AS since, 0 AS parked, changed FROM entries
-        WHERE bucket = ?1 AND changed > ?3 AND (source != ?2 OR changed <= ?5) AND {own}
-    UNION ALL SELECT size, since, parked, changed FROM debts
-        WHERE bucket = ?1 AND region = ?2 AND NOT (parked AND ?4) AND {own}
-)
 """
 _READY = "SELECT horizon FROM shares WHERE bucket = ? AND identity = ? AND own != 0 AND walk_key IS NULL"
 _OF_KEY = f"FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot < {DISPLACED}"
@@ -102,7 +94,9 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
         case queries.GetArrived():
             return queries.ArrivedAnswer(offset=inbound.read_resume_offset(reader, query))
         case queries.GetBacklogs():
-            return _sum_backlogs(reader, query.bucket, without_parked=query.without_parked)
+            return backlog_pages.count_all(reader, query)
+        case queries.CountBacklog():
+            return backlog_pages.count_page(reader, query)
         case _:
             assert_never(query)
 
@@ -227,29 +221,6 @@ def _list_due_retries(reader: Reader, query: queries.DueDebts) -> queries.DebtsA
     )
     pairs = [(debt, entry) for debt in debts if (entry := entries.find(reader, query.bucket, debt.slot))]
     return queries.DebtsAnswer(debts=tuple(debt for debt, _ in pairs), entries=tuple(entry for _, entry in pairs))
-
-
-def _sum_backlogs(reader: Reader, bucket: str, *, without_parked: bool) -> queries.BacklogsAnswer:
-    feeds = list(reader.rows("SELECT region, cursor, sifted FROM feeds WHERE bucket = ? ORDER BY region", (bucket,)))
-    backlog = _BACKLOG.format(own=bounds.own_rows_sql(reader))
-    return queries.BacklogsAnswer(
-        backlogs=tuple(
-            Backlog(
-                bucket=bucket,
-                region=RegionId(region),
-                operations=count,
-                bytes=size,
-                oldest=oldest,
-                parked=parked,
-                newest=newest,
-            )
-            for region, cursor, sifted in feeds
-            for count, size, oldest, parked, newest in reader.rows(
-                backlog, (bucket, region, cursor, int(without_parked), sifted)
-            )
-            if count
-        )
-    )
 
 
 def read_key_state(reader: Reader, query: GetKeyState) -> KeyStateAnswer:
