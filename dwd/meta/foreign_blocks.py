@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from dwd.base.ids import BlockId, GroupId
 from dwd.meta.core.shard.changelog.commands import ImagesAnswer, VersionImage
 from dwd.meta.core.shard.queries import BlocksAnswer, ObjectAnswer
-from dwd.meta.core.shard.replication.queries import ParcelAnswer
+from dwd.meta.core.shard.replication.queries import ParcelAnswer, ParcelsAnswer
 from dwd.meta.core.shard.replication.rows import Parcel
 from dwd.meta.core.shard.resharding.commands import NAMES_MAX, ClaimedAnswer, FindClaimed
 from dwd.meta.core.shard.restore.commands import InspectedVersion, InspectionAnswer
@@ -26,6 +26,7 @@ WAYS: dict[type[Any], str] = {
     ObjectAnswer: "blocks",
     BlocksAnswer: "blocks",
     ParcelAnswer: "parcel",
+    ParcelsAnswer: "parcels",
     Parcel: "blocks",
     ImagesAnswer: "images",
     VersionImage: "blocks",

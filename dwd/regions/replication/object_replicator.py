@@ -11,13 +11,13 @@ from itertools import accumulate
 from dwd.base.errors import Corrupt, DwError, InvalidArgument, InvariantViolation, Unavailable
 from dwd.base.failovers import Failover
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp, stamp_from_unix_ms
+from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp, stamp_from_unix_ms
 from dwd.base.limits import SLOW_LINK_SECONDS
 from dwd.base.regions import Region, RegionState
-from dwd.base.units import KIB
+from dwd.base.units import KIB, MIB
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.replication.queries import GetParcel
-from dwd.meta.core.shard.replication.rows import Content, Parcel, Slot
+from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, GetParcel, GetParcels
+from dwd.meta.core.shard.replication.rows import Content, Parcel, SharedEntry, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
@@ -58,6 +58,9 @@ The transfer itself may take longer.
 OFFERS_AT_ONCE = 4
 DELEGATED_BYTES_MIN = 256 * KIB
 """The smallest block that another node is asked to send. A smaller block is not worth the extra call."""
+BATCH_BYTES_MAX = 2 * MIB
+"""The most object data in a request with many small versions."""
+BATCHED_VERSIONS_MIN = 2
 HALTED = frozenset({RegionState.PAUSED, RegionState.REMOVED})
 SENT_UNCOUNTED = "geo.sent_uncounted"
 """The name of a cluster setting that lets a forcibly failed-over (fenced) region resume replication early.
@@ -164,6 +167,33 @@ class ObjectReplicator:
         answer = await self._send_in_pieces(version, version.content, answer)
         return (await self._send_throttled_offer([version]))[0] if answer == TAKEN else answer
 
+    async def send_small_versions(self, group: GroupId, entries: Sequence[SharedEntry]) -> dict[Slot, Acknowledgement]:
+        """Sends those of a shard's versions that are small, with their bytes, many in one request.
+
+        Returns their acknowledgments. The other versions are left to `send_version`.
+        """
+        answers: dict[Slot, Acknowledgement] = {}
+        small = [entry for entry in entries if entry.size < DELEGATED_BYTES_MIN and not entry.register.deleted]
+        if len(small) < BATCHED_VERSIONS_MIN or self.context.meta.version(CONTROL_GROUP) < BATCHES_VERSION:
+            return answers
+
+        async def send(batch: Sequence[SharedEntry]) -> None:
+            reservation = await self.window.reserve(max(1, sum(entry.size for entry in batch)), (Offer, False))
+            try:
+                versions = [] if self.is_halted() else await self._read_small_versions(group, batch)
+                size = sum(len(piece.data) for one in versions if (piece := one.block or one.inline))
+                await self.throttle.admit(self.region.number, size)
+                if versions and not self.is_halted():
+                    replies = await self._send_offer(versions, size)
+                    answers.update(zip((version.slot for version in versions), replies, strict=True))
+                    if TAKEN in replies:
+                        self.window.record_delivery(reservation)
+            finally:
+                self.window.release(reservation)
+
+        await for_each_concurrent(_split_by_size(small), send, at_once=OFFERS_AT_ONCE)
+        return answers
+
     def reserve(self, size: int, line: type) -> AbstractAsyncContextManager[None, None]:
         """Reserves `size` bytes of transfer memory.
 
@@ -178,6 +208,27 @@ class ObjectReplicator:
         """
         piece = await payload_codec.read_piece(self.context, order.placed, deadline=self._new_deadline())
         return await self._send_piece(order, piece)
+
+    async def _read_small_versions(self, group: GroupId, entries: Sequence[SharedEntry]) -> list[Offered]:
+        """Returns the versions with their bytes. Omits those that have changed, or that need more than one request."""
+        query = GetParcels(bucket=self.row.name, slots=tuple(entry.slot for entry in entries))
+        parcels = (await self.context.meta.read_group(group, query, deadline=self._new_deadline())).parcels
+        changed = {entry.slot: entry.changed for entry in entries}
+        inline: list[Offered] = []
+        in_blocks: list[tuple[Offered, PlacedBlock]] = []
+        for parcel in parcels:
+            entry, content = parcel.entry, parcel.content
+            if entry.changed != changed[entry.slot] or entry.register.replacement or content is None or content.parts:
+                continue
+            if isinstance(version := self._encode_version(parcel, entry.changed), Acknowledgement):
+                continue
+            if len(parcel.blocks) == 1:
+                in_blocks.append((version, parcel.blocks[0]))
+            elif not parcel.blocks:
+                inline.append(version)
+        wanted = [placed for _, placed in in_blocks]
+        pieces = await payload_codec.read_pieces(self.context, wanted, deadline=self._new_deadline())
+        return inline + [replace(one, block=piece) for (one, _), piece in zip(in_blocks, pieces, strict=True) if piece]
 
     async def _send_conflict_resolution(self, tombstone: Offered, *, forced: bool) -> Acknowledgement:
         tombstone, withheld = await replacements.prepare_tombstone(
@@ -353,6 +404,19 @@ class ObjectReplicator:
 
     def _transfer_deadline(self) -> float:
         return self.context.clock.monotonic() + REACH_SECONDS
+
+
+def _split_by_size(entries: Sequence[SharedEntry]) -> Iterator[list[SharedEntry]]:
+    """Yields batches that each fit into one request."""
+    batch: list[SharedEntry] = []
+    size = 0
+    for entry in entries:
+        if len(batch) == OFFERED_MAX or size + entry.size > BATCH_BYTES_MAX:
+            yield batch
+            batch, size = [], 0
+        batch.append(entry)
+        size += entry.size
+    yield batch
 
 
 def awaited_count(view: ControlView) -> Failover | None:

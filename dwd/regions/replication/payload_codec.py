@@ -10,17 +10,19 @@ Invariant: received data is stored only if it matches the checksum that the regi
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
-from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, InvalidArgument
-from dwd.base.ids import Stamp
+from dwd.base.ids import BlockId, Stamp
 from dwd.base.limits import INLINE_BYTES_MAX, PACKED_BLOCK_BYTES_MAX
-from dwd.blocks.members import read_member
+from dwd.blocks.batch_reads import read_many
+from dwd.blocks.members import extract_member, read_member
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.put import INLINE_SEALING_BYTES_MAX
 from dwd.meta.core.shard.replication.rows import Content, Parcel
@@ -30,6 +32,7 @@ from dwd.objects.at_rest import ObjectKeys, Unsealer, encryption_context
 from dwd.objects.context import Context, policy_for
 from dwd.objects.core.headers import decode_if_extended, encode_headers
 from dwd.objects.core.packing import PackedBlock, Packer
+from dwd.objects.put_batcher import BatchEntry, BatchKey, PutBatcher
 from dwd.objects.upload import HASH_INLINE_BYTES_MAX, Target
 from dwd.regions.replication.messages import Offered, Piece
 from dwd.runtime.files import Buffer
@@ -73,6 +76,26 @@ async def read_piece(context: Context, placed: PlacedBlock, *, deadline: float) 
     return piece if placed.content.packing else await _offload_if_large(context, _compress_piece, piece)
 
 
+async def read_pieces(context: Context, wanted: Sequence[PlacedBlock], *, deadline: float) -> list[Piece | None]:
+    """Works like `read_piece` for many small objects, whose blocks it reads in one batch.
+
+    The result is None for an object that needs `read_piece`: its block is damaged, or consists mostly of other objects.
+    """
+    wanted_bytes = Counter[BlockId]()
+    for placed in wanted:
+        wanted_bytes[placed.owned.stored.block] += 0 if placed.length else placed.content.length
+    blocks = {
+        owned.stored.block: (owned.stored, Owner(bucket=owned.bucket, key=owned.key))
+        for owned in (placed.owned for placed in wanted)
+        if 2 * wanted_bytes[owned.stored.block] >= owned.stored.length
+    }
+    results = await read_many(context.blocks, list(blocks.values()), deadline=deadline)
+    read = {block: b"".join(views) for block, views in zip(blocks, results, strict=True) if isinstance(views, list)}
+    return await asyncio.get_running_loop().run_in_executor(
+        context.hashing, lambda: [_cut_piece(read.get(placed.owned.stored.block), placed) for placed in wanted]
+    )
+
+
 async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float) -> Piece:
     """Reads the object's part of a block (its extent) as a standalone block. Raises as `BlockStore.read` does."""
     owned = placed.owned
@@ -80,14 +103,7 @@ async def read_extent(context: Context, placed: PlacedBlock, *, deadline: float)
     data = await read_member(
         context.blocks, owned.stored, placed.member, owner=owner, offset=0, length=stored.length, deadline=deadline
     )
-    piece = Piece(
-        data=b"".join(data),
-        wire_packing=0,
-        length=stored.length,
-        crc32c=stored.crc32c,
-        plain=stored.plain,
-        packing=stored.packing,
-    )
+    piece = _make_piece(b"".join(data), stored)
     if placed.length:
         piece = await asyncio.get_running_loop().run_in_executor(context.hashing, _extract_extent, piece, placed)
     return piece
@@ -127,6 +143,20 @@ async def store_piece(context: Context, target: Target, piece: Piece, *, deadlin
     return replace(stored, plain=piece.plain, packing=piece.packing)
 
 
+async def store_in_bundle(
+    context: Context, batcher: PutBatcher, target: Target, piece: Piece, *, deadline: float
+) -> StoredBlock | BatchEntry:
+    """Works like `store_piece`, but lets a small object share a block with others that arrive at the same time."""
+    row = target.row
+    batch_key = BatchKey(
+        row.name, row.created, context.meta.view.group_of(row.name, target.key), policy_for(context, row, "")
+    )
+    async with context.budgets.writing.hold(piece.length, deadline=deadline, line=__name__):
+        data = await _offload_if_large(context, partial(_unpack_and_verify, bytes_max=PACKED_BLOCK_BYTES_MAX), piece)
+        written = await batcher.write(batch_key, target.key, data, deadline=deadline)
+    return replace(written, plain=piece.plain, packing=piece.packing) if isinstance(written, StoredBlock) else written
+
+
 def decode_piece(piece: Piece, unsealer: Unsealer, *, within: int, salt: bytes) -> Buffer:
     """Verifies, decrypts and decompresses a block. Raises Corrupt or InvalidArgument."""
     data, plain = _unpack_and_verify(piece, PACKED_BLOCK_BYTES_MAX), piece.plain or piece.length
@@ -146,6 +176,28 @@ def _rewrap_data_key(
         return encoded
     wrapping = keys.named_key(sealing.name) if sealing.name else keys.bucket(row)
     return encode_key_envelope(replace(sealing, box=change(wrapping, sealing.box, encryption_context(row.name, key))))
+
+
+def _make_piece(data: bytes, stored: StoredBlock | BundleMember) -> Piece:
+    return Piece(
+        data=data,
+        wire_packing=0,
+        length=stored.length,
+        crc32c=stored.crc32c,
+        plain=stored.plain,
+        packing=stored.packing,
+    )
+
+
+def _cut_piece(block: bytes | None, placed: PlacedBlock) -> Piece | None:
+    if block is None or placed.length:
+        return None
+    try:
+        data = block if placed.member is None else bytes(extract_member(block, placed.member))
+    except Corrupt:
+        return None
+    piece = _make_piece(data, placed.content)
+    return piece if piece.packing else _compress_piece(piece)
 
 
 def _extract_extent(block: Piece, placed: PlacedBlock) -> Piece:

@@ -9,9 +9,10 @@ Invariants: an object's bytes are stored on devices before its metadata referenc
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.crdt.register import Register, merge, needs_content
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
@@ -21,8 +22,9 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.replication.commands import MergeRemote, SettleDebts, StageRemote
-from dwd.meta.core.shard.replication.queries import FindEntries, GetArrived
+from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, FindEntries, GetArrived
 from dwd.meta.core.shard.replication.rows import Debt, SharedEntry, Slot
 from dwd.objects.context import Context
 from dwd.objects.core.headers import decode_if_extended
@@ -40,6 +42,7 @@ from dwd.regions.replication.messages import (
     OfferAnswer,
     Offered,
     OfferPiece,
+    Piece,
     error_to_ack,
 )
 from dwd.regions.replication.shard_config import find_drop_job
@@ -201,7 +204,7 @@ class Receiver:
             return TAKEN
         if await replacements.must_await_replacement(self._meta, row.name, one, sender.number, deadline=deadline):
             return WANTED
-        key, content, inline, block, storage_class = one.slot.key, None, None, None, ""
+        key, content, inline, piece, storage_class = one.slot.key, None, None, None, ""
         if needs_content(here, one.register):
             if one.content is None:
                 return WANTED
@@ -210,8 +213,7 @@ class Receiver:
             if one.inline is not None:
                 inline = payload_codec.import_inline(self._context.keys, row, key, one.inline)
             elif one.block is not None:
-                target = Target(row, key, storage_class)
-                block = await payload_codec.store_piece(self._context, target, one.block, deadline=deadline)
+                piece = one.block
             elif content.size:
                 query = GetArrived(bucket=row.name, slot=one.slot, dot=one.register.dot, list_sizes=content.list_sizes)
                 arrived = await self._meta.read_key(row.name, key, query, deadline=deadline)
@@ -230,15 +232,43 @@ class Receiver:
             vouched=one.vouched,
             content=content,
             inline=inline,
-            block=block,
             storage_class=storage_class,
             room=await self._context.quotas.compute_shard_limit(row, key, replica=True, deadline=deadline),
         )
-        receipt = await self._propose(command, deadline)
+        receipt = await (
+            self._propose(command, deadline)
+            if piece is None
+            else self._merge_with_block(command, Target(row, key, storage_class), piece, deadline)
+        )
         _MERGED.add(region=sender.name)
         if receipt.more:
             _CONFLICTS.add()
         return TAKEN
+
+    async def _merge_with_block(self, command: MergeRemote, target: Target, piece: Piece, deadline: float) -> Receipt:
+        """Stores a version's only block, and merges the version. A small one shares a block, as with a client's put."""
+        context, batcher = self._context, self._context.batcher
+        if (
+            batcher is not None
+            and 0 < piece.length <= batcher.object_bytes_max
+            and not command.storage_class
+            and not is_hidden_version(command.slot)
+            and self._meta.version(CONTROL_GROUP) >= BATCHES_VERSION
+        ):
+            written = await payload_codec.store_in_bundle(context, batcher, target, piece, deadline=deadline)
+            if isinstance(written, StoredBlock):
+                return await self._propose(replace(command, block=written), deadline)
+            member = BundleMember(
+                start=written.start, length=piece.length, crc32c=piece.crc32c, plain=piece.plain, packing=piece.packing
+            )
+            bundled = replace(command, block=written.stored, member=member, bundle_key=written.key)
+            try:
+                return await self._commit(bundled, lambda: batcher.release_entry(written), deadline)
+            except Conflict as error:
+                if error.code != BUNDLE_CLOSED:
+                    raise
+        block = await payload_codec.store_piece(context, target, piece, deadline=deadline)
+        return await self._propose(replace(command, block=block), deadline)
 
     async def _resend_resolution(
         self, sender: Region, row: BucketRow, version: Offered, local: SharedEntry | None, deadline: float
@@ -260,17 +290,24 @@ class Receiver:
             await self._meta.shard(self._meta.view.group_of(row.name, version.slot.key), command, deadline=deadline)
 
     async def _propose(self, command: MergeRemote | StageRemote, deadline: float) -> Receipt:
-        """Commits the command, and discards its block if it is certain that no metadata references the block."""
+        """Commits a command whose block, if it has one, is shared with no other object."""
+        block, blocks = command.block, self._context.blocks
+        return await self._commit(command, lambda: None if block is None else blocks.discard([block]), deadline)
+
+    async def _commit(
+        self, command: MergeRemote | StageRemote, discard: Callable[[], None], deadline: float
+    ) -> Receipt:
+        """Commits the command, and calls `discard` if it is certain that no metadata references the command's data."""
         try:
             receipt = await self._meta.keyed(command, deadline=deadline)
         except DwError as error:
-            if command.block is not None and not may_take_effect(error):
-                self._context.blocks.discard([command.block])
+            if not may_take_effect(error):
+                discard()
             if isinstance(error, Conflict) and error.code in _TRANSIENT_CONFLICTS:
                 raise Unavailable(error.code, error.message) from error
             raise
-        if command.block is not None and receipt.existed:
-            self._context.blocks.discard([command.block])
+        if receipt.existed:
+            discard()
         return receipt
 
 

@@ -2,8 +2,11 @@
 
 * FEED follows the metadata shard's ordered list of changes (its feed). It sends deletions, metadata edits and objects
   that are small enough to be stored in the metadata. It adds all other changes to the shard's retry queue.
-* SMALL sends the objects in the retry queue that have at most one block.
+* SMALL sends the objects in the retry queue that have at most one block, the small ones many in a request.
 * LARGE sends the other objects in the retry queue. One object may take several turns.
+
+An object that FEED hands over is due since it was written. Devices store blocks in that order, so even the objects of
+a bucket that is replicated for the first time, which the feed lists by key, are read in disk order.
 
 The batches of a turn overlap, so that the link does not idle while a batch is read or its result is recorded.
 
@@ -125,6 +128,8 @@ async def _offer_page(replicator: ObjectReplicator, cursor: Stamp, page: FeedAns
     for parcel, answer in zip(page.parcels, await replicator.offer(page.parcels), strict=True):
         if answer.reception is not Reception.TAKEN:
             earliest = clock.unix_ms() + (0 if parcel.entry.source == HERE else RELAY_MS)
+            if answer.reception is Reception.WANTED and parcel.entry.source == HERE:
+                earliest = min(earliest, stamp_ms(parcel.entry.register.dot))
             retries.append(
                 _schedule_retry(Debt(slot=parcel.entry.slot, changed=parcel.entry.changed), answer, earliest)
             )
@@ -193,7 +198,10 @@ async def _send_batch(
     async def send(item: Debt) -> None:
         answers[item] = await replicator.send_version(item.slot, forced=item.forced)
 
-    wanted = [item for item, answer in answers.items() if answer.reception is Reception.WANTED]
+    unforced = [entry for item, entry in batch if answers[item].reception is Reception.WANTED and not item.forced]
+    sent = await replicator.send_small_versions(group, unforced)
+    wanted = [item for item, ack in answers.items() if ack.reception is Reception.WANTED and item.slot not in sent]
+    answers.update({item: sent[item.slot] for item in queued if item.slot in sent})
     await for_each_concurrent(wanted, send, at_once=min(len(wanted), SMALL_AT_ONCE))
     delivered = tuple(item for item, answer in answers.items() if answer.reception is Reception.TAKEN)
     retries = tuple(

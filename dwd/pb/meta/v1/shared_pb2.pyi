@@ -840,6 +840,8 @@ class MergeRemote(_message.Message):
     BLOCK_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_FIELD_NUMBER: _builtins.int
     ROOM_FIELD_NUMBER: _builtins.int
+    MEMBER_FIELD_NUMBER: _builtins.int
+    BUNDLE_KEY_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -850,6 +852,7 @@ class MergeRemote(_message.Message):
     vouched: _builtins.int
     inline: _builtins.bytes
     storage_class: _builtins.str
+    bundle_key: _builtins.str
     @_builtins.property
     def register(self) -> Global___Register: ...
     @_builtins.property
@@ -858,6 +861,8 @@ class MergeRemote(_message.Message):
     def block(self) -> _shard_pb2.StoredBlock: ...
     @_builtins.property
     def room(self) -> _shard_pb2.Room: ...
+    @_builtins.property
+    def member(self) -> _shard_pb2.BundleMember: ...
     def __init__(
         self,
         *,
@@ -875,14 +880,21 @@ class MergeRemote(_message.Message):
         block: _shard_pb2.StoredBlock | None = ...,
         storage_class: _builtins.str = ...,
         room: _shard_pb2.Room | None = ...,
+        member: _shard_pb2.BundleMember | None = ...,
+        bundle_key: _builtins.str = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "block", b"block", "content", b"content", "inline", b"inline", "register", b"register", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "content", b"content", "inline", b"inline", "member", b"member", "register", b"register", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "block", b"block", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "content", b"content", "created", b"created", "inline", b"inline", "key", b"key", "register", b"register", "room", b"room", "slot", b"slot", "source", b"source", "storage_class", b"storage_class", "versioning", b"versioning", "vouched", b"vouched"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "content", b"content", "created", b"created", "inline", b"inline", "key", b"key", "member", b"member", "register", b"register", "room", b"room", "slot", b"slot", "source", b"source", "storage_class", b"storage_class", "versioning", b"versioning", "vouched", b"vouched"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__inline: _TypeAlias = _typing.Literal["inline"]  # noqa: Y015
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015
+    _WhichOneofReturnType__member: _TypeAlias = _typing.Literal["member"]  # noqa: Y015
+    _WhichOneofArgType__member: _TypeAlias = _typing.Literal["_member", b"_member"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__inline) -> _WhichOneofReturnType__inline | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__member) -> _WhichOneofReturnType__member | None: ...
 
 Global___MergeRemote: _TypeAlias = MergeRemote  # noqa: Y015
 
@@ -1274,6 +1286,49 @@ class GetParcel(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetParcel: _TypeAlias = GetParcel  # noqa: Y015
+
+@_typing.final
+class ParcelsAnswer(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PARCELS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def parcels(self) -> _containers.RepeatedCompositeFieldContainer[Global___Parcel]: ...
+    def __init__(
+        self,
+        *,
+        parcels: _abc.Iterable[Global___Parcel] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["parcels", b"parcels"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ParcelsAnswer: _TypeAlias = ParcelsAnswer  # noqa: Y015
+
+@_typing.final
+class GetParcels(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    SLOTS_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    @_builtins.property
+    def slots(self) -> _containers.RepeatedCompositeFieldContainer[Global___Slot]: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        slots: _abc.Iterable[Global___Slot] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "slots", b"slots"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetParcels: _TypeAlias = GetParcels  # noqa: Y015
 
 @_typing.final
 class ArrivedAnswer(_message.Message):

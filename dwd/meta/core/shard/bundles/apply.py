@@ -1,7 +1,7 @@
 """Adds small objects to bundles, the blocks that several objects share.
 
-An object joins a bundle through its own PutObject, or through MoveMembers. The puts for one bundle may arrive in any
-order, and some may never arrive.
+An object joins a bundle through its own PutObject or MergeRemote, or through MoveMembers. The puts for one bundle may
+arrive in any order, and some may never arrive.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from dwd.meta.core.shard import blocks, references
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED, MEMBERS_MAX, MoveMembers
 from dwd.meta.core.shard.commands import PutObject
+from dwd.meta.core.shard.replication.commands import MergeRemote
 from dwd.meta.core.shard.resharding import bounds, foreign
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
@@ -28,23 +29,40 @@ def check_bundled_put(shard: Shard, command: PutObject, member: BundleMember, at
     """
     if len(command.blocks) != 1 or command.staged or command.storage_class or command.inline is not None:
         raise InvalidArgument("meta.two_sources", "a member lies in one block of the standard class")
-    (stored,) = command.blocks
+    return check_new_member(shard, command, command.blocks[0], member, command.size, at)
+
+
+def check_new_member(
+    shard: Shard, command: PutObject | MergeRemote, stored: StoredBlock, member: BundleMember, size: int, at: At
+) -> bool:
+    """Validates an object of `size` bytes that joins the bundle `stored`. Returns and raises as `check_bundled_put`."""
     _check_member_bounds(member, stored)
-    if member.plain_length != command.size:
-        raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {command.size}")
+    if member.plain_length != size:
+        raise InvalidArgument("meta.length", f"the member holds {member.plain_length} bytes, not {size}")
     if not shard.keeps_bundles():
         raise Conflict(BUNDLE_CLOSED, "this shard keeps no bundles yet; store the object anew")  # stored text
     if not shard.bounds().contains(command.bucket, command.bundle_key.encode()):
         raise Conflict(BUNDLE_CLOSED, "the shard was split between the members; store the object anew")  # stored text
-    if shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)):
+    if is_open(shard, stored):
         return False
     _require_unused_block_id(shard, stored, at)
     return True
 
 
+def is_open(shard: Shard, stored: StoredBlock) -> bool:
+    """Returns whether the block is a bundle that has members."""
+    return shard.tx.row("SELECT 1 FROM bundles WHERE bundle = ?", (stored.block,)) is not None
+
+
 def add_to_bundle(shard: Shard, command: PutObject, member: BundleMember, at: At, *, first: bool) -> BlockId:
     """Adds an object that passed `check_bundled_put` to its bundle, with one reference. Returns the new member's ID."""
-    (stored,) = command.blocks
+    return add_member(shard, command, command.blocks[0], member, at, first=first)
+
+
+def add_member(
+    shard: Shard, command: PutObject | MergeRemote, stored: StoredBlock, member: BundleMember, at: At, *, first: bool
+) -> BlockId:
+    """Adds an object that passed `check_new_member` to the bundle `stored`. Returns the new member's ID."""
     if first:
         _create_bundle(shard, stored, command.bucket, command.bundle_key)
     name = members.new_member_id(stored.block, at)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from dwd.base.blocks import StoredBlock
+from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.crdt.register import NO_DOT, Register
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
@@ -180,7 +180,7 @@ class MergeRemote:
     The command can fail with:
     * Busy geo.content_needed;
     * Unavailable geo.clock_ahead or geo.settings_behind;
-    * Conflict geo.maybe_deleted or geo.stamp_taken;
+    * Conflict geo.maybe_deleted, geo.stamp_taken or meta.bundle_closed;
     * PermissionDenied objects.locked or meta.quota_exceeded;
     * InvalidArgument.
     """
@@ -204,6 +204,10 @@ class MergeRemote:
     block: StoredBlock | None = None
     storage_class: str = ""
     room: Room | None = None
+    member: BundleMember | None = None
+    """The version's range in `block`, if small objects share that block. It needs shard version 21."""
+    bundle_key: str = ""
+    """The object key that the fragments of a shared block record as their owner."""
 
 
 SharedKeyedCommand = CloseConflict | MergeRemote | StageRemote

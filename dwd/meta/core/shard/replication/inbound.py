@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import hashlib
 
-from dwd.base.errors import Busy, InvalidArgument
+from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.limits import INLINE_BYTES_MAX, OBJECT_BYTES_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, classes, extents, lists, objects, part_checksums
+from dwd.meta.core.shard import blocks, classes, lists, objects, part_checksums
+from dwd.meta.core.shard.bundles import apply as bundles
+from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.commands import PARTS_MAX
 from dwd.meta.core.shard.replication import version_notes
 from dwd.meta.core.shard.replication.commands import MergeRemote, StageRemote
-from dwd.meta.core.shard.replication.queries import CLOSED, GetArrived
+from dwd.meta.core.shard.replication.queries import BATCHES_VERSION, CLOSED, GetArrived
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
-from dwd.meta.core.tx import At, Reader
+from dwd.meta.core.tx import At, Reader, has_version
 
 LEASE_RENEWAL_MS = 3_600_000
 """How often a transfer marks its earlier block lists as still in use, so that they do not expire as abandoned."""
@@ -84,6 +86,11 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
     fits = sum(forms) <= 1 and sum(content.list_sizes) == content.size <= OBJECT_BYTES_MAX
     if content.marker or command.inline is not None:
         fits = fits and content.size <= (0 if content.marker else INLINE_BYTES_MAX)
+    elif command.block is not None and command.member is not None:
+        if not has_version(shard.tx, BATCHES_VERSION):
+            raise Conflict(BUNDLE_CLOSED, "the shard does not put replicated objects into bundles yet")
+        bundles.check_new_member(shard, command, command.block, command.member, content.size, at)
+        fits = fits and not command.storage_class
     elif command.block is not None:
         blocks.check_new(shard, (command.block,), at)
         fits = fits and command.block.plain_length == content.size
@@ -98,8 +105,12 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
 
 def attach_data(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
     """Takes ownership of the received data, and returns the object row to write. `check` must have passed."""
-    if command.block is not None:
-        blocks.add(shard, (command.block,), command.bucket, command.key.encode(), command.storage_class)
+    name, stored = None, command.block
+    if stored is not None and command.member is not None:
+        name = bundles.add_member(shard, command, stored, command.member, at, first=not bundles.is_open(shard, stored))
+    elif stored is not None:
+        blocks.add(shard, (stored,), command.bucket, command.key.encode(), command.storage_class)
+        name = stored.block
     return objects.NewObject(
         size=content.size,
         etag=content.etag,
@@ -108,7 +119,7 @@ def attach_data(shard: Shard, command: MergeRemote, content: Content, at: At) ->
         part_count=len(content.parts),
         sealing=content.sealing,
         inline=command.inline,
-        blocks=None if command.block is None else extents.encode_whole((command.block,)),
+        blocks=name,
         manifest=_make_manifest(shard, command, content, at) if _is_staged(command, content) else None,
     )
 

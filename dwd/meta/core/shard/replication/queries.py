@@ -20,7 +20,7 @@ PARCEL_BLOCKS_MAX = 16
 KEY_PAGE_MAX = 64
 COUNTED_ROWS_MAX = 50_000
 BATCHES_VERSION = 21
-"""The first cluster version whose nodes support `CountBacklog`."""
+"""The first cluster version whose nodes support `CountBacklog`, `GetParcels` and `MergeRemote.member`."""
 CLOSED = -1
 """The offset reported for a part that accepts no more blocks, because an object owns it or it is being deleted."""
 
@@ -170,6 +170,22 @@ class GetParcel(ShardQuery[ParcelAnswer]):
     bucket: str
     slot: Slot
     offset: int = 0
+
+
+@frozen
+class ParcelsAnswer:
+    parcels: tuple[Parcel, ...]
+
+
+@frozen
+class GetParcels(ShardQuery[ParcelsAnswer]):
+    """Asks for several versions, each as `GetParcel` does.
+
+    The answer omits versions without an entry, and ends early once it has reached PAGE_BYTES_MAX.
+    """
+
+    bucket: str
+    slots: tuple[Slot, ...]
 
 
 @frozen
@@ -358,6 +374,7 @@ SharedQuery = (
     | GetKeyState
     | GetDelivery
     | GetParcel
+    | GetParcels
     | GetArrived
     | GetBacklogs
     | CountBacklog

@@ -85,6 +85,8 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
             entry = _find_entry(reader, query.bucket, query.slot)
             parcel = None if entry is None else _load_entry_data(reader, query.bucket, entry, query.offset)
             return queries.ParcelAnswer(parcel=parcel)
+        case queries.GetParcels():
+            return _read_parcels(reader, query)
         case queries.FeedPage():
             return _read_feed_page(reader, query)
         case queries.ListShares():
@@ -103,6 +105,16 @@ def answer(reader: Reader, query: queries.SharedQuery) -> object:  # noqa: C901,
 
 def _find_entry(reader: Reader, bucket: str, slot: Slot) -> SharedEntry | None:
     return (drafts.read_as_entry if is_draft(slot.name) else entries.find)(reader, bucket, slot)
+
+
+def _read_parcels(reader: Reader, query: queries.GetParcels) -> queries.ParcelsAnswer:
+    parcels: list[Parcel] = []
+    weight = 0
+    for slot in query.slots[:QUERY_PAGE_MAX]:
+        if weight <= PAGE_BYTES_MAX and (entry := _find_entry(reader, query.bucket, slot)):
+            parcels.append(_load_entry_data(reader, query.bucket, entry, 0))
+            weight += parcels[-1].size_bytes
+    return queries.ParcelsAnswer(parcels=tuple(parcels))
 
 
 def _list_replicated_buckets(reader: Reader, query: queries.ListShares) -> queries.SharesAnswer:
