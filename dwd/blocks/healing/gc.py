@@ -7,13 +7,13 @@ confirms the deletion.
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence
 
 import structlog
 
 from dwd.base import backoff
-from dwd.base.blocks import StoredBlock
+from dwd.base.blocks import Handoff, StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -28,7 +28,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import DeviceHealth, Topology
 from dwd.blocks.remote_tiers import TierStore
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START
+from dwd.meta.core.shard.queries import FROM_THE_START, QUERY_PAGE_MAX
 from dwd.meta.core.shard.rows import GcRow
 from dwd.meta.idle_groups import IdleGroups
 from dwd.runtime.isolated_steps import IsolatedSteps
@@ -43,6 +43,8 @@ WAITING_MAX = 100_000
 
 For any further block, the deletion is sent to all its devices again, which is harmless.
 """
+PAGE_MIN = 256
+"""The page size under a low rate limit, which a larger page would exceed in bursts."""
 IDLE_SECONDS_MAX = 60.0
 DELAY_MARGIN_SECONDS = 2.0
 """The time added to the deletion delay to allow for clock skew between leaders."""
@@ -53,6 +55,7 @@ The abandoned write may still complete after the first deletion. If it does so w
 removes the fragment. Otherwise the much slower sweep for orphaned fragments does.
 """
 ROUNDS_REMEMBERED_MAX = 64
+PLACEMENTS_REMEMBERED_MAX = 8_192
 
 _COLLECTED = metrics.counter(
     "dwd.blocks.collected", "Blocks whose fragments were deleted", "{block}", needed_by=Audience.PLANNERS
@@ -64,7 +67,8 @@ _log = structlog.get_logger("dwd.blocks")
 class GcOptions:
     delay_seconds: float = 10.0
     """How long an unreferenced block is kept, so that running reads have time to pin it against deletion."""
-    page: int = 256
+    page: int = QUERY_PAGE_MAX
+    """How many blocks are deleted together, with one write and one sync on each device."""
     blocks_per_second: int = 2_000
     idle_seconds: float = 5.0
 
@@ -101,12 +105,15 @@ class GcWorker:
         self._seen: dict[GroupId, tuple[LogIndex, float]] = {}
         """Each shard's Raft log position, and when this worker first saw that position."""
         self._waiting: dict[BlockId, set[DeviceId]] = {}
+        self._holders: dict[tuple[int, int, str, tuple[Handoff, ...]], dict[DeviceId, tuple[int, ...]]] = {}
+        """The results of `_find_holders`, by layout, partition, profile and substitute devices."""
         self._deletes = IsolatedSteps[DeviceId](tasks)
         self._failing_until: dict[DeviceId, float] = {}
         self._passes: dict[GroupId, tuple[Stamp, Stamp]] = {}
         """The cutoff times of each shard's previous and current pass. A pass covers blocks unreferenced by then."""
         rate = self._options.blocks_per_second
-        self._rows = TokenBucket(clock, rate=rate, burst=max(rate, self._options.page))
+        self._page = min(self._options.page, max(rate, PAGE_MIN))
+        self._rows = TokenBucket(clock, rate=rate, burst=max(rate, self._page))
         self._idle_seconds = self._options.idle_seconds
 
     @property
@@ -149,7 +156,7 @@ class GcWorker:
         if self._after[group] == FROM_THE_START:
             self._passes[group] = self._passes.get(group, (Stamp(0), Stamp(0)))[1], before
         answer = await self._catalogue.gc_page(
-            group, before=before, after=self._after[group], limit=self._options.page, deadline=deadline
+            group, before=before, after=self._after[group], limit=self._page, deadline=deadline
         )
         if not answer.rows and self._after[group] == FROM_THE_START and self._is_past_deletion_delay(group, now):
             self._idle_groups.mark_idle(group, position)
@@ -210,16 +217,17 @@ class GcWorker:
 
     async def _delete_fragments(self, rows: Sequence[StoredBlock]) -> tuple[tuple[BlockId, ...], bool]:
         """Deletes the rows' fragments. Returns the fully deleted blocks, and whether any deletion succeeded."""
-        work: dict[DeviceId, list[FragmentKey]] = {}
+        work: defaultdict[DeviceId, list[FragmentKey]] = defaultdict(list)
         pending_devices: dict[BlockId, set[DeviceId]] = {}
         for row in rows:
-            devices = self._find_holders(row)
+            devices, block = self._find_holders(row), row.block
             if devices is None:
                 continue
-            left = pending_devices[row.block] = self._waiting.pop(row.block, set(devices))
+            left = pending_devices[block] = self._waiting.pop(block) if block in self._waiting else set(devices)
             for device in left:
-                indexes = devices.get(device, ())
-                work.setdefault(device, []).extend(FragmentKey(row.block, index) for index in indexes)
+                keys = work[device]
+                for index in devices.get(device, ()):
+                    keys.append(FragmentKey(block, index))
         answered: set[DeviceId] = set()
 
         async def delete(device: DeviceId) -> None:
@@ -241,7 +249,7 @@ class GcWorker:
                 self._waiting[block] = left_over
         return tuple(block for block, left_over in pending_devices.items() if not left_over), bool(answered)
 
-    def _find_holders(self, row: StoredBlock) -> dict[DeviceId, set[int]] | None:
+    def _find_holders(self, row: StoredBlock) -> Mapping[DeviceId, Sequence[int]] | None:
         """Returns the fragment indexes that each device may hold for the block, substitute devices included.
 
         Returns None if this node does not have the placement table (layout) that the block uses.
@@ -249,11 +257,14 @@ class GcWorker:
         layout = self._topology.layout_of(row.layout_epoch)
         if layout is None:
             return None
-        indexes: dict[DeviceId, set[int]] = {}
-        for index, device in enumerate(layout.assigned_devices(row.block, parse_scheme(row.profile).fragments)):
-            indexes.setdefault(device, set()).add(index)
-        for handoff in row.handoffs:
-            indexes.setdefault(handoff.device, set()).add(handoff.index)
+        placement = (row.layout_epoch, layout.partition_of(row.block), row.profile, row.handoffs)
+        if (indexes := self._holders.get(placement)) is None:
+            assigned = enumerate(layout.assigned_devices(row.block, parse_scheme(row.profile).fragments))
+            if len(self._holders) >= PLACEMENTS_REMEMBERED_MAX:
+                self._holders.clear()
+            indexes = self._holders[placement] = {}
+            for index, device in dict.fromkeys([*assigned, *((lent.index, lent.device) for lent in row.handoffs)]):
+                indexes[device] = (*indexes.get(device, ()), index)
         return indexes
 
     async def _delete(self, device: DeviceId, keys: Sequence[FragmentKey]) -> bool:

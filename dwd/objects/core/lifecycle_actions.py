@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.units import DAY_MS, KIB
 from dwd.objects.core.lifecycle_rules import Move, Rule, Rules, SmallObjects, When
 
@@ -50,7 +50,7 @@ class Calendar:
 REAL_DAYS = Calendar()
 
 
-@frozen
+@fast_dataclass
 class VersionFacts:
     """The attributes of an object version that lifecycle rules test.
 
@@ -81,7 +81,7 @@ class Kind(IntEnum):
     """Adds a delete marker."""
 
 
-@frozen
+@fast_dataclass
 class Due:
     """An action of a rule, and when it becomes due."""
 
@@ -100,7 +100,7 @@ def due_action(
         for action in all_actions(rules, version, keeps_versions=keeps_versions, calendar=calendar)
         if action.at_ms <= now_ms
     ]
-    return pick_winning_action(due)
+    return due[0] if len(due) == 1 else pick_winning_action(due)
 
 
 def pick_winning_action(due: Iterable[Due]) -> Due | None:

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import GroupId, Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.versions import Versioning
 from dwd.base.work import Work
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import AgedVersion, AgedVersions
-from dwd.meta.core.shard.queries import ListUploads
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, ListUploads
 from dwd.meta.core.shard.rows import UploadRow
 from dwd.objects.class_retention import retention_classes, with_class_lock
 from dwd.objects.core.headers import decode_if_extended
@@ -22,10 +22,10 @@ from dwd.runtime.turns import run_in_steps
 
 JUDGED_A_PIECE = 2_000
 """The number of rule evaluations between yields to the event loop. They take a few milliseconds."""
-PAGE = 500
+PAGE = QUERY_PAGE_MAX
 
 
-@frozen
+@fast_dataclass
 class DueVersion:
     version: AgedVersion
     due: Due
@@ -96,9 +96,9 @@ class Scanner:
                 self.rules, version_facts(version), as_of_ms, keeps_versions=keeps_versions, calendar=self.calendar
             )
             if due is not None:
-                due_versions.append(
-                    DueVersion(version=replace(version, object=with_class_lock(data_classes, version.object)), due=due)
-                )
+                row = with_class_lock(data_classes, version.object)
+                locked = version if row is version.object else replace(version, object=row)
+                due_versions.append(DueVersion(version=locked, due=due))
             if not number % batch_size:
                 yield
         return tuple(due_versions)

@@ -17,6 +17,7 @@ Invariants:
 from __future__ import annotations
 
 import struct
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -24,10 +25,12 @@ from dwd.base.blocks import Handoff, StoredBlock, get_placement_bits, is_remote_
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, DeviceId, LayoutEpoch, Stamp, stamp_ms
 from dwd.base.limits import BLOCKS_PER_ROW_MAX, ORPHAN_GRACE_SECONDS
+from dwd.base.sql_text import placeholders
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.commands import AckGc, AdvanceBlocks, FenceLayouts, ReplaceBlock, UpdateBlock, UpdateBlocks
+from dwd.meta.core.shard.holdings import HoldingKey
 from dwd.meta.core.shard.state import Shard, require_one_row_changed
 from dwd.meta.core.tx import At, Reader, Row, Value
 
@@ -41,6 +44,7 @@ COLUMNS = f"{PLACE_COLUMNS}, plain, packing"
 OWNED_COLUMNS = f"{COLUMNS}, refs, bucket, key, wanted, name"
 """The columns of a live block's row: COLUMNS, then its reference count, owner, target profile and original ID."""
 REFS, BUCKET, KEY, WANTED, NAME = 9, 10, 11, 12, 13
+_IDS_PER_STATEMENT = 250
 _HANDOFF = struct.Struct(">HQ")
 _STAMP = struct.Struct(">Q")
 _FIND = f"SELECT {OWNED_COLUMNS} FROM blocks WHERE place = ? AND block = ?"
@@ -195,9 +199,9 @@ def delete_block_row(shard: Shard, row: Row) -> None:
     shard.add_layout_refs(LayoutEpoch(row[4]), -1)
     if shard.supports_classes():
         classes.delete_class(shard.tx, BlockId(row[0]))
-    stored = decode_stored_block(row)
-    shard.hold(stored, str(row[BUCKET]), -1)
-    if stored.lacks_target_redundancy:
+    handoffs, missing = row[5:7]
+    shard.add_holdings(HoldingKey(row[BUCKET], row[1], len(missing or b""), int(bool(handoffs))), -1)
+    if handoffs or missing or row[WANTED]:
         shard.add_to_counter("degraded", -1)
 
 
@@ -353,13 +357,13 @@ def fence_layouts(shard: Shard, command: FenceLayouts, at: At) -> Receipt:
 
 def ack_gc(shard: Shard, command: AckGc, at: At) -> Receipt:
     removed = 0
-    for block in command.blocks:
-        row = shard.tx.row("SELECT layout_epoch, profile FROM gc WHERE block = ?", (block,))
-        if row is None:
-            continue
-        shard.tx.run("DELETE FROM gc WHERE block = ?", (block,))
-        if not is_remote_tier_profile(row[1]):
-            shard.add_layout_refs(LayoutEpoch(row[0]), -1)
-        removed += 1
+    for start in range(0, len(command.blocks), _IDS_PER_STATEMENT):
+        ids = command.blocks[start : start + _IDS_PER_STATEMENT]
+        collected = f"FROM gc WHERE block IN ({placeholders(len(ids))})"
+        for (epoch, profile), count in Counter(shard.tx.rows(f"SELECT layout_epoch, profile {collected}", ids)).items():
+            if not is_remote_tier_profile(profile):
+                shard.add_layout_refs(LayoutEpoch(epoch), -count)
+            removed += count
+        shard.tx.run(f"DELETE {collected}", ids)
     shard.add_to_counter("gc", -removed)
     return Receipt(index=at.index, stamp=at.stamp, count=removed)

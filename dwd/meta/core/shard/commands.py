@@ -13,7 +13,7 @@ from __future__ import annotations
 from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock, Versioning
 from dwd.meta.core.query import ShardQuery
@@ -573,7 +573,7 @@ EXPIRED_MAX = BATCH_MAX
 """The most versions in one ExpireVersions command."""
 
 
-@frozen
+@fast_dataclass
 class Expired:
     """A version to expire, provided that it has not changed since it was selected."""
 
@@ -616,7 +616,7 @@ class SetCursor:
 AgingCommand = ExpireVersions | SetCursor
 
 
-@frozen
+@fast_dataclass
 class AgedVersion:
     """An object version with the facts that lifecycle rules need.
 

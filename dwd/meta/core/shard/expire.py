@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
-from dwd.base.versions import Versioning
+from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import completed_uploads, drain, objects, versions
 from dwd.meta.core.shard.commands import EXPIRED_MAX, ExpireAbandoned, Expired, ExpireVersions, TrimTombstones
@@ -18,6 +18,10 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
 _NEWER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp > ? LIMIT 1 OFFSET ?"
+_UNVERSIONED = (
+    f"SELECT {objects.PRESENT} FROM objects WHERE bucket = ?1 AND key = ?2 AND version = 0 AND +changed = ?3"
+    " AND NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = ?2)"
+)
 
 
 def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
@@ -32,6 +36,11 @@ def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
 def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -> bool:
     """Expires one version if it still qualifies, and returns whether the version was expired."""
     bucket, key = command.bucket, candidate.key.encode()
+    if command.versioning is Versioning.OFF and candidate.version == NULL_VERSION and not candidate.newer:
+        row = shard.tx.row(_UNVERSIONED, (bucket, key, candidate.seen))
+        if row is not None:  # the usual case, which the checks below would find out with five statements
+            objects.remove(shard, bucket, key, objects.decode_existing_object(row), at, expired=True)
+            return True
     version = versions.find(shard.tx, bucket, key, candidate.version)
     if (
         version is None

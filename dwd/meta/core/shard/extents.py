@@ -61,4 +61,6 @@ def decode(encoded: bytes) -> list[Extent]:
 
 def decode_block_ids(encoded: bytes) -> list[BlockId]:
     """Returns the block of each extent. Raises as `decode` does."""
+    if len(encoded) == BLOCK_ID_BYTES:
+        return [BlockId(encoded)]
     return [extent.block for extent in decode(encoded)]

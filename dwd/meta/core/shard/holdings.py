@@ -12,9 +12,9 @@ The counts show how many more device losses a bucket can survive, without a scan
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 from dwd.base.blocks import StoredBlock
-from dwd.base.frozen import frozen
 from dwd.meta.core.shard.queries import EVERY_BUCKET, QUERY_PAGE_MAX, GetHoldings, Holding, HoldingsAnswer
 from dwd.meta.core.tx import Reader, Tx, has_table
 
@@ -25,8 +25,7 @@ _TABLE = """CREATE TABLE bucket_blocks (
 _OF = "bucket = ?1 AND profile = ?2 AND missing = ?3 AND lent = ?4"
 
 
-@frozen(kw_only=False)
-class HoldingKey:
+class HoldingKey(NamedTuple):
     """The attributes by which blocks are grouped for counting."""
 
     bucket: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, NotFound
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.notifications import Event
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, LockMode
@@ -29,7 +29,7 @@ VERSION_COLUMNS = (
 """The columns of the table `versions`: first those that correspond to COLUMNS, then those that only versions have."""
 
 
-@frozen
+@fast_dataclass
 class Present:
     """An existing object's row, as commands use it."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
@@ -24,7 +24,7 @@ class OwnedBlock:
     """The block's storage class, if the query provides it. Empty means the standard class."""
 
 
-@frozen
+@fast_dataclass
 class ObjectRow:
     """An object's metadata, without its data."""
 
@@ -90,7 +90,7 @@ class PartRow:
     modified: Stamp
 
 
-@frozen
+@fast_dataclass
 class GcRow:
     """An unreferenced block that awaits garbage collection, with the last known locations of its fragments."""
 

@@ -95,7 +95,9 @@ class Shard:
 
     def hold(self, stored: StoredBlock, bucket: str, blocks: int) -> None:
         """Adjusts the bucket's count of blocks with the same redundancy scheme and health as `stored`."""
-        key = holdings.make_count_key(stored, bucket)
+        self.add_holdings(holdings.make_count_key(stored, bucket), blocks)
+
+    def add_holdings(self, key: holdings.HoldingKey, blocks: int) -> None:
         self._holdings[key] = self._holdings.get(key, 0) + blocks
 
     def add_to_counter(self, counter: str, change: int) -> None:
