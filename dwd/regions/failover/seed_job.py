@@ -8,17 +8,22 @@ only then marks the region as ready for clients.
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Mapping
+from dataclasses import replace
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
-from dwd.base.ids import RegionId
+from dwd.base.estimates import Speed, Work
+from dwd.base.ids import CONTROL_GROUP, RegionId
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import format_bytes, format_duration
+from dwd.meta.core.shard.replication.queries import BATCHES_VERSION
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.objects.read_through import open_seeding
 from dwd.regions.failover import job_spec
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
+from dwd.regions.failover.messages import RegionStanding
 from dwd.regions.replication.anti_entropy import SyncCheck
 from dwd.regions.replication.shard_config import try_get_replication
 
@@ -32,6 +37,10 @@ REST_FACTOR = 5
 Each poll makes the sending regions count their backlogs, which is expensive if a backlog is long.
 """
 EXAMPLE_RATES = {"100 Mbit/s": 12_500_000, "1 Gbit/s": 125_000_000}
+SEEDING_SPEED = Speed(objects_per_second=600, bytes_per_second=100_000_000)
+"""How fast one node sends a backlog over a link that does not limit it."""
+UNBATCHED_OBJECTS_PER_SECOND = 150
+"""The rate for small objects until release 1.4 is finalized."""
 
 
 class SeedKind:
@@ -98,31 +107,49 @@ class SeedKind:
             )
         except DwError as error:
             return 0, f"from {source.name}: not known yet ({error.message})"
-        size, limit = status.arrears.bytes, status.bytes_per_second
+        size, limit, work = status.arrears.bytes, status.bytes_per_second, _get_work_left(status)
         rates = {f"its limit of {format_bytes(limit)}/s": limit} if limit else EXAMPLE_RATES
-        times = "".join(f", {format_duration(size / rate)} at {name}" for name, rate in rates.items() if size)
+        seconds = {name: self._get_speed(rate).estimate_seconds(work) for name, rate in rates.items() if work.objects}
+        times = "".join(f", {format_duration(estimate)} at {name}" for name, estimate in seconds.items())
         return size, f"from {source.name}: {job_spec.describe_unreplicated(status)}{times}"
+
+    def _get_speed(self, link_bytes_per_second: int) -> Speed:
+        """Returns the expected speed over a link with this rate. A rate of 0 means unlimited."""
+        bytes_per_second = min(link_bytes_per_second or math.inf, SEEDING_SPEED.bytes_per_second)
+        speed = replace(SEEDING_SPEED, bytes_per_second=bytes_per_second)
+        is_batched = self._parts.meta.version(CONTROL_GROUP) >= BATCHES_VERSION
+        return speed if is_batched else replace(speed, objects_per_second=UNBATCHED_OBJECTS_PER_SECOND)
 
     async def _wait_until_seeded(self, job: RunningJob) -> None:
         """Waits until this region knows every bucket and has its initial copy of each.
 
         Progress is measured by the largest backlog of any source region, not by their sum. The reason is that every
         source queues all objects, but only one copy of each is sent.
+
+        It is reported as a share of all bytes, but that share weighs both objects and bytes. Otherwise a few large
+        objects would seem to be nearly all the work. The job's cursor holds the most objects that were ever left.
         """
-        parts, total, left_before = self._parts, job.plan.total, 0
+        parts, left_before = self._parts, Work()
+        total = Work(objects=int(job.cursor or 0), bytes=job.plan.total)
         while True:
             federation, began = await self._read_federation(), parts.clock.monotonic()
-            left, blocker = 0, ""
+            left, limit, blocker = Work(), 0, ""
             for source in _list_seed_sources(federation):
                 status = await parts.gate.fetch_status(federation.charter, source, federation.own, without_parked=True)
-                left = max(left, status.arrears.bytes)
+                left, limit = _get_larger(left, _get_work_left(status)), max(limit, status.bytes_per_second)
                 if status.accounts_differ:
                     blocker = f"{source.name} to send {job_spec.describe_unreplicated(status)}"
             if not blocker and (bucket := self._find_unseeded_bucket((await self._read_federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
-            left = left if blocker else 0
-            total = max(total, left)
-            await job.report(done=total - left, total=total, blocker=blocker if left in {0, left_before} else "")
+            left = left if blocker else Work()
+            total, speed = _get_larger(total, left), self._get_speed(limit)
+            share_left = speed.estimate_seconds(left) / speed.estimate_seconds(total) if left.objects else 0.0
+            await job.report(
+                done=int(total.bytes * (1 - share_left)),
+                total=int(total.bytes),
+                blocker=blocker if left in {Work(), left_before} else "",
+                cursor=b"%d" % total.objects,
+            )
             left_before = left
             if not blocker:
                 return
@@ -161,6 +188,14 @@ class SeedKind:
             message = f"region {federation.own.name} was removed from the federation"
             raise Conflict("federation.removed", message, hint="stop it, or see `dwctl region secede`")
         return federation
+
+
+def _get_work_left(status: RegionStanding) -> Work:
+    return Work(objects=status.arrears.operations, bytes=status.arrears.bytes)
+
+
+def _get_larger(first: Work, second: Work) -> Work:
+    return Work(objects=max(first.objects, second.objects), bytes=max(first.bytes, second.bytes))
 
 
 def _list_seed_sources(federation: Federation) -> list[Region]:

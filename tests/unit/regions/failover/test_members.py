@@ -11,7 +11,9 @@ import pytest
 
 from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.estimates import Speed
 from dwd.base.regions import RegionState
+from dwd.base.units import format_duration
 from dwd.regions.failover import region_prober, seed_job
 from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.core import transitions
@@ -148,6 +150,34 @@ async def test_a_new_region_serves_once_it_has_everything(two: World, monkeypatc
         assert (run.job.step, run.job.done, run.job.total, own(us).seeding) == (0, 0, 7_200, True)
         hold_objects(two)
     assert (await us.get("k"), await us.get("large"), own(us).seeding) == (b"x", bytes(7_200), False)
+
+
+async def test_the_plan_and_progress_of_a_seeding_weigh_objects_and_bytes(
+    two: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    us = two.sites[1]
+    await as_newcomer(two)
+    gate, left = us.parts.failover.gate, {"operations": 1_000_000, "bytes": 10**9}
+    fetch_status = gate.fetch_status
+
+    async def report_backlog(*arguments, **options):
+        status = await fetch_status(*arguments, **options)
+        return replace(status, arrears=replace(status.arrears, **left), accounts_differ=True)
+
+    async def deliver_the_large_objects(_seconds):
+        if left["bytes"] == 10**6:
+            raise TimeoutError
+        left.update(operations=999_000, bytes=10**6)
+
+    monkeypatch.setattr(gate, "fetch_status", report_backlog)
+    monkeypatch.setattr(seed_job, "SEEDING_SPEED", Speed(objects_per_second=100, bytes_per_second=10**8))
+    run = await Run(us, "seed").plan()
+    assert run.job.plan.estimates[0].endswith(f"{format_duration(10_010)} at 1 Gbit/s")
+    monkeypatch.setattr(run.job, "wait", deliver_the_large_objects)
+    for _ in ("first runner", "next runner"):
+        with pytest.raises(TimeoutError):
+            await run.steps(seed_job.SEED)
+        assert run.job.done / run.job.total == pytest.approx(20 / 10_010, rel=0.01)
 
 
 async def test_a_seeding_is_estimated_when_the_source_cannot_call_the_newcomer_yet(two: World) -> None:
