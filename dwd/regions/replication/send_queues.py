@@ -30,7 +30,7 @@ from dwd.meta.core.shard.replication.queries import DueDebts, FeedAnswer, FeedPa
 from dwd.meta.core.shard.replication.rows import HERE, Debt, Parcel, SharedEntry, Slot
 from dwd.regions.replication.horizon_check import OUTLIVED_BUCKET, force_filtered_entries, predates_bucket_deletion
 from dwd.regions.replication.messages import OFFERED_MAX, REASON_CHARACTERS_MAX, WANTED, Acknowledgement, Reception
-from dwd.regions.replication.object_replicator import LOCAL_SECONDS, ObjectReplicator
+from dwd.regions.replication.object_replicator import DELEGATED_BYTES_MIN, LOCAL_SECONDS, ObjectReplicator
 from dwd.runtime.concurrency import first_error, for_each_concurrent
 
 RELAY_MS = 3_000
@@ -50,6 +50,8 @@ KEY_REFUSALS = ("objects.no_such_named_key", "objects.named_key_disabled")
 
 A recent change that gets one is retried sooner than usual, because the key may still be replicating.
 """
+CLIENT_SENDS_MS = 10_000
+"""How long after a write its own request may well be sending it, in a bucket whose writes wait for other regions."""
 SMALL_AT_ONCE = 32
 LARGE_AT_ONCE = 2
 """The number of large objects in one batch, which are sent concurrently.
@@ -178,11 +180,29 @@ async def _offer_without_content(
 
     Large versions normally skip this step, because their transfer begins by asking where to resume. Their batch is
     still offered if one of them has failed before, or is the tombstone of a conflict whose content was saved in a new
-    write.
+    write. Small versions skip it if they can hardly have arrived since the feed offered them.
     """
     if large and not any(queued.reason or entry.register.replacement is not None for queued, entry in batch):
         return [WANTED] * len(batch)
+    if not large and _is_only_source(replicator, batch):
+        return [WANTED] * len(batch)
     return await replicator.offer([Parcel(entry=entry) for _, entry in batch])
+
+
+def _is_only_source(replicator: ObjectReplicator, batch: Sequence[tuple[Debt, SharedEntry]]) -> bool:
+    """Returns whether these are small versions that were never sent, and that no third region or client is sending."""
+    federation, now_ms = replicator.context.meta.view.federation(), replicator.context.clock.unix_ms()
+    return (
+        federation is not None
+        and len(federation.peers()) == 1
+        and all(
+            0 < entry.size < DELEGATED_BYTES_MIN
+            and entry.source == HERE
+            and not (queued.reason or queued.forced)
+            and 0 < queued.due_unix_ms < now_ms - CLIENT_SENDS_MS
+            for queued, entry in batch
+        )
+    )
 
 
 async def _send_batch(

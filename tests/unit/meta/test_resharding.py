@@ -624,7 +624,7 @@ def test_foreign_blocks_are_looked_for_in_every_answer_that_has_blocks() -> None
 
     without = {"ClaimedAnswer": ClaimedAnswer, "FeedAnswer": codec.reply_type_of(FeedPage)}  # its parcels have none
     answers = {codec.reply_type_of(query) for query in codec._QUERIES} - set(without.values())
-    assert sum(map(leads_to_blocks, answers)) == 5
+    assert sum(map(leads_to_blocks, answers)) == 6
 
 
 def test_a_child_replaces_no_block_of_its_sibling(run: Any) -> None:

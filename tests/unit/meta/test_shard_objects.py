@@ -93,6 +93,15 @@ def test_blocks_go_to_collector_when_object_is_overwritten_or_deleted(shard: Gro
     assert shard.ask(GetCounts()).gc_waiting == 2
 
 
+def test_a_long_acknowledgment_removes_each_collected_block_once(shard: Group) -> None:
+    for first in range(1, 601, 60):
+        shard.send(put_blocks("k", *range(first, first + 60)))
+    collected = tuple(block(number).block for number in [*range(2, 601), 2, 540])
+    assert shard.send(AckGc(blocks=collected)).count == 539
+    counts = shard.ask(GetCounts())
+    assert (gc_ids(shard), counts.gc_waiting, [use.blocks for use in counts.epochs]) == ([1], 1, [61])
+
+
 def test_inline_bytes_are_gone_when_object_is_replaced(shard: Group) -> None:
     shard.send(put_inline("k", b"old"))
     shard.send(put_inline("k", b"new"))

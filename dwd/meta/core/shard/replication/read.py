@@ -56,6 +56,9 @@ SELECT region, cursor, filters,
     (SELECT min(due) FROM debts WHERE bucket = ?1 AND region = feeds.region AND large = 1 AND {own})
 FROM feeds WHERE bucket = ?1 ORDER BY region
 """
+_IN_BLOCKS = (
+    "SELECT 1 FROM objects WHERE bucket = ? AND key = ? AND version = 0 AND size = ? AND etag = ? AND blocks NOT NULL"
+)
 _READY = "SELECT horizon FROM shares WHERE bucket = ? AND identity = ? AND own != 0 AND walk_key IS NULL"
 _OF_KEY = f"FROM entries WHERE bucket = ? AND leaf = ? AND key = ? AND slot < {DISPLACED}"
 _NEWEST = f"SELECT slot {_OF_KEY} AND deleted = 0 ORDER BY slot DESC LIMIT 1"
@@ -177,11 +180,17 @@ def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnsw
 
 
 def _load_data_if_inline(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
-    if entry.source == HERE and entry.size <= INLINE_BYTES_MAX:
+    if entry.source == HERE and entry.size <= INLINE_BYTES_MAX and not _is_current_in_blocks(reader, bucket, entry):
         parcel = _load_entry_data(reader, bucket, entry, 0)
         if not parcel.blocks:
             return parcel
     return Parcel(entry=entry)
+
+
+def _is_current_in_blocks(reader: Reader, bucket: str, entry: SharedEntry) -> bool:
+    """Returns whether the key's current object has the entry's bytes, in blocks. That saves loading the version."""
+    values = (bucket, entry.slot.key.encode(), entry.size, entry.etag)
+    return entry.size > 0 and reader.row(_IN_BLOCKS, values) is not None
 
 
 def _load_entry_data(reader: Reader, bucket: str, entry: SharedEntry, offset: int) -> Parcel:
