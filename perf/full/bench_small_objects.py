@@ -1,0 +1,179 @@
+"""What expiry, garbage collection and seeding a region cost for each small object.
+
+A region is one node with six devices. The processor time is that of all daemons and their child processes, in both
+regions. Each object has a block of its own, unless it is small enough to be stored in its metadata row.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+from rich.console import Console
+from rich.table import Table
+
+from dwd.base.limits import INLINE_BYTES_DEFAULT
+from dwd.base.quantities import parse_bytes
+from perf.harness.aims import judged
+from perf.harness.federation import until
+from perf.harness.full_store import BUCKET, CHILD_PROCESSES, FullStore, open_full_store
+from perf.harness.hard_disks import enter_namespace_or_skip
+from perf.harness.report import size_name
+
+DEVICES = 6
+RATIO_MAX = 0.2
+QUIET_SECONDS = 0.5
+JOB_SECONDS_MAX = 3_600.0
+DELETION_DELAY_SECONDS = 11.0
+"""Slightly more than garbage collection waits before it deletes a block."""
+JOIN_SECONDS = 3.0
+"""The time that a new region gets to copy users and buckets, before objects are sent."""
+OTHER_WORKERS = ("blocks.walk", "blocks.compaction", "meta.scan")
+"""The workers that would also be busy with the seeded objects. They are paused."""
+EXPIRED_SHARE = 8
+"""Expiry and collection are given this many times as many objects as seeding, because they are faster."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cost:
+    """What one job took. The times for processor and heads are for one object."""
+
+    cpu_ms: float
+    head_ms: float
+    rate: float
+
+
+def measure(
+    stores: Sequence[FullStore], objects: int, start: Callable[[], object], is_done: Callable[[], bool]
+) -> Cost:
+    """Starts a job and waits for its end. `is_done` costs the daemons time too, so it is asked when they are idle."""
+
+    def read_cpu_seconds() -> float:
+        return sum(store.cluster.cpu_seconds() for store in stores)
+
+    def read_head_ms() -> float:
+        return sum(store.read_disk_work().head_ms for store in stores if store.disks)
+
+    cpu_before, heads_before = read_cpu_seconds(), read_head_ms()
+    start()
+    began = busy_at = time.monotonic()
+    cpu = read_cpu_seconds()
+    while time.monotonic() < began + JOB_SECONDS_MAX:
+        time.sleep(QUIET_SECONDS)
+        previous, cpu = cpu, read_cpu_seconds()
+        if cpu - previous > QUIET_SECONDS / 10:
+            busy_at = time.monotonic()
+        elif is_done():
+            return Cost(
+                cpu_ms=1000 * (cpu - cpu_before) / objects,
+                head_ms=(read_head_ms() - heads_before) / objects,
+                rate=objects / max(busy_at - began, QUIET_SECONDS),
+            )
+    sys.exit(f"a job did not end within {JOB_SECONDS_MAX:.0f} s")
+
+
+@contextmanager
+def open_region(tree: Path | None, *, hard_disks: bool) -> Iterator[tuple[FullStore, str]]:
+    """Yields a cluster, and the address at which it listens for other regions."""
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        address = f"127.0.0.1:{probe.getsockname()[1]}"
+    environment = {**CHILD_PROCESSES, "DWD_LISTEN_REGIONS": address, "DWD_GC_DELETES_PER_SECOND": "1000000"}
+    with open_full_store(nodes=1, devices=DEVICES, hard_disks=hard_disks, tree=tree, environment=environment) as store:
+        yield store, address
+
+
+def measure_deletion(store: FullStore, size: int) -> dict[str, Cost]:
+    """Expires the objects of this size, and then collects their blocks."""
+    objects = store.counts[size]
+    rule = {"Status": "Enabled", "Filter": {"Prefix": f"{size}/"}, "Expiration": {"Date": "2020-01-01T00:00:00Z"}}
+
+    def start_expiry() -> None:
+        store.dwctl("worker", "set", "objects.lifecycle", "--resume")
+
+    for worker in ("blocks.gc", "objects.lifecycle"):
+        store.dwctl("worker", "set", worker, "--pause")
+    store.cluster.client().put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [rule]})
+    costs = {
+        "expiry": measure([store], objects, start_expiry, lambda: store.sum_metric("dwd_lifecycle_actions") >= objects)
+    }
+    store.cluster.client().delete_bucket_lifecycle(Bucket=BUCKET)
+    if size > INLINE_BYTES_DEFAULT:
+        time.sleep(DELETION_DELAY_SECONDS)
+        costs["collection"] = measure(
+            [store],
+            objects,
+            lambda: store.dwctl("worker", "set", "blocks.gc", "--resume"),
+            lambda: store.sum_metric("dwd_blocks_collected") >= objects,
+        )
+    return costs
+
+
+def measure_seeding(old: FullStore, new: FullStore, addresses: Sequence[str], objects: int) -> Cost:
+    """Joins `new` to the federation of `old`, and waits until it is ready for clients."""
+    new.cluster.client().delete_bucket(Bucket=BUCKET)
+    old.dwctl("region", "init", "old", "--endpoint", addresses[0], "--yes")
+    until("the sender is paused", lambda: old.dwctl("worker", "set", "geo.send", "--pause", check=False))
+    token = new.folder / "token"
+    token.write_text(old.dwctl("region", "invite", "new")["token"])
+    new.dwctl("region", "join", "--token-file", str(token), "--endpoint", addresses[1], "--yes", "--no-wait")
+    time.sleep(JOIN_SECONDS)
+    cost = measure(
+        [old, new],
+        objects,
+        lambda: old.dwctl("worker", "set", "geo.send", "--resume"),
+        lambda: new.sum_metric("dwd_geo_merged") >= objects,
+    )
+    new.dwctl("region", "seed", "--yes", "--timeout", "10m")
+    return cost
+
+
+def measure_tree(tree: Path | None, options: argparse.Namespace) -> dict[str, Cost]:
+    size, expired_size, costs = options.size, options.size - 1, dict[str, Cost]()
+    counts = {"deletion": {expired_size: EXPIRED_SHARE * options.objects}, "seeding": {size: options.objects}}
+    with open_region(tree, hard_disks=options.hard_disks) as (store, address):
+        store.seed({size: count for job in options.only for size, count in counts[job].items()})
+        store.start()
+        store.dwctl("wait", "cluster=healthy", "--timeout", "300s")
+        for worker in OTHER_WORKERS:
+            store.dwctl("worker", "set", worker, "--pause")
+        if "deletion" in options.only:
+            costs |= measure_deletion(store, expired_size)
+        if "seeding" in options.only:
+            with open_region(tree, hard_disks=options.hard_disks) as (new, new_address):
+                costs["seeding a region"] = measure_seeding(store, new, (address, new_address), options.objects)
+    return costs
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--objects", type=int, default=20_000, help="how many objects the new region receives")
+    parser.add_argument("--size", type=parse_bytes, default="20KiB")
+    parser.add_argument("--only", nargs="+", choices=("deletion", "seeding"), default=("deletion", "seeding"))
+    parser.add_argument("--hard-disks", action="store_true", help="put the devices on modelled hard disks")
+    parser.add_argument("--tree", type=Path, help="measure the code of this checkout")
+    parser.add_argument("--against", type=Path, help="a checkout of release 1.3.0, to compare the processor time with")
+    options = parser.parse_args()
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    if options.hard_disks:
+        enter_namespace_or_skip()
+    ours, other = measure_tree(options.tree, options), measure_tree(options.against, options) if options.against else {}
+    heads = ("", "objects/s", "head ms", "CPU ms", "the other tree's CPU ms", "ratio")
+    table = Table(*heads, title=f"For an object of {size_name(options.size)}; (aim), ! missed")
+    ratios = {job: judged(ours[job].cpu_ms / cost.cpu_ms, most=RATIO_MAX) for job, cost in other.items()}
+    for job, cost in ours.items():
+        compared = (f"{other[job].cpu_ms:.3f}", ratios[job]) if other else ()
+        head_ms = f"{cost.head_ms:.2f}" if options.hard_disks else ""
+        table.add_row(job, f"{cost.rate:.0f}", head_ms, f"{cost.cpu_ms:.3f}", *compared)
+    Console(width=110).print(table)
+    sys.exit(any(ratio.endswith("!") for ratio in ratios.values()))
+
+
+if __name__ == "__main__":
+    main()
