@@ -49,6 +49,9 @@ class Cost:
     head_ms: float
     rate: float
 
+    def format_times(self) -> tuple[str, str]:
+        return f"{self.head_ms:.2f}" if self.head_ms else "", f"{self.cpu_ms:.3f}"
+
 
 def measure(
     stores: Sequence[FullStore], objects: int, start: Callable[[], object], is_done: Callable[[], bool]
@@ -164,13 +167,12 @@ def main() -> None:
     if options.hard_disks:
         enter_namespace_or_skip()
     ours, other = measure_tree(options.tree, options), measure_tree(options.against, options) if options.against else {}
-    heads = ("", "objects/s", "head ms", "CPU ms", "the other tree's CPU ms", "ratio")
+    heads = ("", "objects/s", "head ms", "CPU ms", "other tree's head ms", "CPU ms", "ratio of CPU")
     table = Table(*heads, title=f"For an object of {size_name(options.size)}; (aim), ! missed")
     ratios = {job: judged(ours[job].cpu_ms / cost.cpu_ms, most=RATIO_MAX) for job, cost in other.items()}
     for job, cost in ours.items():
-        compared = (f"{other[job].cpu_ms:.3f}", ratios[job]) if other else ()
-        head_ms = f"{cost.head_ms:.2f}" if options.hard_disks else ""
-        table.add_row(job, f"{cost.rate:.0f}", head_ms, f"{cost.cpu_ms:.3f}", *compared)
+        cells = [job, f"{cost.rate:.0f}", *cost.format_times()]
+        table.add_row(*cells, *((*other[job].format_times(), ratios[job]) if other else ()))
     Console(width=110).print(table)
     sys.exit(any(ratio.endswith("!") for ratio in ratios.values()))
 

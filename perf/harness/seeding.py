@@ -63,6 +63,8 @@ from perf.harness.shard_data import apply_commands
 
 BATCH_OBJECTS, BATCH_BYTES = 20_000, 128 * MIB
 APPEND_FRAGMENTS, APPEND_BYTES = 500, 4 * MIB
+STAMP_STEP = stamp_from_unix_ms(1) // 32
+"""The time between two objects of a shard. Their write times thus tell the order of their blocks."""
 CACHE_KIB = 512 * 1024
 SIZE_MAX = INLINE_BLOCKS_MAX * BLOCK_BYTES
 
@@ -147,7 +149,9 @@ class Seeder:
                     *(_append(devices[device], self._fragments.pop(device)) for device in [*self._fragments])
                 )
                 for group, puts in commands.items():
-                    apply_commands(opened[group][0], puts, sessions[group], SystemClock().unix_ms())
+                    apply_commands(
+                        opened[group][0], puts, sessions[group], SystemClock().unix_ms(), stamp_step=STAMP_STEP
+                    )
                     opened[group][0].checkpoint()
         for first, *others in replicas.values():
             for other in others:

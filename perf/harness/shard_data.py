@@ -49,7 +49,9 @@ def _put(model: PutObject, number: int, unix_ms: int) -> PutObject:
     return replace(model, key=key_of(number), etag=noise.hex(), blocks=stored)
 
 
-def apply_commands(machine: SqliteMachine, commands: list[Command], session: int, unix_ms: int) -> None:
+def apply_commands(
+    machine: SqliteMachine, commands: list[Command], session: int, unix_ms: int, *, stamp_step: int = 1
+) -> None:
     """Applies the commands as the next log entries of the client session. Raises the first one's error."""
     at, version = machine.position(), machine.version()
     stamp = max(at.stamp, stamp_from_unix_ms(unix_ms))
@@ -59,7 +61,13 @@ def apply_commands(machine: SqliteMachine, commands: list[Command], session: int
         envelope = Envelope(session=session, sequence=sequence, lowest=sequence, version=version, command=command)
         index, payload = LogIndex(at.index + step), encode_envelope(envelope)
         entries.append(
-            Entry(index=index, term=at.term, kind=EntryKind.COMMAND, stamp=Stamp(stamp + step), payload=payload)
+            Entry(
+                index=index,
+                term=at.term,
+                kind=EntryKind.COMMAND,
+                stamp=Stamp(stamp + step * stamp_step),
+                payload=payload,
+            )
         )
     for outcome in machine.apply(entries):
         if isinstance(outcome, DwError):
