@@ -30,12 +30,11 @@ _FEED_SUM = """
 SELECT count(*), sum(size), max(min(since), ?5), 0, max(changed) FROM entries
 WHERE bucket = ?1 AND changed > ?3 AND changed <= ?4 AND (source != ?2 OR changed <= ?6) AND {own}
 """
-_QUEUE = "FROM debts WHERE bucket = ?1 AND (key, slot) > (?2, ?3)"
-_QUEUE_END = f"SELECT key, slot {_QUEUE} ORDER BY key, slot LIMIT 1 OFFSET ?4"
-_QUEUE_SUM = (
-    f"SELECT count(*), sum(size), min(since), sum(parked), max(changed) {_QUEUE}"
-    " AND (key, slot) <= (?4, ?5) AND +region = ?6 AND {own} GROUP BY parked"
-)
+_QUEUE_END = "SELECT key, slot FROM debts WHERE bucket = ? AND (key, slot) > (?, ?) ORDER BY key, slot LIMIT 1 OFFSET ?"
+_QUEUE_SUM = """
+SELECT count(*), sum(size), min(since), sum(parked), max(changed) FROM debts
+WHERE bucket = ?1 AND (key, slot) > (?2, ?3) AND (key, slot) <= (?4, ?5) AND +region = ?6 AND {own} GROUP BY parked
+"""
 _AFTER_ALL_KEYS = b"\xff"
 
 
