@@ -128,7 +128,8 @@ static struct request *take_request(int *queued_reads) {
     *queued_reads = 0;
     for (struct request **at = &queue; *at && (*at)->kind == READ && *queued_reads < QUEUE_DEPTH; at = &(*at)->next) {
         struct extent bytes = (*at)->bytes, *stream = find_stream(bytes.start);
-        unsigned long distance = stream && bytes.end <= stream->end ? 0 : bytes.start - head; /* wraps around */
+        long uncached = stream ? stream->end : bytes.start; /* where the head has to begin */
+        unsigned long distance = bytes.end <= uncached ? 0 : uncached - head; /* wraps around */
         ++*queued_reads;
         if (may_overtake && distance < least) least = distance, chosen = at;
     }
