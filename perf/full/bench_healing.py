@@ -1,7 +1,7 @@
 """What a rebuild costs on modelled hard disks, and what a small object costs in each job of repair.
 
 The first table empties one of a node's six disks, which hold 4+2 objects of mixed sizes. Head time is that of all disks
-together, from the node's start with cold caches until all is redundant again.
+together, from the node's start with cold caches until all is redundant again. No scrub runs meanwhile.
 
 The second is for a node with five fast devices and three copies of each object. It gives the processor time of all its
 processes for each block that the presence check looks at, a drain moves, and a rebuild restores. `--against TREE`
@@ -65,6 +65,12 @@ def get_data(store: FullStore) -> Path:
     return DevFolder(root=store.folder).data("n1")
 
 
+def keep_scrubs_away(store: FullStore) -> None:
+    """Closes the window for scrubs. Release 1.3 has none, but spreads a scrub of so little data over a week."""
+    hour = (time.gmtime().tm_hour + 23) % 24
+    store.dwctl("settings", "set", "scrub.window", f"{hour:02}:00-{hour:02}:01", "--yes", check=False)
+
+
 def count_repairs(store: FullStore) -> int:
     """Returns the number of entries that the repair log has had. Reading the file costs the daemon nothing."""
     with closing(apsw.Connection(str(get_data(store) / "heal.sqlite"), flags=apsw.SQLITE_OPEN_READONLY)) as db:
@@ -95,6 +101,7 @@ def wait_until_healed(store: FullStore, repairs_before: int) -> tuple[int, float
 
 def measure_hard_disks(tree: Path | None, gib: float, shards: int) -> Row:
     with open_full_store(nodes=1, devices=6, shards=shards, hard_disks=True, tree=tree) as store:
+        keep_scrubs_away(store)
         store.seed({size: max(1, round(count * gib)) for size, count in MIX_PER_GIB.items()})
         for entry in store.disks[-1].path.iterdir():
             shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
@@ -152,6 +159,7 @@ def measure_small(tree: Path | None, objects: int, size: int) -> Costs:
     with open_full_store(nodes=1, devices=5, profile="replica-3", tree=tree, environment=NEVER_INLINE) as store:
         devices = [device["id"] for device in list_devices(store)]
         start_seconds = 1.5 * (time.monotonic() - began)
+        keep_scrubs_away(store)
         store.seed({size: objects})
         seconds = {
             "presence check": measure_presence(store, start_seconds) / objects,
