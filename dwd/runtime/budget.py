@@ -59,6 +59,12 @@ class Lease:
         if self._budget is not None:
             self._budget.lender.due.pop(self, None)
 
+    def shrink(self, size: int) -> None:
+        """Keeps `size` bytes, but at least one, and returns the rest to the budget."""
+        if self._budget is not None and (excess := self.size - max(1, size)) > 0:
+            self.size -= excess
+            self._budget.release(excess, self._line, lent=self._lent)
+
     def release(self) -> None:
         budget, self._budget = self._budget, None
         if budget is not None:

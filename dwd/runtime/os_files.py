@@ -75,6 +75,12 @@ class OsFile:
             content = portable.read_direct(self._descriptor, offset, length) if length >= DIRECT_BYTES_MIN else None
         return self.read_at(offset, length) if content is None else content
 
+    def read_direct_after(self, offset: int, length: int, first_page: bytes) -> Buffer:
+        """Reads with O_DIRECT if possible, whatever the length. `first_page` is empty, or the page of `offset`."""
+        with _translate_errors("reading", self._path):
+            content = portable.read_direct(self._descriptor, offset, length, first_page)
+        return self.read_at(offset, length) if content is None else content
+
     def read_cached(self, offset: int, length: int) -> Buffer | None:
         if not self._reads_nowait:
             return None

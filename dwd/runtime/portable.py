@@ -64,11 +64,11 @@ def read_nowait(descriptor: int, into: bytearray | memoryview, offset: int) -> i
     return libc.call("preadv2", descriptor, vector, 1, offset, _RWF_NOWAIT)
 
 
-def read_direct(descriptor: int, offset: int, length: int) -> memoryview | None:
+def read_direct(descriptor: int, offset: int, length: int, first_page: bytes = b"") -> memoryview | None:
     """Reads a possibly unaligned range with O_DIRECT. Returns None if O_DIRECT is unavailable or the read is short.
 
     The file is opened a second time. Setting O_DIRECT on the shared descriptor would break the unaligned reads of other
-    threads.
+    threads. `first_page` is the content of the page in which the range starts, if the caller has it already.
     """
     skipped = offset % mmap.PAGESIZE
     size = skipped + length + -(offset + length) % mmap.PAGESIZE
@@ -79,7 +79,9 @@ def read_direct(descriptor: int, offset: int, length: int) -> memoryview | None:
     except OSError:  # also for lack of descriptors, which an ordinary read does not need
         return None
     try:
-        count = _preadv(direct, (target[start : start + size],), offset - skipped)
+        known = len(first_page)
+        target[start : start + known] = first_page
+        count = known + _preadv(direct, (target[start + known : start + size],), offset - skipped + known)
     except OSError as error:
         _raise_unless_unsupported(error)
         return None

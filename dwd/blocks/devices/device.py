@@ -96,6 +96,7 @@ class Device:
         self._unreadable: set[FragmentKey] = set()
         self.fence = Fence(files, path)
         self._writing = ByteBudget(clock, options.writing_bytes_max, name="fragments being written")
+        self._reading_batch = asyncio.Lock()
         self._index_damaged = False
         self._repaired: set[FragmentKey] = set()
 
@@ -181,7 +182,8 @@ class Device:
         volumes = self.volumes
         self.active += 1
         try:
-            results = await volumes.read_many(wanted)
+            async with self._reading_batch:  # two at once would make the head go back and forth
+                results = await volumes.read_many(wanted)
         finally:
             self.active -= 1
         return [None if read is None else Fetched(head=read[0], content=read[1]) for read in results]

@@ -15,7 +15,8 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 from typing import TypeAlias
@@ -78,7 +79,7 @@ _FragmentData: TypeAlias = tuple[Buffer, Sequence[int]]
 
 
 class Rebuilder:
-    """Executes rebuild requests, up to `at_once` full-size blocks at a time, or more if they are smaller."""
+    """Executes rebuild requests. It reads `at_once` full-size blocks, or more small ones, while it writes as many."""
 
     def __init__(
         self,
@@ -92,10 +93,14 @@ class Rebuilder:
     ) -> None:
         self._topology, self._fragments, self._readers = topology, fragments, readers
         self._memory, self._clock = memory, clock
+        self._writing = {
+            purpose: ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="rebuilt blocks being written")
+            for purpose in readers
+        }
         self._batchers = {
             purpose: Batcher(
-                window=ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="blocks being rebuilt"),
-                charge=lambda block: max(block.owned.stored.length, CHARGE_BYTES_MIN),
+                window=ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="blocks being read for a rebuild"),
+                charge=_compute_charge,
                 run=partial(self._rebuild_batch, purpose),
                 tasks=reader.tasks,
                 clock=clock,
@@ -140,37 +145,65 @@ class Rebuilder:
         return layout
 
     async def _rebuild_batch(self, purpose: Purpose, batch: Sequence[Job], release: Callable[[], None]) -> None:
-        jobs = [job for job in batch if not _refuse_if_full(job)]
-        write_by, size = min(job.request.write_by for job in batch), sum(_estimate_memory(job.block) for job in jobs)
+        """Reads, writes and verifies a batch. Blocks that it fails to read together are then read one by one."""
+        jobs, reader = [job for job in batch if not _refuse_if_full(job)], self._readers[purpose]
+        now, write_by = self._clock.monotonic(), min(job.request.write_by for job in batch)
+        read_by = now + BATCH_READ_SHARE * (write_by - now)
+        left = await self._transfer(purpose, jobs, partial(self._read_together, reader, read_by), write_by, release)
+        if left:
+            _ = await self._transfer(purpose, left, partial(self._read_singly, reader, write_by), write_by, bool)
+        await self._verify_written(jobs, min(job.request.deadline for job in batch))
+
+    async def _transfer(
+        self,
+        purpose: Purpose,
+        jobs: Sequence[Job],
+        read: Callable[[Sequence[Job]], Awaitable[dict[Job, list[_FragmentData]]]],
+        deadline: float,
+        on_read: Callable[[], object],
+    ) -> list[Job]:
+        """Writes the fragments that `read` returns, and returns the jobs for which it returned none."""
         try:
-            async with self._memory.hold(size, deadline=write_by, line=purpose):
-                await self._read_and_write(purpose, jobs, write_by)
+            size = _estimate_memory(jobs, with_sources=True)
+            async with AsyncExitStack() as stack:
+                lease = await self._memory.take(size, deadline=deadline, line=purpose)
+                _ = stack.callback(lease.release)
+                made = await read(jobs)
+                lease.shrink(_estimate_memory(made, with_sources=False))
+                charge = sum(_compute_charge(job.block) for job in made)
+                await stack.enter_async_context(self._writing[purpose].hold(charge, deadline=deadline))
+                _ = on_read()
+                await self._write_fragments(purpose, {job: made[job] for job in jobs if job in made}, deadline)
         except InvariantViolation:
             raise
         except DwError as error:
             for job in jobs:
                 job.report.failure = wire.encode(error)
-        release()
-        await self._verify_written(jobs, min(job.request.deadline for job in batch))
+            return []
+        return [job for job in jobs if job not in made]
 
-    async def _read_and_write(self, purpose: Purpose, jobs: Sequence[Job], deadline: float) -> None:
-        """Copies or decodes the fragments, and writes them. Blocks that the batch fails to read come last."""
-        reader, now = self._readers[purpose], self._clock.monotonic()
-        read_by = now + BATCH_READ_SHARE * (deadline - now)
-        made = await self._fetch_copies(reader, jobs, read_by)
+    async def _read_together(
+        self, reader: BlockReader, deadline: float, jobs: Sequence[Job]
+    ) -> dict[Job, list[_FragmentData]]:
+        made = await self._fetch_copies(reader, jobs, deadline)
         rows = {job: _omit_unread(job) for job in jobs if job not in made}
-        for job, views in zip(rows, await read_or_skip(reader, list(rows.values()), deadline=read_by), strict=True):
+        for job, views in zip(rows, await read_or_skip(reader, list(rows.values()), deadline=deadline), strict=True):
             if views is not None:
                 made[job] = self._reconstruct_fragments(job, rows[job], views)
-        left = [job for job in rows if job not in made]
-        await self._write_fragments(purpose, {job: made.pop(job) for job in jobs if job in made}, deadline)
-        results = await read_singly(reader, [(rows[job], _get_owner(job.block)) for job in left], deadline=deadline)
-        for job, result in zip(left, results, strict=True):
+        return made
+
+    async def _read_singly(
+        self, reader: BlockReader, deadline: float, jobs: Sequence[Job]
+    ) -> dict[Job, list[_FragmentData]]:
+        blocks, made = [(_omit_unread(job), _get_owner(job.block)) for job in jobs], {}
+        for job, (row, _), result in zip(
+            jobs, blocks, await read_singly(reader, blocks, deadline=deadline), strict=True
+        ):
             if isinstance(result, DwError):
                 job.report.failure = wire.encode(result)
             else:
-                made[job] = self._reconstruct_fragments(job, rows[job], result)
-        await self._write_fragments(purpose, made, deadline)
+                made[job] = self._reconstruct_fragments(job, row, result)
+        return made
 
     async def _fetch_copies(
         self, reader: BlockReader, jobs: Sequence[Job], deadline: float
@@ -297,11 +330,18 @@ def _is_well_formed(block: BlockOrder) -> bool:
     return 0 < len(indexes) == len(block.make) and 0 < row.length <= PACKED_BLOCK_BYTES_MAX
 
 
-def _estimate_memory(block: BlockOrder) -> int:
-    """Returns the memory needed for the fragments read and rebuilt. A replica reuses its read buffer."""
-    profile = parse_scheme(block.owned.stored.profile)
-    read = 0 if profile.kind is Kind.COPIES else profile.data
-    return (read + len(block.make)) * profile.fragment_length(block.owned.stored.length)
+def _compute_charge(block: BlockOrder) -> int:
+    return max(block.owned.stored.length, CHARGE_BYTES_MIN)
+
+
+def _estimate_memory(jobs: Iterable[Job], *, with_sources: bool) -> int:
+    """Returns the memory for the rebuilt fragments, and for those read to decode them. A replica reuses its buffer."""
+    total = 0
+    for job in jobs:
+        profile = parse_scheme(job.block.owned.stored.profile)
+        read = profile.data if with_sources and profile.kind is not Kind.COPIES else 0
+        total += (read + len(job.block.make)) * profile.fragment_length(job.block.owned.stored.length)
+    return total
 
 
 def _get_owner(block: BlockOrder) -> Owner:

@@ -62,7 +62,7 @@ class Job:
 
 
 class Batcher:
-    """Starts batches as `window` allows. A batch takes at most half of it, so one is read while another is written.
+    """Starts batches as `window` allows. A batch waits until half of it is free, because large batches save seeks.
 
     `charge` returns the bytes that a block takes from the window. `run` rebuilds a batch, and calls its second argument
     once the batch no longer needs the window.
@@ -103,10 +103,10 @@ class Batcher:
         window = self.window
         while heads := [_rank(request, number) for number, request in enumerate(self._requests) if request.waiting]:
             heapq.heapify(heads)
-            size_max = max((window.limit // 2) >> self._halvings, self._charge(self._requests[heads[0][2]].waiting[0]))
-            if window.used and (window.used > size_max or window.free < size_max):
+            limit, first = window.limit >> self._halvings, self._charge(self._requests[heads[0][2]].waiting[0])
+            if window.used and (2 * window.used > limit or window.used + first > limit):
                 return
-            jobs, size = self._take_jobs(heads, size_max)
+            jobs, size = self._take_jobs(heads, max(first, limit - window.used))
             lease = _take(window, size)
             try:
                 task = self._tasks.spawn(self._run_batch(jobs, lease), name="rebuild")

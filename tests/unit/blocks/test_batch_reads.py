@@ -13,9 +13,11 @@ from dwd.base.policy import Policy
 from dwd.blocks.batch_reads import read_many
 from dwd.blocks.devices import batches
 from dwd.blocks.devices.fragments import FragmentRouter, Purpose
-from dwd.blocks.devices.volumes import volumes
 from dwd.blocks.devices.volumes.fragment import FragmentKey, encode_keys
+from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.rpc import wire
+from dwd.blocks.store import encode_block
+from dwd.runtime import portable
 from tests.support.blocks.network import OWNER, fragment, one_device
 from tests.support.fakes.memory_blocks import MemoryCluster, NodeTopology
 
@@ -87,8 +89,7 @@ async def test_remote_device_gives_the_same_answers_in_both_releases(tmp_path, m
                 return decode(raw)
 
             monkeypatch.setattr(wire, "decode_request", decode_as_before)
-        reads = Mock(wraps=volumes.read_uncached)
-        monkeypatch.setattr(volumes, "read_uncached", reads)
+        reads = device.volumes.open_files.open_for_read = Mock(wraps=device.volumes.open_files.open_for_read)
         wanted = [(put.key, len(put.content)) for put in reversed(puts)]
         results = await batches.get_many(router, device.id, wanted, deadline=cluster.soon, purpose=Purpose.REPAIR)
         assert [bytes(got.content) for got in results[2:-1]] == [put.content for put in puts[297:0:-1]]
@@ -105,3 +106,23 @@ async def test_device_refuses_a_batch_beyond_its_limits(tmp_path):
         for wanted in ([(key, 1)] * 257, [(key, BLOCK_BYTES)] * 2):
             with pytest.raises(InvalidArgument, match="in one request"):
                 await remote.get_many(2, device.id, wanted, deadline=cluster.soon, purpose=Purpose.REPAIR)
+
+
+async def test_neighboring_batches_read_no_page_twice(tmp_path, monkeypatch):
+    async with MemoryCluster(tmp_path, nodes=1) as cluster:
+        device, contents = cluster.device(cluster.devices_of(1)[0]), [os.urandom(100_001) for _ in range(3)]
+        coded = [
+            encode_block(bytes([number]) * 16, parse_scheme("none"), data, cluster.topology.layouts[0], OWNER)
+            for number, data in enumerate(contents)
+        ]
+        await device.volumes.put([(FragmentKey(each.block, 0), each.heads[0], each.contents[0]) for each in coded])
+        reads = Mock(wraps=portable._preadv)
+        monkeypatch.setattr(portable, "_preadv", reads)
+        for each, data in zip(coded, contents, strict=True):
+            assert [got.content for got in await device.get_many([(FragmentKey(each.block, 0), len(data))])] == [data]
+        if not reads.called:
+            pytest.skip("this file system has no direct reads")
+        spans = [
+            (offset, offset + len(buffer)) for _, (buffer,), offset in (call.args for call in reads.call_args_list)
+        ]
+        assert [end for _, end in spans[:2]] == [start for start, _ in spans[1:]]

@@ -6,18 +6,50 @@ A hard disk reads a megabyte in less time than it takes to seek, and every read 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from mmap import PAGESIZE
 
 from dwd.base.errors import StorageFailed
 from dwd.base.units import KIB, MIB
 from dwd.blocks.devices.volumes.index import Place
+from dwd.blocks.devices.volumes.open_files import OpenFiles
 from dwd.runtime.files import Buffer
+from dwd.runtime.os_files import OsFile
 
 GAP_BYTES_MAX = 64 * KIB
 """The most unwanted bytes between two fragments of a run, by default."""
 RUN_BYTES_MAX = 8 * MIB
+DIRECT_RUN_BYTES_MIN = max(64 * KIB, 2 * PAGESIZE)
 
 ReadVolume = Callable[[int, int, int], Buffer]
 """Reads (volume number, offset, length). The result is shorter at the end of the file. Raises StorageFailed."""
+
+
+class ForwardReader:
+    """Reads runs around the page cache, without ever making the head go back for a read that continues the last one.
+
+    Direct reads cover whole pages, so two neighbors share one. The reader keeps that page. Any thread may call it.
+
+    Hazard: the page may have been kept before its end was written. Verify the bytes, and read again in another way if
+    they fail.
+    """
+
+    def __init__(self, open_files: OpenFiles) -> None:
+        self._open_files = open_files
+        self._last_page = (-1, -1, b"")
+        """The volume, the offset and the content of the page in which the last read ended."""
+
+    def read(self, segment: int, offset: int, length: int) -> Buffer:
+        """Implements `ReadVolume`."""
+        with self._open_files.open_for_read(segment) as file:
+            if length < DIRECT_RUN_BYTES_MIN or not isinstance(file, OsFile):
+                return file.read_at(offset, length)
+            last_segment, last_offset, page = self._last_page
+            is_known = (last_segment, last_offset) == (segment, offset - offset % PAGESIZE)
+            padded = length + -(offset + length) % PAGESIZE
+            content = memoryview(file.read_direct_after(offset, padded, page if is_known else b""))
+        if len(content) == padded:
+            self._last_page = (segment, offset + padded - PAGESIZE, bytes(content[-PAGESIZE:]))
+        return content[:length]
 
 
 def group_into_runs(places: Sequence[Place], *, gap_bytes_max: int = GAP_BYTES_MAX) -> list[list[int]]:

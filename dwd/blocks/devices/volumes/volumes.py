@@ -24,6 +24,7 @@ from typing import TypeVar
 from dwd.base.errors import Busy, Corrupt, DwError, InvariantViolation, NotFound, StorageFailed
 from dwd.base.former_keywords import bind_new_keywords
 from dwd.base.ids import BlockId
+from dwd.base.units import MIB
 from dwd.blocks.devices.volumes.fragment import (
     FRAME_FRAGMENT,
     FRAME_TOMBSTONE,
@@ -37,7 +38,7 @@ from dwd.blocks.devices.volumes.index import Checkpoint, FragmentIndex, IndexDam
 from dwd.blocks.devices.volumes.open_files import OpenFiles
 from dwd.blocks.devices.volumes.policy import Note, VolumePolicy
 from dwd.blocks.devices.volumes.recovery import Recovered, list_volumes, recover
-from dwd.blocks.devices.volumes.runs import read_in_runs
+from dwd.blocks.devices.volumes.runs import ForwardReader, read_in_runs
 from dwd.blocks.devices.volumes.sizes import ALLOCATE_BYTES, VOLUME_BYTES
 from dwd.blocks.devices.volumes.verified_read import read_range, verify_content
 from dwd.runtime.files import Buffer, Files
@@ -51,6 +52,10 @@ OVERLAY_FLUSH_ROWS = 4_096
 """The number of unflushed changes at which a flush is due."""
 OVERLAY_ROWS_MAX = 200_000
 """The number of unflushed changes at which puts are refused. Reaching it means that the index is slow or failing."""
+SEEK_GAP_BYTES = MIB
+"""The largest gap that `read_many` reads through. A hard disk passes over it in less time than a seek takes."""
+UNWANTED_BYTES_MAX = 4 * MIB
+"""The most bytes that one call to `read_many` reads from all gaps together."""
 MOVES_MAX = 3
 """The maximum number of times that a read is retried because compaction moved the fragment during the read."""
 
@@ -100,6 +105,7 @@ class Volumes:
         """The written length of each volume that grew since the last flush."""
         self._listing: tuple[int, frozenset[int]] | None = None
         self.open_files = OpenFiles(files, self.policy.path)
+        self._runs = ForwardReader(self.open_files)
 
     async def open(self, name: str, on_fatal: Callable[[DwError], None]) -> Recovered:
         """Runs recovery and then starts to accept appends.
@@ -334,16 +340,13 @@ class Volumes:
         places = (next(indexed) if place is _NOT_IN_OVERLAY else place for place in unflushed)
         found = [(at, place) for at, place in enumerate(places) if place is not None and place.length == wanted[at][1]]
         results: list[tuple[FragmentHead, memoryview] | None] = [None] * len(wanted)
-        for number, content in read_in_runs(self._read_uncached, [place for _, place in found]):
+        gap = min(SEEK_GAP_BYTES, UNWANTED_BYTES_MAX // max(1, len(found)))
+        for number, content in read_in_runs(self._runs.read, [place for _, place in found], gap_bytes_max=gap):
             at, place = found[number]
             if isinstance(content, memoryview):
                 with contextlib.suppress(DwError):
                     results[at] = verify_content(wanted[at][0], place, content), content[place.head :]
         return results
-
-    def _read_uncached(self, segment: int, offset: int, length: int) -> Buffer:
-        with self.open_files.open_for_read(segment) as file:
-            return read_uncached(file, offset, length)
 
     async def flush(self) -> None:
         """Moves the overlay into the index table and advances the checkpoint."""
