@@ -9,13 +9,13 @@ Invariants:
 * This module chooses no device, changes no metadata and deletes nothing. A late or repeated order therefore leaves
   unused copies at worst.
 * A fragment is reported as rebuilt only if it was written for this order and read back.
-* The orders of all leaders share one memory budget. Urgent orders have a separate budget.
+* The orders of all leaders share one memory budget. Urgent orders have a separate one, of half its size.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -68,6 +68,10 @@ WRITE_SHARE = 0.8
 """The share of a request's time for reading and writing. The rest is for reading the new fragments back."""
 BATCH_READ_SHARE = 0.5
 """The share of that time for reading a batch. The rest is for writing, and for reading around a hung device."""
+WINDOW_SHARE = 2 / 3
+"""The most of the memory budget that the blocks of one batch may fill. The rest is for rebuilt fragments."""
+MEMORY_PER_CHARGE = 1.25
+"""The memory that a block may need for each byte that it is charged. A block that needs more is charged more."""
 CHARGE_BYTES_MIN = BLOCK_BYTES // 64
 """The fewest bytes that one block takes from the budget for concurrent rebuilds.
 
@@ -92,14 +96,19 @@ class Rebuilder:
         at_once: int = 8,
     ) -> None:
         self._topology, self._fragments, self._readers = topology, fragments, readers
-        self._memory, self._clock = memory, clock
+        self._clock = clock
+        urgent = ByteBudget(clock, memory.limit // 2, name="blocks being repaired urgently")
+        self._memory = {purpose: urgent if purpose is Purpose.URGENT else memory for purpose in readers}
+        limits = {
+            purpose: min(at_once * PACKED_BLOCK_BYTES_MAX, int(WINDOW_SHARE * budget.limit))
+            for purpose, budget in self._memory.items()
+        }
         self._writing = {
-            purpose: ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="rebuilt blocks being written")
-            for purpose in readers
+            purpose: ByteBudget(clock, limit, name="rebuilt blocks being written") for purpose, limit in limits.items()
         }
         self._batchers = {
             purpose: Batcher(
-                window=ByteBudget(clock, at_once * PACKED_BLOCK_BYTES_MAX, name="blocks being read for a rebuild"),
+                window=ByteBudget(clock, limits[purpose], name="blocks being read for a rebuild"),
                 charge=_compute_charge,
                 run=partial(self._rebuild_batch, purpose),
                 tasks=reader.tasks,
@@ -164,12 +173,12 @@ class Rebuilder:
     ) -> list[Job]:
         """Writes the fragments that `read` returns, and returns the jobs for which it returned none."""
         try:
-            size = _estimate_memory(jobs, with_sources=True)
+            size = sum(_estimate_memory(job.block, with_sources=True) for job in jobs)
             async with AsyncExitStack() as stack:
-                lease = await self._memory.take(size, deadline=deadline, line=purpose)
+                lease = await self._memory[purpose].take(size, deadline=deadline, line=purpose)
                 _ = stack.callback(lease.release)
                 made = await read(jobs)
-                lease.shrink(_estimate_memory(made, with_sources=False))
+                lease.shrink(sum(_estimate_memory(job.block, with_sources=False) for job in made))
                 charge = sum(_compute_charge(job.block) for job in made)
                 await stack.enter_async_context(self._writing[purpose].hold(charge, deadline=deadline))
                 _ = on_read()
@@ -331,17 +340,15 @@ def _is_well_formed(block: BlockOrder) -> bool:
 
 
 def _compute_charge(block: BlockOrder) -> int:
-    return max(block.owned.stored.length, CHARGE_BYTES_MIN)
+    for_memory = int(_estimate_memory(block, with_sources=True) / MEMORY_PER_CHARGE)
+    return max(block.owned.stored.length, for_memory, CHARGE_BYTES_MIN)
 
 
-def _estimate_memory(jobs: Iterable[Job], *, with_sources: bool) -> int:
+def _estimate_memory(block: BlockOrder, *, with_sources: bool) -> int:
     """Returns the memory for the rebuilt fragments, and for those read to decode them. A replica reuses its buffer."""
-    total = 0
-    for job in jobs:
-        profile = parse_scheme(job.block.owned.stored.profile)
-        read = profile.data if with_sources and profile.kind is not Kind.COPIES else 0
-        total += (read + len(job.block.make)) * profile.fragment_length(job.block.owned.stored.length)
-    return total
+    profile = parse_scheme(block.owned.stored.profile)
+    read = profile.data if with_sources and profile.kind is not Kind.COPIES else 0
+    return (read + len(block.make)) * profile.fragment_length(block.owned.stored.length)
 
 
 def _get_owner(block: BlockOrder) -> Owner:

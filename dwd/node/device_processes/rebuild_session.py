@@ -34,7 +34,7 @@ from dwd.runtime.clock import SystemRng
 from dwd.runtime.tasks import Tasks
 
 MEMORY_BYTES_MAX = 48 * MIB
-"""The memory limit for fragments, shared by all rebuilds in one process."""
+"""The memory limit for fragments, shared by the rebuilds in one process. Urgent ones have half as much again."""
 LAYOUTS_MAX = 32
 REPORTS_MAX = 200
 """The most bad fragments that one reply reports. This limits the reply's size."""

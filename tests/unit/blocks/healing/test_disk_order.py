@@ -209,11 +209,11 @@ async def test_large_shards_are_healed_with_shared_orders_when_a_device_lacks_fr
 
 
 class Target:
-    """A batcher whose window holds two batches of four blocks. A batch takes `seconds`, and waits for `gate`."""
+    """A batcher whose window holds four blocks. A batch takes `seconds`, and waits for `gate`."""
 
     def __init__(self, tasks, seconds=0.0):
         self.batches, self.gate, self.clock, self.seconds = [], asyncio.Event(), ManualClock(), seconds
-        window = ByteBudget(SystemClock(), 8)
+        window = ByteBudget(SystemClock(), 4)
         self.batcher = Batcher(window=window, charge=lambda _: 1, run=self.run, tasks=tasks, clock=self.clock)
 
     async def run(self, jobs, release):
@@ -240,7 +240,7 @@ async def test_orders_of_several_leaders_are_merged_and_a_late_one_gets_a_turn()
         await until(lambda: any(request.is_late for request in target.batcher._requests))
         target.gate.set()
         assert await asyncio.gather(*served) == [8, 4, 4, 4]
-        assert target.batches[2:] == [[90, 91, 92, 93], [10, 11, 12, 13], [14, 15, 16, 17]]
+        assert target.batches[1:] == [[90, 91, 92, 93], [4, 5, 6, 7], [10, 11, 12, 13], [14, 15, 16, 17]]
 
 
 async def test_batches_shrink_when_the_pace_is_slow():

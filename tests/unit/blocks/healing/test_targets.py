@@ -317,3 +317,22 @@ async def test_the_daemon_rebuilds_only_when_the_process_of_the_device_ends() ->
     assert await dispatcher.rebuild(order, deadline=clock.monotonic() + 60) == reply.report
     assert (reports.take(9), fallback.rebuild.await_count) == ([bad], 0)
     assert await dispatcher.rebuild(order, deadline=clock.monotonic() + 60) is fallback.rebuild.return_value
+
+
+async def test_batches_stay_within_the_memory_and_urgent_ones_wait_for_no_other(tmp_path: Path) -> None:
+    async with MemoryCluster(tmp_path) as cluster:
+        heal, memory = Heal(cluster), ByteBudget(cluster.clock, 4 * len(BIG))
+        cluster.stores[TARGET].background, (device,) = memory, cluster.devices_of(TARGET)
+        blocks = tuple(
+            BlockOrder(
+                owned=OwnedBlock(stored=heal.catalogue.rows[key.block], bucket="b", key="k"),
+                make=(FragmentAt(index=key.index, device=device),),
+            )
+            for key in await lose(heal, 9)
+        )
+        order, rebuilder = RebuildOrder(blocks=blocks, layout_epoch=1), heal.rebuilds.of(TARGET)
+        async with memory.hold(memory.limit, deadline=cluster.soon):
+            urgent = await rebuilder.rebuild(replace(order, urgent=True), deadline=cluster.soon)
+        usual = await rebuilder.rebuild(order, deadline=cluster.soon)
+        assert [(len(each.written), each.failure) for each in (*urgent.blocks, *usual.blocks)] == [(1, b"")] * 18
+        assert (memory.peak, memory.used) == (memory.limit, 0)
