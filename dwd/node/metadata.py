@@ -44,8 +44,8 @@ from dwd.runtime.tasks import Tasks
 
 MACHINE_THREADS = 8
 """The number of threads that the state machines of all Raft groups share."""
-SNAPSHOT_THREADS = 4
-"""The number of threads that send and receive snapshots. They start on first use."""
+SNAPSHOT_THREADS = 8
+"""The threads that send and receive snapshots, more than there can be transfers. They start on first use."""
 RELAY_VERSION = 15
 """The state machine version that enables Raft relays, which are members that forward the log to learners.
 

@@ -52,18 +52,20 @@ class HostOptions:
     """The limit on open state machines. The least recently used one is closed first."""
     apply_entries_max: int = 1_024
     apply_bytes_max: int = 4 * MIB
+    backlog_bytes_max: int = 256 * MIB
+    """The size of the unapplied entries, which stay in memory, at which a replica that catches up accepts no more."""
     compaction_entries: int = 10_000
     compaction_bytes: int = 64 * MIB
     trailing_entries: int = 5_000
     trailing_bytes: int = 16 * MIB
     snapshot_copies_max: int = 2
-    """The limit on database copies that this node keeps for outgoing snapshots."""
+    """How many snapshots this node sends at a time, and how many it receives. The control group's is extra."""
     snapshot_bytes_per_second: int = 64 * MIB
     """The total rate limit for a node's outgoing snapshots, which protects write latency."""
     snapshot_chunk_seconds: float = 10.0
-    """The timeout for one snapshot chunk. After a timeout, the transfer is interrupted and then resumed."""
+    """The timeout for one snapshot chunk. After a timeout, the transfer resumes with twice as long."""
     snapshot_copy_seconds: float = 300.0
-    """How long the sender of a snapshot may take to copy its database."""
+    """How long a receiver waits for the sender to copy its database, before it asks again for the same copy."""
     snapshot_reserve_bytes: int = 64 * MIB
     """The disk space that must remain free when a snapshot is created or downloaded."""
 

@@ -234,6 +234,22 @@ class LogStore(Protocol):
     async def close(self) -> None: ...
 
 
+@runtime_checkable
+class RetainingLog(Protocol):
+    """An optional addition to `LogStore`, with which a log can exceed its byte budget while a follower catches up."""
+
+    def can_exceed_budget(self) -> bool:
+        """Returns whether the disk has room for the log to grow."""
+        ...
+
+    async def compact_at_restart(self, group: GroupId, position: SnapshotMeta) -> None:
+        """Records a compaction like `LogStore.compact`, but the entries stay readable while the log is open.
+
+        A restart therefore does not load them into memory.
+        """
+        ...
+
+
 class CommandBatch(bytes):
     """A payload that consists of several commands. Each gets an entry, and `Applied.result` lists their results."""
 

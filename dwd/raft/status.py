@@ -5,11 +5,27 @@ Operators read it, and so does the code that adds and removes the members of gro
 
 from __future__ import annotations
 
+from enum import StrEnum
+
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Stamp, Term
 from dwd.raft.core.types import ZERO_TERM, Configuration, Member, Role
 from dwd.raft.ports import StateHash
+
+
+class SnapshotStage(StrEnum):
+    """What the receiver of a snapshot is doing."""
+
+    QUEUED = "queued"
+    """It waits for other transfers, its own or the sender's."""
+    NO_SPACE = "no space"
+    """It waits until its disk has room for the snapshot."""
+    COPYING = "copying"
+    """It waits while the sender copies its database, or copies its own to reuse the unchanged pages."""
+    RECEIVING = "receiving"
+    VERIFYING = "verifying"
+    INSTALLING = "installing"
 
 
 @frozen
@@ -24,6 +40,7 @@ class SnapshotProgress:
     bytes_done: int
     bytes_total: int
     bytes_reused: int = 0
+    stage: SnapshotStage = SnapshotStage.RECEIVING
 
 
 @frozen

@@ -1,9 +1,11 @@
 """Decides when and how far to compact a Raft group's log, never past what the state machine holds durably.
 
 The log is compacted only after a complete database checkpoint, and the newest entries are kept for lagging followers.
-While a snapshot is being sent, the entries after it are also kept. Otherwise, a slow follower would need another
-snapshot as soon as it finished one. All groups of a node share one log on disk. The kept entries are discarded early
-only if that log exceeds its size limit.
+Those entries are discarded early if the log that all groups of a node share exceeds its byte budget.
+
+A follower that gets a snapshot needs all later entries, or it would need another snapshot as soon as it finished one.
+They are kept from the start of the copy until that follower has caught up, even beyond the budget. They are given up
+only if the disk runs short of space, or the follower stays silent for ABSENCE_SECONDS.
 """
 
 from __future__ import annotations
@@ -15,17 +17,23 @@ import structlog
 from dwd.base.errors import Busy, NoSpace, NotFound
 from dwd.base.ids import LogIndex, NodeId
 from dwd.raft.core.status import ProgressState
+from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.host.copies import Copies
 from dwd.raft.host.recovery import position_at
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
-from dwd.raft.ports import LogStore
+from dwd.raft.ports import LogStore, RetainingLog
 from dwd.raft.status import CompactionReport
 
 _log = structlog.get_logger("dwd.raft")
 
 RETRY_SECONDS = 5.0
-"""The delay before retrying a checkpoint that failed because of a long read or a full disk."""
+"""The delay before retrying a checkpoint that failed because of a long read or a full disk.
+
+It is also the time between two compactions that are held back for a follower.
+"""
+ABSENCE_SECONDS = 600.0
+"""How long the log is kept for a follower that received a snapshot and fell silent. This is enough for a restart."""
 
 
 class Compaction:
@@ -43,6 +51,7 @@ class Compaction:
         last_contact: Callable[[NodeId], float],
     ) -> None:
         self._log = log
+        self._retaining_log = log if isinstance(log, RetainingLog) else None
         self._options = options
         self._copies = copies
         self._silence = last_contact
@@ -56,6 +65,7 @@ class Compaction:
         being deleted.
         """
         group = replica.group
+        self._release_receivers(replica)
         if replica.quarantined is not None or group in self._running or now < self._not_before.get(group, now):
             return False
         applied = replica.applier.applied
@@ -74,9 +84,7 @@ class Compaction:
             try:
                 durable = await replica.applier.run(replica.applier.machine.checkpoint)
                 if durable is not None:
-                    await self._compact_to(
-                        replica, self._choose_index(replica, _cap_for_witness(replica, durable), pinned=pinned)
-                    )
+                    await self._compact_if_unneeded(replica, _cap_for_witness(replica, durable), now, pinned=pinned)
             except (NoSpace, Busy) as error:
                 self._not_before[group] = now + RETRY_SECONDS
                 _log.warning("log compaction deferred", **replica.names(), error=error.message)
@@ -113,16 +121,59 @@ class Compaction:
             bytes_removed=max(0, bytes_before - self._log.bytes_held(group)),
         )
 
-    async def _compact_to(self, replica: Replica, index: LogIndex) -> None:
-        if index <= replica.get_compacted_index():
+    async def _compact_if_unneeded(self, replica: Replica, durable: LogIndex, now: float, *, pinned: bool) -> None:
+        """Compacts as usual, except for the entries that the receivers of snapshots need."""
+        index, needed = self._choose_index(replica, durable, pinned=pinned), self._find_needed_index(replica)
+        log = self._retaining_log
+        if needed is None or needed >= index:
+            await self._compact_to(replica, index)
+        elif pinned and not (log and log.can_exceed_budget()):
+            _log.warning("not enough free space to keep the log for a follower that catches up", **replica.names())
+            await self._compact_to(replica, index)
+        else:
+            self._not_before[replica.group] = now + RETRY_SECONDS
+            await self._compact_to(replica, needed)
+            if log and (position := await self._read_position(replica, index)):
+                await log.compact_at_restart(replica.group, position)
+
+    def _find_needed_index(self, replica: Replica) -> LogIndex | None:
+        """Returns the index after which the receivers of snapshots need the log, or None if there are none."""
+        matches = {peer.replica: peer.match for peer in replica.core.status().peers}
+        receivers = self._copies.list_receivers(replica.group)
+        needed = [max(index, matches[target]) for target, index in receivers.items() if target in matches]
+        copied = self._copies.find_oldest_index(replica.group, sending=True)
+        return min(needed if copied is None else [copied, *needed], default=None)
+
+    def _release_receivers(self, replica: Replica) -> None:
+        """Stops keeping the log for the receivers that have caught up, have left, or need a new snapshot anyway."""
+        if not (receivers := self._copies.list_receivers(replica.group)):
             return
+        matches = {peer.replica: peer.match for peer in replica.core.status().peers}
+        caught_up = self._choose_index(replica, replica.applier.applied, pinned=False)
+        for target, index in receivers.items():
+            is_gone = target not in matches or self._silence(replica.node_of(target)) > ABSENCE_SECONDS
+            if (
+                is_gone
+                or matches[target] >= max(index, caught_up)
+                or max(index, matches[target]) < replica.get_compacted_index()
+            ):
+                self._copies.forget_receiver(replica.group, target)
+
+    async def _read_position(self, replica: Replica, index: LogIndex) -> SnapshotMeta | None:
+        """Returns the log position at `index`, or None if there is nothing to compact up to there."""
+        if index <= replica.get_compacted_index():
+            return None
         try:
             (entry, *_) = await self._log.read(replica.group, index, index, 1)
         except NotFound:
-            return
+            return None
         if replica.closed or index <= replica.get_compacted_index():
+            return None
+        return position_at(replica.configurations, entry)
+
+    async def _compact_to(self, replica: Replica, index: LogIndex) -> None:
+        if (position := await self._read_position(replica, index)) is None:
             return
-        position = position_at(replica.configurations, entry)
         replica.record_compaction(position)
         await self._log.compact(replica.group, position)
         _log.info("log compacted", **replica.names(), index=index)
@@ -135,7 +186,7 @@ class Compaction:
             for peer in peers
             if peer.state is not ProgressState.SNAPSHOT and self._silence(replica.node_of(peer.replica)) < timeout
         ]
-        copied = self._copies.find_oldest_index(replica.group, sending=True)
+        copied = self._find_needed_index(replica)
         return min([durable, *needed] if copied is None else [durable, copied, *needed])
 
     def _choose_index(self, replica: Replica, durable: LogIndex, *, pinned: bool) -> LogIndex:
@@ -147,8 +198,7 @@ class Compaction:
         entry_count = max(1, replica.core.status().last - first)
         mean_bytes = max(1, self._log.bytes_held(replica.group) // entry_count)
         trailing = min(self._options.trailing_entries, self._options.trailing_bytes // mean_bytes)
-        copied = self._copies.find_oldest_index(replica.group)
-        index = durable - trailing if copied is None else min(durable - trailing, copied)
+        index = durable - trailing
         if pinned:
             last_pinned = getattr(self._log, "last_pinned", lambda _: durable)  # a store written for 1.2 lacks it
             index = max(index, min(durable, last_pinned(replica.group)))

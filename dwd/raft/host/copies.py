@@ -4,15 +4,18 @@ Each copy is made once, shared by all receivers, and deleted soon after its last
 read transaction, so the group keeps applying entries. A hash of each page is stored beside it. A receiver that has an
 older copy sends its own page hashes, and gets only the pages that differ.
 
-Invariants: at most `snapshot_copies_max` copies exist, and one in use is never deleted. A broken transfer can resume
-until its copy has been idle for IDLE_SECONDS.
+Invariants:
+* At most `snapshot_copies_max` copies exist, and one more for the control group. Further requests get Busy.
+* A copy is never evicted before its receivers have all of it. It expires once nobody has asked for it for
+  IDLE_SECONDS, so a receiver that is busy with its own disk renews it by asking for the header.
 """
 
 from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncGenerator, Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -21,7 +24,7 @@ import google_crc32c
 
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Busy, Corrupt, NoSpace, NotFound
-from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, ReplicaId
 from dwd.base.limits import CHUNK_BYTES
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.options import HostOptions
@@ -47,6 +50,8 @@ MakeCopy = Callable[[Path], SnapshotMeta]
 IDLE_SECONDS = 60.0
 TOKEN_BITS = 62
 PACE_BURST_CHUNKS = 4
+NO_ROOM = "raft.snapshot_copies"
+"""The error code which says that all copies are in use, and that the receiver should ask again later."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,6 +66,8 @@ class Copy:
     digest: bytes
     users: int = 0
     idle_since: float = 0.0
+    was_sent: bool = False
+    """Whether some receiver has got all of it."""
 
     @property
     def hashes_path(self) -> Path:
@@ -77,6 +84,14 @@ class _Transfer:
     bytes_reused: int = 0
 
 
+@dataclass(slots=True, kw_only=True)
+class _Making:
+    """A copy that is being written. Its log index will be at least `index_min`."""
+
+    index_min: LogIndex
+    work: asyncio.Future[tuple[SnapshotMeta, int, bytes]]
+
+
 class Copies:
     """A node's outgoing snapshots, stored in a scratch directory."""
 
@@ -91,8 +106,8 @@ class Copies:
         self._clock = clock
         self._rng = rng
         self._copies: dict[int, Copy] = {}
-        self._under_way = 0
-        self._copy_locks: dict[GroupId, asyncio.Lock] = {}
+        self._making: dict[GroupId, _Making] = {}
+        self._delivered: dict[GroupId, dict[ReplicaId, LogIndex]] = {}
         self._transfers: dict[tuple[GroupId, ReplicaId], _Transfer] = {}
         rate = options.snapshot_bytes_per_second
         self._rate_limiter = TokenBucket(clock, rate=rate, burst=max(rate / 10, PACE_BURST_CHUNKS * CHUNK_BYTES))
@@ -104,8 +119,12 @@ class Copies:
         """
         copy = await self._acquire_copy(request, make)
         try:
+            header = SnapshotHeader(token=copy.token, meta=copy.meta, bytes_total=copy.bytes_total, digest=copy.digest)
+            if request.token and request.ranged and not request.length:  # it only renews the copy
+                yield header
+                return
             sending = self._track_transfer(request, copy)
-            yield SnapshotHeader(token=copy.token, meta=copy.meta, bytes_total=copy.bytes_total, digest=copy.digest)
+            yield header
             span = _resolve_range(request, copy.bytes_total)
             hashes = await self._lanes.run(partial(read_hashes, copy.hashes_path, span)) if span.length else b""
             for extents in _plan_chunks(request, span, hashes):
@@ -120,6 +139,8 @@ class Copies:
                 SNAPSHOT_BYTES.add(len(data), direction="sent")
                 self._record_progress(sending, extents[-1].end, len(data))
             self._record_progress(sending, span.end, 0)
+            if span.end >= copy.bytes_total:
+                self._record_delivery(request.target, copy)
         finally:
             copy.users -= 1
             copy.idle_since = self._clock.monotonic()
@@ -139,19 +160,31 @@ class Copies:
     def find_oldest_index(self, group: GroupId, *, sending: bool = False) -> LogIndex | None:
         """Returns the log index of the group's oldest snapshot copy. Its receiver will need all later entries.
 
-        With `sending`, only copies that are being transferred count.
+        A copy that is being written counts too. With `sending`, copies that nobody is receiving do not count.
         """
-        in_transit = {transfer.token for transfer in self._transfers.values()}
         copies = [c for c in self._copies.values() if c.group == group]
-        return min((c.meta.index for c in copies if not sending or c.users or c.token in in_transit), default=None)
+        indexes = [copy.meta.index for copy in copies if not sending or self._is_needed(copy)]
+        if group in self._making:
+            indexes.append(self._making[group].index_min)
+        return min(indexes, default=None)
+
+    def list_receivers(self, group: GroupId) -> dict[ReplicaId, LogIndex]:
+        """Returns the replicas that have received a whole copy, each with its log index, until `forget_receiver`."""
+        return dict(self._delivered.get(group, ()))
+
+    def forget_receiver(self, group: GroupId, target: ReplicaId) -> None:
+        receivers = self._delivered.get(group, {})
+        receivers.pop(target, None)
+        if not receivers:
+            self._delivered.pop(group, None)
 
     def delete_idle_copies(self) -> None:
         """Deletes idle copies. It is cheap when there are none."""
         if not self._copies and not self._transfers:
             return
         now = self._clock.monotonic()
-        for copy in [c for c in self._copies.values() if c.users == 0 and now - c.idle_since > IDLE_SECONDS]:
-            self._delete(copy)
+        if expired := [c for c in self._copies.values() if c.users == 0 and now - c.idle_since > IDLE_SECONDS]:
+            _ = self._lanes.lane("expired-copies").submit(partial(_delete_copy_files, self._remove(expired)))
         for key in [k for k, s in self._transfers.items() if s.token not in self._copies]:
             del self._transfers[key]
 
@@ -166,9 +199,11 @@ class Copies:
         """Records that the receiver reached offset `done`. `moved` bytes were sent, and the rest were reused."""
         sending.bytes_reused += max(0, done - sending.bytes_done - moved)
         sending.bytes_done = max(sending.bytes_done, done)
-        if sending.bytes_done >= sending.bytes_total:
-            for key in [k for k, s in self._transfers.items() if s is sending]:
-                del self._transfers[key]
+
+    def _record_delivery(self, target: ReplicaId, copy: Copy) -> None:
+        copy.was_sent = True
+        self._transfers.pop((copy.group, target), None)
+        self._delivered.setdefault(copy.group, {})[target] = copy.meta.index
 
     async def _throttle(self, size: int) -> None:
         pause = self._rate_limiter.take(size)
@@ -179,13 +214,13 @@ class Copies:
     async def _acquire_copy(self, request: SnapshotRequest, make: MakeCopy) -> Copy:
         if request.token:
             return self._add_reader(self._require_resumable_copy(request))
-        async with self._copy_locks.setdefault(request.group, asyncio.Lock()):
-            copies = [c for c in self._copies.values() if c.group == request.group]
-            usable = next((c for c in copies if c.meta.index >= request.index_min), None)
-            if usable is not None:
-                return self._add_reader(usable)
-            self._make_room()
-            return self._add_reader(await self._create_copy(request.group, make))
+        self.forget_receiver(request.group, request.target)
+        self._transfers.pop((request.group, request.target), None)
+        while (making := self._making.get(request.group)) is not None:
+            await asyncio.shield(making.work)
+        copies = [c for c in self._copies.values() if c.group == request.group]
+        usable = next((c for c in copies if c.meta.index >= request.index_min), None)
+        return self._add_reader(usable or await self._create_copy(request, make))
 
     def _require_resumable_copy(self, request: SnapshotRequest) -> Copy:
         copy = self._copies.get(request.token)
@@ -199,24 +234,21 @@ class Copies:
         copy.users += 1
         return copy
 
-    async def _create_copy(self, group: GroupId, make: MakeCopy) -> Copy:
-        token = self._rng.bits(TOKEN_BITS) | 1
-        path = self._directory / f"copy-{token:016x}"
-        self._under_way += 1
-        work = self._lanes.lane(f"copy-{group}").submit(partial(_write_copy, path, make))
+    async def _create_copy(self, request: SnapshotRequest, make: MakeCopy) -> Copy:
+        group, token = request.group, self._rng.bits(TOKEN_BITS) | 1
+        path, evicted = self._directory / f"copy-{token:016x}", self._make_room(group)
+        write = partial(_write_copy, path, make, evicted, self._options.snapshot_reserve_bytes)
+        work = self._lanes.lane(f"copy-{group}").submit(write)
+        self._making[group] = _Making(index_min=request.index_min, work=work)
         work.add_done_callback(partial(self._register_copy, token, group, path))
         await asyncio.shield(work)  # a canceled caller leaves the copy for the next one
-        copy = self._copies.get(token)
-        if copy is None:
-            raise Busy("raft.snapshot_copies", "the snapshot was evicted by another one", group=group)
-        return copy
+        return self._copies[token]
 
     def _register_copy(
         self, token: int, group: GroupId, path: Path, work: asyncio.Future[tuple[SnapshotMeta, int, bytes]]
     ) -> None:
-        self._under_way -= 1
+        del self._making[group]
         if work.cancelled() or work.exception() is not None:
-            _delete_copy_files(path)
             return
         meta, size, digest = work.result()
         self._copies[token] = Copy(
@@ -229,20 +261,27 @@ class Copies:
             idle_since=self._clock.monotonic(),
         )
 
-    def _make_room(self) -> None:
-        """Evicts idle copies to make room for a new one. Raises Busy or NoSpace."""
-        idle = sorted((c for c in self._copies.values() if c.users == 0), key=lambda c: c.idle_since)
-        while len(self._copies) + self._under_way >= self._options.snapshot_copies_max:
-            if not idle:
-                raise Busy("raft.snapshot_copies", "too many snapshots are being sent", limit=len(self._copies))
-            self._delete(idle.pop(0))
-        free = shutil.disk_usage(self._directory).free
-        if free < self._options.snapshot_reserve_bytes:
-            raise NoSpace("raft.snapshot_space", "not enough free space to copy the state machine", free_bytes=free)
+    def _make_room(self, group: GroupId) -> list[Path]:
+        """Evicts the copies that nobody needs, and returns their files. Raises Busy if too many others remain.
 
-    def _delete(self, copy: Copy) -> None:
-        self._copies.pop(copy.token, None)
-        _delete_copy_files(copy.path)
+        The control group need not wait for shards, because a node cannot serve without it.
+        """
+        needed = [copy.group for copy in self._copies.values() if self._is_needed(copy)] + list(self._making)
+        limit = self._options.snapshot_copies_max
+        if group == CONTROL_GROUP and group not in needed:
+            limit += 1
+        if len(needed) >= limit:
+            raise Busy(NO_ROOM, "too many snapshots are being sent", limit=limit)
+        return self._remove([copy for copy in self._copies.values() if not self._is_needed(copy)])
+
+    def _is_needed(self, copy: Copy) -> bool:
+        """Returns whether a receiver still waits for the copy, or for a part of it."""
+        is_in_transit = any(transfer.token == copy.token for transfer in self._transfers.values())
+        return bool(copy.users) or is_in_transit or not copy.was_sent
+
+    def _remove(self, copies: Sequence[Copy]) -> list[Path]:
+        """Forgets the copies and returns their files. Deleting a large file takes too long for the event loop."""
+        return [self._copies.pop(copy.token).path for copy in copies]
 
 
 def _resolve_range(request: SnapshotRequest, bytes_total: int) -> Extent:
@@ -259,9 +298,18 @@ def _plan_chunks(request: SnapshotRequest, span: Extent, hashes: bytes) -> Itera
     return group_into_chunks(extents) if request.ranged else ([extent] for extent in extents)
 
 
-def _write_copy(path: Path, make: MakeCopy) -> tuple[SnapshotMeta, int, bytes]:
-    meta = make(path)
-    size, digest = write_hashes(path, _get_hashes_path(path))
+def _write_copy(
+    path: Path, make: MakeCopy, evicted: Sequence[Path], reserve_bytes: int
+) -> tuple[SnapshotMeta, int, bytes]:
+    _delete_copy_files(evicted)
+    if (free := shutil.disk_usage(path.parent).free) < reserve_bytes:
+        raise NoSpace("raft.snapshot_space", "not enough free space to copy the state machine", free_bytes=free)
+    try:
+        meta = make(path)
+        size, digest = write_hashes(path, _get_hashes_path(path))
+    except BaseException:
+        _delete_copy_files([path])
+        raise
     return meta, size, digest
 
 
@@ -269,6 +317,8 @@ def _get_hashes_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.hashes")
 
 
-def _delete_copy_files(path: Path) -> None:
-    path.unlink(missing_ok=True)
-    _get_hashes_path(path).unlink(missing_ok=True)
+def _delete_copy_files(paths: Sequence[Path]) -> None:
+    for path in paths:
+        with suppress(OSError):  # the next start deletes it
+            path.unlink(missing_ok=True)
+            _get_hashes_path(path).unlink(missing_ok=True)

@@ -37,6 +37,8 @@ class PeerHandler:
         replica = self._engine.replicas.get(request.group)
         if replica is None or replica.id != request.source or replica.quarantined is not None:
             raise NotFound("raft.no_replica", "the replica requested as snapshot source is not on this node")
+        # The log cannot continue from an older copy.
+        request = replace(request, index_min=max(request.index_min, replica.get_compacted_index()))
         total, ended = 0, False
         try:
             async with aclosing(self._copies.serve(request, replica.applier.machine.copy_snapshot)) as items:

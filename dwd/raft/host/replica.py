@@ -18,7 +18,7 @@ from dwd.base.former_keywords import accept_former_keywords
 from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, hex_id
 from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.effects import Effects, SoftState
-from dwd.raft.core.messages import Heartbeat, ReadRequest, SnapshotOffer
+from dwd.raft.core.messages import Append, Heartbeat, ReadRequest, SnapshotOffer
 from dwd.raft.core.node import Node
 from dwd.raft.core.types import EMPTY_SNAPSHOT, NO_REPLICA, Configuration, Entry, EntryKind, Role, SnapshotMeta
 from dwd.raft.host.applier import Applier
@@ -83,6 +83,8 @@ class Replica:
         """Whether the replica gets no ticks, because it is hibernating or has asked its peers to hibernate."""
         self.used_at = self.began
         """When the replica last handled a request."""
+        self._is_backlogged = False
+        """Whether so many entries wait in memory to be applied that the leader has to send further ones again."""
         self._routes = Routes(group, context.transport)
         self._context = context
         self.log_work = LogWork(group, replica, core, self._routes, context)
@@ -106,7 +108,7 @@ class Replica:
                 self._record_absence(parcel)
             elif isinstance(parcel, Nap | NapReply):
                 self._context.nap(self.group, node, parcel)
-            elif not isinstance(parcel, Beat | Pace):
+            elif not (isinstance(parcel, Beat | Pace) or (self._is_backlogged and _is_backlog(parcel))):
                 self._routes.record_route(parcel.source, node)
                 if self.absent:
                     self.absent.pop(parcel.source, None)
@@ -137,12 +139,21 @@ class Replica:
             self.led_at = now
         if self.quarantined is not None:
             self._request_snapshot()
+        self._is_backlogged = self.quarantined is None and self._has_too_much_to_apply()
         late = (self._context.pace.slow or self._context.standing_back()) and self.soft.role is not Role.LEADER
         self.core.tick(hindered=late or self.get_write_error() is not None, missed=missed)
         self.proposals.fail_overdue(now)
         self.handover.tick(now, self.core)
         self.joint_waits.fail_overdue(now)
         self.reads.fail_overdue(now)
+
+    def _has_too_much_to_apply(self) -> bool:
+        """Estimates whether the committed entries that are not applied yet exceed `backlog_bytes_max`."""
+        log_bytes, limit = self._context.log.bytes_held(self.group), self._context.options.backlog_bytes_max
+        if log_bytes <= limit:
+            return False
+        status = self.core.status()
+        return log_bytes * (status.commit - self.applier.applied) > limit * max(1, status.last - status.first)
 
     def process_pending(self) -> None:
         """Passes pending requests to the core and performs its effects, until no effects remain."""
@@ -349,6 +360,10 @@ class Replica:
         self.configurations[:] = [(position.index, position.configuration), *later]
         self._context.stir(self.group)
 
+    def needs_snapshot(self, offer: SnapshotOffer) -> bool:
+        """Returns False if the replica has meanwhile got the offered entries in another way."""
+        return self.quarantined is not None or self.core.status().commit < offer.snapshot.index
+
     def snapshot_fetched(self, meta: SnapshotMeta, path: Path) -> None:
         """Installs a downloaded snapshot, or deletes it if it is no longer needed."""
         if self.installs.is_running:
@@ -392,6 +407,11 @@ class Replica:
     def _forget_absent_non_members(self, configuration: Configuration) -> None:
         members = {member.replica for member in configuration.members}
         self.absent = {replica: reason for replica, reason in self.absent.items() if replica in members}
+
+
+def _is_backlog(parcel: Parcel) -> bool:
+    """Returns whether the message carries only entries that were committed without this replica."""
+    return isinstance(parcel, Append) and bool(parcel.entries) and parcel.entries[-1].index <= parcel.commit
 
 
 def make_quarantined_error(group: GroupId) -> Unavailable:

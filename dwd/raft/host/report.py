@@ -20,9 +20,10 @@ from dwd.raft.core.types import (
 from dwd.raft.host.copies import Copies
 from dwd.raft.host.engine import Broken, Engine
 from dwd.raft.host.leadership import NO_NODE
+from dwd.raft.host.replica import Replica
 from dwd.raft.host.transfers import Transfers
 from dwd.raft.ports import LogStore
-from dwd.raft.status import GroupStatus, MemberStatus
+from dwd.raft.status import GroupStatus, MemberStatus, SnapshotProgress, SnapshotStage
 
 
 def build_group_status(
@@ -63,7 +64,7 @@ def build_group_status(
         log_bytes=log.bytes_held(group),
         configuration=status.configuration,
         members=_describe_members(status, last_contact, copies, in_tree=replica.core.is_relay_tree_learner),
-        snapshot=transfers.progress(group),
+        snapshot=_describe_install(replica) if replica.installs.is_running else transfers.progress(group),
         tail_doubt=status.tail_doubt,
         failed=None,
         hindered=None if (hindrance := replica.get_write_error()) is None else hindrance.message,
@@ -85,6 +86,11 @@ def list_members_to_report(configuration: Configuration, own: ReplicaId, *, in_t
     if not in_tree:
         return configuration.members
     return [peer for peer in configuration.members if peer.role is not MemberRole.LEARNER or peer.replica == own]
+
+
+def _describe_install(replica: Replica) -> SnapshotProgress:
+    source = replica.node_of(replica.soft.leader)
+    return SnapshotProgress(source=source, bytes_done=0, bytes_total=0, stage=SnapshotStage.INSTALLING)
 
 
 def _describe_members(

@@ -8,14 +8,18 @@ If the same sender offers a newer snapshot, the download continues, because the 
 the log afterwards. The download restarts if an offer comes from another sender, or if a new replica has replaced the
 local one.
 
+A node downloads `snapshot_copies_max` shards at a time, which bounds the disk space that it needs. The others wait. No
+step has a time limit that ends the download: after a timeout, it continues where it was.
+
 Invariant: the replica gets a file only after every chunk's checksum and the whole file's digest are verified.
 """
 
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import AsyncIterator, Callable
-from contextlib import aclosing
+from contextlib import aclosing, nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -26,14 +30,15 @@ import structlog
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, NotFound, StorageFailed, Unavailable
-from dwd.base.ids import GroupId, LogIndex, NodeId, hex_id
+from dwd.base.ids import CONTROL_GROUP, GroupId, LogIndex, NodeId, hex_id
 from dwd.raft.core.messages import SnapshotOffer
 from dwd.raft.core.types import SnapshotMeta
+from dwd.raft.host.copies import IDLE_SECONDS, NO_ROOM
 from dwd.raft.host.replica import Replica
 from dwd.raft.options import HostOptions
 from dwd.raft.snapshots.incoming_file import IncomingFile
 from dwd.raft.snapshots.pages import PAGE_BYTES, RANGE_BYTES, Extent
-from dwd.raft.status import SnapshotProgress
+from dwd.raft.status import SnapshotProgress, SnapshotStage
 from dwd.raft.telemetry import SNAPSHOT_BYTES
 from dwd.raft.transport import SnapshotChunk, SnapshotHeader, SnapshotItem, SnapshotRequest, Transport
 from dwd.runtime.serial import Lane, Lanes
@@ -48,6 +53,11 @@ BACKOFF_SECONDS = (0.05, 0.1, 0.2, 0.4, 0.8, 1.6, 3.0, 5.0)
 REMAINS_SECONDS = 600.0
 """How long a partial download is kept for resuming."""
 INCOMING = "incoming-"
+RENEW_SECONDS = IDLE_SECONDS / 6
+"""How often the sender is asked to keep its copy while this node is busy with its own disk."""
+WAIT_SECONDS = 0.5
+"""How often a waiting download looks whether the sender has room for another copy, or this node has disk space."""
+SLOW = "raft.snapshot_slow"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -57,6 +67,9 @@ class _Transfer:
     node: NodeId
     file: IncomingFile
     index_min: LogIndex
+    chunk_seconds: float
+    """The timeout for a chunk. It doubles whenever it expires, so that any disk and link are fast enough."""
+    stage: SnapshotStage = SnapshotStage.QUEUED
     task: asyncio.Task[None] | None = None
     header: SnapshotHeader | None = None
     offset: int = 0
@@ -102,6 +115,9 @@ class Transfers:
         self._partial_files: dict[Path, float] = {}
         """Abandoned partial downloads, and when each was abandoned."""
         self._fetched = 0
+        self._turns = asyncio.Semaphore(options.snapshot_copies_max)
+        self._space_needed: dict[GroupId, int] = {}
+        """The free bytes that each group's last download needed and did not find."""
 
     def adopt_partial_downloads(self) -> None:
         """Registers partial downloads from before the restart, so they can be resumed."""
@@ -123,12 +139,14 @@ class Transfers:
             node=replica.node_of(offer.source),
             file=IncomingFile(path),
             index_min=offer.snapshot.index,
+            chunk_seconds=self._options.snapshot_chunk_seconds,
         )
         self._running[replica.group] = transfer
         transfer.task = self._tasks.spawn(self._run(replica, transfer), name=f"snapshot-{replica.group}")
 
     def cancel(self, group: GroupId) -> None:
         """Stops the group's transfer and deletes its file, because the replica is being removed."""
+        self._space_needed.pop(group, None)
         transfer = self._running.pop(group, None)
         if transfer is not None:
             self._stop(transfer)
@@ -150,13 +168,14 @@ class Transfers:
             bytes_done=transfer.offset,
             bytes_total=transfer.header.bytes_total if transfer.header is not None else 0,
             bytes_reused=transfer.bytes_reused,
+            stage=transfer.stage,
         )
 
     # -- one transfer -------------------------------------------------------------------------------------------
 
     async def _run(self, replica: Replica, transfer: _Transfer) -> None:
         try:
-            fetched = await self._fetch_whole(replica, transfer)
+            fetched = await self._fetch_in_turn(replica, transfer)
             if self._running.get(replica.group) is transfer:
                 del self._running[replica.group]
             if fetched is None:
@@ -175,10 +194,37 @@ class Transfers:
             if self._running.get(replica.group) is transfer:
                 del self._running[replica.group]
 
+    async def _fetch_in_turn(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path] | None:
+        """Downloads the snapshot once both nodes have room. The control group does not wait for this node's shards."""
+        await self._wait_for_space(replica, transfer)
+        while True:
+            transfer.stage = SnapshotStage.QUEUED
+            async with nullcontext() if replica.group == CONTROL_GROUP else self._turns:
+                with suppress(Busy):  # a group with another sender can use the turn meanwhile
+                    return await self._fetch_whole(replica, transfer)
+            transfer.stage = SnapshotStage.QUEUED
+            await asyncio.sleep(WAIT_SECONDS)
+
+    async def _wait_for_space(self, replica: Replica, transfer: _Transfer) -> None:
+        """Waits for the space that the last download lacked, so that the sender does not make copies in vain.
+
+        The wait ends after REMAINS_SECONDS, because the snapshot may have shrunk.
+        """
+        if not (needed := self._space_needed.pop(replica.group, 0)):
+            return
+        transfer.stage, deadline = SnapshotStage.NO_SPACE, self._clock.monotonic() + REMAINS_SECONDS
+        while self._clock.monotonic() < deadline and _is_wanted(transfer):
+            if (await self._lanes.run(partial(shutil.disk_usage, self._directory))).free >= needed:
+                return
+            await asyncio.sleep(WAIT_SECONDS)
+
     async def _fetch_whole(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path] | None:
-        """Downloads the snapshot with retries. Returns its log position and file path, or None after giving up."""
+        """Downloads the snapshot with retries. Returns its log position and file path, or None after giving up.
+
+        Raises Busy if the sender has no room for another copy.
+        """
         failures = 0
-        while failures < BREAKS_MAX and not replica.closed:
+        while failures < BREAKS_MAX and _is_wanted(transfer):
             start_offset = transfer.offset
             try:
                 return await self._attempt_fetch(replica, transfer)
@@ -186,12 +232,19 @@ class Transfers:
                 transfer.restart()
             except NoSpace as error:
                 _log.error("not enough free space for a snapshot", **replica.names(), error=str(error))
-                await self._run_io(replica.group, transfer.file.discard)
+                size = transfer.header.bytes_total if transfer.header else 0
+                self._space_needed[replica.group] = size + self._options.snapshot_reserve_bytes
+                await self._run_io(transfer, transfer.file.discard)
                 break
             except (Unavailable, Busy, Corrupt) as error:
+                if error.code == NO_ROOM:
+                    raise
                 _log.warning(
                     "snapshot transfer interrupted", **replica.names(), offset=transfer.offset, error=str(error)
                 )
+                if error.code == SLOW:
+                    transfer.chunk_seconds *= 2 if transfer.stage is SnapshotStage.RECEIVING else 1
+                    continue
             failures = 1 if transfer.offset > start_offset else failures + 1
             await asyncio.sleep(BACKOFF_SECONDS[failures - 1])
         return None
@@ -199,18 +252,20 @@ class Transfers:
     async def _attempt_fetch(self, replica: Replica, transfer: _Transfer) -> tuple[SnapshotMeta, Path]:
         """Makes one download attempt, resuming where the last one stopped."""
         header = transfer.header or await self._begin_download(replica, transfer)
+        transfer.stage = SnapshotStage.RECEIVING
         while transfer.offset < header.bytes_total:
-            if replica.closed:
-                raise Unavailable("raft.replica_stopped", "the replica that requested the snapshot has stopped")
+            if not _is_wanted(transfer):
+                raise Unavailable("raft.replica_stopped", "the replica no longer needs the snapshot")
             await self._fetch_range(replica, transfer, header)
+        transfer.stage = SnapshotStage.VERIFYING
         try:
-            await self._run_io(replica.group, partial(transfer.file.finish, header.bytes_total, header.digest))
+            await self._run_io(transfer, partial(transfer.file.finish, header.bytes_total, header.digest))
         except Corrupt:
             self._handle_digest_mismatch(transfer, header)
             raise
         self._fetched += 1
         path = self._directory / f"fetched-{hex_id(replica.group)}-{self._fetched}"
-        await self._run_io(replica.group, partial(transfer.file.move, path))
+        await self._run_io(transfer, partial(transfer.file.move, path))
         SNAPSHOT_BYTES.add(transfer.bytes_reused, direction="reused")
         _log.info(
             "snapshot received",
@@ -223,35 +278,44 @@ class Transfers:
 
     async def _begin_download(self, replica: Replica, transfer: _Transfer) -> SnapshotHeader:
         """Gets the snapshot's header, reserves space, and seeds the file with local data."""
-        request = replace(self._build_request(replica, transfer), ranged=True)
-        async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
-            header = await self._read_header(items, self._options.snapshot_copy_seconds)
+        transfer.stage = SnapshotStage.COPYING
+        header = await self._fetch_header(transfer, self._options.snapshot_copy_seconds)
         if header.term > replica.soft.term:
             # This replica would acknowledge the snapshot's entries to its old leader, which may not have them.
             raise Unavailable("raft.snapshot_ahead", "the sender is in a later term than this replica")
         machine, reserve = replica.applier.machine, self._options.snapshot_reserve_bytes
         begin = partial(transfer.file.begin, header.bytes_total, reserve, machine.copy_snapshot)
-        await self._run_io(replica.group, begin)
         transfer.header = header
+        try:
+            await self._run_io(transfer, begin)
+        except (Unavailable, Busy, Corrupt):
+            transfer.restart()
+            raise
         _log.info(
             "receiving a snapshot", **replica.names(), source_node=hex_id(transfer.node), bytes_total=header.bytes_total
         )
         return header
+
+    async def _fetch_header(self, transfer: _Transfer, seconds: float) -> SnapshotHeader:
+        """Asks for a copy, or renews the one that is being downloaded."""
+        request = replace(self._build_request(transfer.replica, transfer), ranged=True, offset=0)
+        async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
+            return await self._read_header(items, seconds)
 
     async def _fetch_range(self, replica: Replica, transfer: _Transfer, header: SnapshotHeader) -> None:
         """Fetches the next range, or the rest of the file if the sender does not support ranges."""
         request = self._build_request(replica, transfer)
         end = header.bytes_total
         if header.digest:
-            hashes = await self._run_io(replica.group, partial(transfer.file.hash_range, transfer.offset))
+            hashes = await self._run_io(transfer, partial(transfer.file.hash_range, transfer.offset))
             request = replace(request, ranged=True, length=RANGE_BYTES, page_hashes=hashes)
             end = min(end, transfer.offset + RANGE_BYTES)
         async with aclosing(self._transport.fetch_snapshot(transfer.node, request)) as items:
             if (await self._read_header(items, self._options.snapshot_copy_seconds)).token != header.token:
                 raise Corrupt("raft.snapshot_malformed", "the sender switched to a different snapshot")
-            while (item := await self._read_chunk(items, self._options.snapshot_chunk_seconds)) is not None:
+            while (item := await self._read_chunk(items, transfer.chunk_seconds)) is not None:
                 extents = _verify_chunk(item, Extent(offset=transfer.offset, length=end - transfer.offset))
-                await self._run_io(replica.group, partial(transfer.file.write, extents, item.data))
+                await self._run_io(transfer, partial(transfer.file.write, extents, item.data))
                 transfer.advance(extents[-1].end, len(item.data))
         if header.digest:
             transfer.advance(end, 0)
@@ -286,7 +350,7 @@ class Transfers:
             async with asyncio.timeout(seconds):
                 return await anext(items)
         except TimeoutError as error:
-            raise Unavailable("raft.snapshot_slow", f"no snapshot data received for {seconds:g} s") from error
+            raise Unavailable(SLOW, f"no snapshot data received for {seconds:g} s") from error
         except StopAsyncIteration:
             return None
         except (Unavailable, Busy, NotFound, Corrupt):
@@ -313,15 +377,30 @@ class Transfers:
     def _keep_partial_file(self, transfer: _Transfer) -> None:
         self._partial_files[transfer.file.path] = self._clock.monotonic()
 
-    async def _run_io(self, group: GroupId, work: Callable[[], T]) -> T:
-        """Runs file I/O in order per group, so a canceled transfer's work cannot overlap with the next one's."""
-        return await self._get_lane(group).submit(work)
+    async def _run_io(self, transfer: _Transfer, work: Callable[[], T]) -> T:
+        """Runs file I/O, and renews the sender's copy for as long as that takes.
+
+        The work runs in order per group, so a canceled transfer's work cannot overlap with the next one's.
+        """
+        result = self._get_lane(transfer.replica.group).submit(work)
+        try:
+            while not (await asyncio.wait([result], timeout=RENEW_SECONDS))[0]:
+                if transfer.offset < (transfer.header.bytes_total if transfer.header else 0):
+                    with suppress(DwError):  # the next range meets the same error
+                        await self._fetch_header(transfer, RENEW_SECONDS)
+            return result.result()
+        finally:
+            result.cancel()
 
     def _get_lane(self, group: GroupId) -> Lane:
         lane = self._disk.get(group)
         if lane is None:
             lane = self._disk[group] = self._lanes.lane(f"incoming-{group}")
         return lane
+
+
+def _is_wanted(transfer: _Transfer) -> bool:
+    return not transfer.replica.closed and transfer.replica.needs_snapshot(transfer.offer)
 
 
 def _verify_chunk(chunk: SnapshotChunk, requested: Extent) -> tuple[Extent, ...]:

@@ -18,6 +18,8 @@ from dwd.runtime.journal.frames import Position
 SEGMENT_BYTES_MIN = MIB
 SEGMENTS_IN_FREE_SPACE = 32
 SMALL_SEGMENTS_MAX = 8
+FREE_SHARE_MAX = 0.25
+"""The share of the disk's free space, counting its own, that the log may take while a follower catches up."""
 KEPT_MS = 86_400_000
 """How long a segment is kept after its last entry was written.
 
@@ -38,6 +40,7 @@ class LogSpace:
         self._policy, self._appender, self._budget_bytes = policy, appender, budget_bytes
         self._sizes = dict(sizes)
         self._written_ms: dict[int, int] = {}
+        self._free_bytes: int | None = None
 
     def record_recovered_ages(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
         """Derives the segments' ages from the timestamps of one group's recovered entries."""
@@ -51,9 +54,15 @@ class LogSpace:
 
     def fit_to_free_space(self, free_bytes: int) -> None:
         """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
+        self._free_bytes = free_bytes
         size = self._policy.allocate_bytes = fit_segment_bytes(free_bytes, self._policy.segment_bytes)
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:
             self._appender.seal(newest)
+
+    def has_room_to_grow(self) -> bool:
+        """Returns whether the log is within FREE_SHARE_MAX, or the free space is unknown."""
+        total = sum(self._sizes.values())
+        return self._free_bytes is None or total <= FREE_SHARE_MAX * (total + self._free_bytes)
 
     def record_written(self, last: Position) -> None:
         """Updates a segment's size after a durable write whose final frame is at `last`. Seals the segment if full."""

@@ -169,6 +169,17 @@ class RaftLog:
         return _limit_bytes(entries, bytes_max, first)
 
     async def compact(self, group: GroupId, position: SnapshotMeta) -> None:
+        await self._record_compaction(group, position, keeps_entries=False)
+
+    async def compact_at_restart(self, group: GroupId, position: SnapshotMeta) -> None:
+        """Records a compaction, but keeps the entries readable while the log is open (`RetainingLog`)."""
+        await self._record_compaction(group, position, keeps_entries=True)
+
+    def can_exceed_budget(self) -> bool:
+        """Returns whether the disk has room for the log to grow (`RetainingLog`)."""
+        return self._space.has_room_to_grow()
+
+    async def _record_compaction(self, group: GroupId, position: SnapshotMeta, *, keeps_entries: bool) -> None:
         index = self._groups.get(group)
         if self.before_compact is not None:
             await self.before_compact()
@@ -176,7 +187,7 @@ class RaftLog:
             return
 
         def on_written(_: Sequence[Position], error: DwError | None) -> None:
-            if error is None and self._groups.get(group) is index:
+            if error is None and self._groups.get(group) is index and not keeps_entries:
                 index.compact(position)
                 self._recovered.pop(group, None)
                 self._remove_unneeded_segments()

@@ -301,7 +301,7 @@ class Raft(Section):
     log_bytes_max: Size = Field(
         default=1 * GIB,
         ge=256 * MIB,
-        description="Size limit of the log on disk. Groups that pin old segments are compacted.",
+        description="Size limit of the log on disk. It may be exceeded while a follower catches up.",
     )
 
 

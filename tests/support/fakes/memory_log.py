@@ -23,6 +23,8 @@ class MemoryLogStore:
         self.full = False
         self.open_gate = asyncio.Event()
         self.open_gate.set()
+        self.has_room = True
+        self.compacted_at_restart: dict[GroupId, LogIndex] = {}
         self.pinned: tuple[GroupId, ...] = ()
         self._turn = asyncio.Lock()
         self._found = dict(self.durable)
@@ -95,6 +97,12 @@ class MemoryLogStore:
 
     def pinning(self) -> tuple[GroupId, ...]:
         return self.pinned
+
+    def can_exceed_budget(self) -> bool:
+        return self.has_room
+
+    async def compact_at_restart(self, group: GroupId, position: SnapshotMeta) -> None:
+        self.compacted_at_restart[group] = position.index
 
     def last_pinned(self, group: GroupId) -> LogIndex:
         log = self.durable[group]

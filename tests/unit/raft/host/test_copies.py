@@ -222,14 +222,23 @@ async def test_not_found_when_the_copy_to_resume_is_gone(bench: Bench) -> None:
         await bench.take(bench.copies(), request(token=77))
 
 
-async def test_busy_when_all_copies_are_being_read_and_an_idle_one_goes_when_not(bench: Bench) -> None:
+async def test_a_copy_is_evicted_only_after_its_receiver_has_all_of_it(bench: Bench) -> None:
     copies = bench.copies(snapshot_copies_max=1)
-    async with aclosing(copies.serve(request(1), bench.make)) as reading:
-        await anext(reading)
-        with pytest.raises(Busy):
-            await bench.take(copies, request(2))
+    header, _ = await bench.take(copies, request(1, length=MIB))
+    with pytest.raises(Busy):
+        await bench.take(copies, request(2))
+    await bench.take(copies, request(1, token=header.token, offset=MIB, length=RANGE_BYTES))
     await bench.take(copies, request(2))
     assert bench.files() == 2
+
+
+async def test_the_control_group_does_not_wait_for_shards(bench: Bench) -> None:
+    copies = bench.copies(snapshot_copies_max=1)
+    await bench.take(copies, request(1, length=0))
+    await bench.take(copies, request(0, length=0))
+    with pytest.raises(Busy):
+        await bench.take(copies, request(0, length=0, index_min=6))
+    assert bench.made == 2
 
 
 async def test_a_copy_and_its_hashes_go_when_nobody_read_them_for_a_while(bench: Bench) -> None:
@@ -240,7 +249,7 @@ async def test_a_copy_and_its_hashes_go_when_nobody_read_them_for_a_while(bench:
     assert bench.files() == 2
     bench.clock.advance(1)
     copies.delete_idle_copies()
-    assert bench.files() == 0
+    await until(lambda: bench.files() == 0, "the files to be deleted")
     copies.delete_idle_copies()
     assert copies.get_progress(GroupId(1), ReplicaId(2)) is None
 

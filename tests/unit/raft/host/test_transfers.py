@@ -102,6 +102,7 @@ class Bench:
                 group=GROUP,
                 id=ReplicaId(replica),
                 closed=False,
+                needs_snapshot=lambda offer: True,
                 soft=SimpleNamespace(term=META.term),
                 node_of=NodeId,
                 names=lambda: {"group": GROUP},

@@ -295,3 +295,28 @@ async def test_quiet_group_must_compact_when_its_segment_is_a_day_old() -> None:
     await log.write([write_at(125, BUSY, 2)])
     assert log.pinning() == (1,)
     await log.close()
+
+
+async def test_entries_that_are_kept_for_a_follower_are_not_loaded_at_a_restart() -> None:
+    bench = Bench()
+    log = await bench.open()
+    for index in range(1, 41):
+        await log.write([entries(BUSY, index, 1, size=16 * KIB)])
+    await log.compact_at_restart(BUSY, position(38, 1))
+    await log.compact(BUSY, position(10, 1))
+    assert indexes(await log.read(BUSY, LogIndex(11), LogIndex(40), MIB)) == list(range(11, 41))
+    await log.close()
+    log = await bench.open()
+    assert (log.recovered()[BUSY].doubt, indexes(log.recovered()[BUSY].entries)) == (Doubt.NONE, [39, 40])
+    await log.close()
+
+
+async def test_log_may_exceed_its_budget_up_to_a_quarter_of_the_free_space() -> None:
+    log = await Bench().open()
+    for index in range(1, 41):
+        await log.write([entries(BUSY, index, 1, size=16 * KIB)])
+    log.fit_to_free_space(4 * MIB)
+    assert log.can_exceed_budget()
+    log.fit_to_free_space(MIB)
+    assert not log.can_exceed_budget()
+    await log.close()
