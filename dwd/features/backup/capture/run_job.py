@@ -310,7 +310,8 @@ class RunKind:
                 fence=job.fence,
             )
         else:
-            await builder.hold.send(TrimHistory(hold=cursor.hold, through=cursor.cut))
+            trim = TrimHistory(hold=cursor.hold, through=cursor.cut)
+            await builder.use_hold(lambda hold: hold.send(trim))
             archive = manifest.hold if policy.continuous else 0
             track = PolicyCursor(
                 source=cursor.source,

@@ -6,6 +6,9 @@ every change made during the scan.
 
 The repository stores each block's data as a blob, and groups blobs into files called packs. A stream is a set of shards
 whose changes are read together. The archive holds the changes that continuous backup has already copied.
+
+Shards may be split and merged meanwhile. The new shards inherit the changelog, and the builder's position is a key or a
+timestamp, so only the interrupted read is repeated.
 """
 
 from __future__ import annotations
@@ -14,6 +17,8 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from functools import partial
+from typing import TypeVar
 
 from dwd.base.errors import Conflict, Corrupt
 from dwd.base.frozen import frozen
@@ -23,7 +28,7 @@ from dwd.base.units import GIB, KIB, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
 from dwd.features.backup.capture.pace import Pace
-from dwd.features.backup.capture.policy_cursors import Source, shards_by_stream, shards_of
+from dwd.features.backup.capture.policy_cursors import ANY_MAP, Source, shards_by_stream, shards_of
 from dwd.features.backup.capture.scope_watcher import ScopeWatcher
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import VersionName
@@ -34,12 +39,16 @@ from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
 from dwd.features.backup.repository.core.rows import decode_row
 from dwd.features.backup.repository.core.values import Manifest, Page, ShardPosition, Tree
 from dwd.features.backup.repository.writer import Writer
-from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ScanVersions
+from dwd.meta.core.shard.changelog.commands import HISTORY_LOST, ScanVersions, VersionImage
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.runtime.request_window import RequestWindow
 
+T = TypeVar("T")
+
 CHECKPOINT_SECONDS = 10.0
 ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 256, 32
+RESHARDING_SECONDS = 120.0
+"""How long a run waits for the shards that replace a closed one. It then resumes from its checkpoint."""
 CHANGES_BYTES = 1 * MIB
 NEVER = Stamp(0)
 REPACKED_AT_ONCE_MAX = 8
@@ -114,28 +123,52 @@ class TreeBuilder:
         await self._checkpoint()
         return self._cursor
 
+    async def use_hold(self, work: Callable[[Hold], Awaitable[T]]) -> T:
+        """Calls `work` with the changelog hold, and again whenever a split or merge interrupts it."""
+
+        async def use_current_shards() -> T:
+            source = self._cursor.source
+            self.hold = replace(self.hold, shards=shards_of(self._dr, source.scope))
+            self.streams = shards_by_stream(source, self.hold.shards)
+            return await work(self.hold)
+
+        if self._cursor.source.shard_map_epoch != ANY_MAP:  # the hold is tied to its shards
+            return await work(self.hold)
+        return await self._dr.meta.retry_on_wrong_shard(
+            use_current_shards, deadline=self._dr.deadline(RESHARDING_SECONDS)
+        )
+
     async def _scan(self, bucket: str) -> None:
         first = VersionName(bucket=bucket, key="", version=0)
-        for shard in self._dr.meta.holders(bucket):
-            more = True
-            while more and (after := max(self._cursor.scanned or first, first)).bucket == bucket:
-                query = ScanVersions(
-                    bucket=bucket,
-                    prefix=self._cursor.source.scope.prefix,
-                    after_key=after.key,
-                    after_version=after.version,
-                    limit=ROWS_A_GENTLE_PAGE if self._pace.gentle else ROWS_A_PAGE,
-                )
-                page = await self._dr.meta.read_group(shard, query, deadline=self._dr.deadline())
-                changes, more = await self._copier.saved(page.images), page.more
-                if changes:
-                    await self._draft.add([change.after for change in changes if change.after])
-                    await self._advance(replace(self._cursor, scanned=changes[-1].name), len(changes))
+        while (after := max(self._cursor.scanned or first, first)).bucket == bucket:
+            read_page = partial(self._read_versions, after)
+            images = await self._dr.meta.retry_on_wrong_shard(read_page, deadline=self._dr.deadline(RESHARDING_SECONDS))
+            if not (changes := await self._copier.saved(images)):
+                return
+            await self._draft.add([change.after for change in changes if change.after])
+            await self._advance(replace(self._cursor, scanned=changes[-1].name), len(changes))
+
+    async def _read_versions(self, after: VersionName) -> Sequence[VersionImage]:
+        """Returns the next page of the bucket's object versions, which is empty at the bucket's end."""
+        meta = self._dr.meta
+        query = ScanVersions(
+            bucket=after.bucket,
+            prefix=self._cursor.source.scope.prefix,
+            after_key=after.key,
+            after_version=after.version,
+            limit=ROWS_A_GENTLE_PAGE if self._pace.gentle else ROWS_A_PAGE,
+        )
+        shards = meta.holders(after.bucket)
+        current = meta.view.group_of(after.bucket, after.key)
+        for shard in shards[shards.index(current) if current in shards else 0 :]:
+            if images := (await meta.read_group(shard, query, deadline=self._dr.deadline())).images:
+                return images
+        return ()
 
     async def _take_snapshot_point(self) -> None:
         await self._watcher.look()
         self._watcher.forget_deleted()
-        cut = await self.hold.take_watermark()
+        cut = await self.use_hold(Hold.take_watermark)
         await self._watcher.look()
         control = await self._writer.store("control", to_json(self._watcher.control))
         self._cursor = replace(self._cursor, cut=cut, control=control)
@@ -158,8 +191,8 @@ class TreeBuilder:
         return max(self._cursor.since, self._cursor.reached)
 
     async def _replay_changelog_batch(self, stream: int, buckets: set[str]) -> None:
-        images, reached = await self.hold.read_changes(
-            self.streams[stream], self._applied_until, self._cursor.cut, CHANGES_BYTES
+        images, reached = await self.use_hold(
+            lambda hold: hold.read_changes(self.streams[stream], self._applied_until, self._cursor.cut, CHANGES_BYTES)
         )
         # A bucket that is gone at the cut has lost its key, and all its versions.
         last = {

@@ -10,7 +10,11 @@ from dwd.base.errors import Conflict
 from dwd.blocks.healing.verify_job import VerifyKind
 from dwd.cluster.sharding.merge import MergeKind
 from dwd.cluster.sharding.resharding import Steps
+from dwd.features.backup.capture import tree_builder
 from dwd.features.backup.capture.copier import Copier
+from dwd.features.backup.capture.holds import Hold
+from dwd.features.backup.capture.tree_builder import TreeBuilder
+from dwd.features.backup.repository.writer import Writer
 from dwd.features.backup.restore.verifier import RestoreVerifier
 from dwd.features.backup.restore.version_writer import VersionWriter
 from dwd.meta.client import MetaClient
@@ -69,6 +73,37 @@ async def test_backup_holds_everything_when_its_shards_change_during_the_scan(
     assert len(site.meta.shards()) != shards
     await fresh.restore()
     assert {key: await fresh.get(key) for key in BODIES} == BODIES
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shards", [1, 2], ids=["split", "merge"])
+@pytest.mark.parametrize(
+    ("owner", "method"),
+    [(TreeBuilder, "_advance"), (TreeBuilder, "_take_snapshot_point"), (Hold, "read_changes"), (Writer, "commit")],
+)
+async def test_backup_goes_on_without_a_new_attempt_when_its_shards_change_under_writes(
+    site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, shards: int, owner: type[Any], method: str
+) -> None:
+    if shards == 2:
+        await reshard(site, SHARD)
+    monkeypatch.setattr(tree_builder, "ROWS_A_PAGE", 1)
+    monkeypatch.setattr(tree_builder, "ROWS_A_GENTLE_PAGE", 1)
+    attempts, scan = [], TreeBuilder._scan
+    expected = {**BODIES, "a": b"new" * 40_000, "x": b"x"}
+
+    async def scan_and_write(builder: TreeBuilder, bucket: str) -> None:
+        await scan(builder, bucket)
+        await site.put("a", expected["a"])
+        await site.put("x", expected["x"])
+
+    build = TreeBuilder.build
+    monkeypatch.setattr(TreeBuilder, "build", lambda builder: attempts.append(builder) or build(builder))
+    monkeypatch.setattr(TreeBuilder, "_scan", scan_and_write)
+    reshard_before(monkeypatch, owner, method, site)
+    await site.back_up()
+    assert (len(site.meta.shards()), len(attempts)) == (3 - shards, 1)
+    await fresh.restore()
+    assert {key: await fresh.get(key) for key in expected} == expected
 
 
 async def test_notes_of_an_unfinished_restore_outlive_a_split_and_hold_merges_back(site: Site) -> None:
