@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 HEALTH_COLOURS = {"healthy": "bold green", "degraded": "bold yellow", "unavailable": "bold red"}
 REASONS_SHOWN_MAX = 10
+CATCHING_UP_SHOWN_MAX = 5
+SNAPSHOTS_SHOWN_MAX = 3
 GROUPS_LISTED_MAX = 12
 """The maximum number of Raft groups listed on a terminal.
 
@@ -34,12 +36,38 @@ def summary_lines(found: admin_pb2.ClusterStatusReply) -> list[str]:
     lines = (
         *stored,
         *map(render_worst_loss, found.if_lost),
+        *render_catching_up(found),
         certificates_line(found),
         regions,
         upgrade,
         alerts_line(found),
     )
     return [line for line in lines if line]
+
+
+def render_catching_up(status: admin_pb2.ClusterStatusReply) -> list[str]:
+    """Returns a line for each of the first few nodes that are catching up."""
+    names, lines = {node.id: node.name for node in status.nodes}, []
+    for node in status.catching_up[:CATCHING_UP_SHOWN_MAX]:
+        parts = [f"{node.groups - node.groups_behind} of {counted(node.groups, 'group')} up to date"]
+        parts += map(_describe_snapshot, node.snapshots[:SNAPSHOTS_SHOWN_MAX])
+        if waiting := node.snapshots_queued + len(node.snapshots[SNAPSHOTS_SHOWN_MAX:]):
+            parts.append(f"{counted(waiting, 'snapshot')} waiting")
+        if node.entries_behind:
+            parts.append(f"{node.entries_behind:,} log entries to apply")
+        lines.append(f"catching up: {names.get(node.node) or node.node} has {'; '.join(parts)}")
+    if more := len(status.catching_up[CATCHING_UP_SHOWN_MAX:]):
+        lines.append(f"catching up: {counted(more, 'more node')} (dwctl raft status)")
+    return lines
+
+
+def _describe_snapshot(snapshot: admin_pb2.IncomingSnapshot) -> str:
+    if snapshot.stage == "no space":
+        return f"group {snapshot.group} waits for free space in data_dir"
+    if snapshot.stage == "receiving" and snapshot.bytes_total:
+        share = snapshot.bytes_done / snapshot.bytes_total
+        return f"group {snapshot.group} at {share:.0%} of {format_bytes(snapshot.bytes_total)}"
+    return f"group {snapshot.group} {snapshot.stage}"
 
 
 def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:

@@ -12,6 +12,7 @@ from dwd.api.admin.operators import list_operator_warnings
 from dwd.api.admin.points import CLUSTER_STATUS, NODE_STATUS
 from dwd.api.admin.regions import summarize_regions
 from dwd.api.admin.rpc.base import Context, Servicer, call_nodes
+from dwd.api.admin.rpc.catching_up import list_catching_up
 from dwd.api.admin.rpc.cluster_health import assess_health
 from dwd.api.admin.rpc.device_state import describe_device_state, full_since_unix_ms
 from dwd.api.admin.rpc.new_shards import list_awaited_shards
@@ -179,6 +180,7 @@ def merge_node_statuses(
     _add_devices(reply, topology, replies)
     _add_groups(reply, dict.fromkeys((*groups, *awaited)), replies.values())
     _add_quarantines(reply, replies)
+    reply.catching_up.extend(list_catching_up(reply.groups, replies))
     add_stats(reply, [group for group in groups if group_kind(group) == "shard"], replies.values(), buckets=buckets)
     reply.redundancy.meaning = FULLY_REDUNDANT.effective_value(topology)
     assess_health(reply)
@@ -316,6 +318,9 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
         hibernating=status.hibernating,
         tail_doubt=status.tail_doubt,
     )
+    if snapshot := status.snapshot:
+        info.snapshot.group, info.snapshot.stage = status.group, snapshot.stage.value
+        info.snapshot.bytes_done, info.snapshot.bytes_total = snapshot.bytes_done, snapshot.bytes_total
     for member in status.members:
         leads = member.member.replica == status.leader
         here = member.member.replica == status.replica

@@ -63,6 +63,7 @@ class ClusterStatusReply(_message.Message):
     ALERTS_FIELD_NUMBER: _builtins.int
     UPGRADE_FIELD_NUMBER: _builtins.int
     IF_LOST_FIELD_NUMBER: _builtins.int
+    CATCHING_UP_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     health: _builtins.str
@@ -126,6 +127,10 @@ class ClusterStatusReply(_message.Message):
     def if_lost(self) -> _containers.RepeatedCompositeFieldContainer[Global___WorstLoss]:
         """The worst outcome of losing one disk, node, rack or zone now. Racks and zones are listed if there are several."""
 
+    @_builtins.property
+    def catching_up(self) -> _containers.RepeatedCompositeFieldContainer[Global___CatchUp]:
+        """The nodes that are up, but whose replicas are far behind their leaders."""
+
     def __init__(
         self,
         *,
@@ -153,14 +158,91 @@ class ClusterStatusReply(_message.Message):
         alerts: Global___AlertCounts | None = ...,
         upgrade: _builtins.str = ...,
         if_lost: _abc.Iterable[Global___WorstLoss] | None = ...,
+        catching_up: _abc.Iterable[Global___CatchUp] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterStatusReply: _TypeAlias = ClusterStatusReply  # noqa: Y015
+
+@_typing.final
+class CatchUp(_message.Message):
+    """A node's progress in catching up with its Raft groups."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NODE_FIELD_NUMBER: _builtins.int
+    GROUPS_FIELD_NUMBER: _builtins.int
+    GROUPS_BEHIND_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_QUEUED_FIELD_NUMBER: _builtins.int
+    SNAPSHOTS_FIELD_NUMBER: _builtins.int
+    ENTRIES_BEHIND_FIELD_NUMBER: _builtins.int
+    node: _builtins.str
+    """The ID of the node."""
+    groups: _builtins.int
+    """The number of groups that have a replica on the node."""
+    groups_behind: _builtins.int
+    """How many of those replicas need a snapshot or many log entries."""
+    snapshots_queued: _builtins.int
+    """How many of them wait for their turn to get a snapshot."""
+    entries_behind: _builtins.int
+    """The log entries that are left to apply, in the groups that need no snapshot."""
+    @_builtins.property
+    def snapshots(self) -> _containers.RepeatedCompositeFieldContainer[Global___IncomingSnapshot]:
+        """The other snapshots."""
+
+    def __init__(
+        self,
+        *,
+        node: _builtins.str = ...,
+        groups: _builtins.int = ...,
+        groups_behind: _builtins.int = ...,
+        snapshots_queued: _builtins.int = ...,
+        snapshots: _abc.Iterable[Global___IncomingSnapshot] | None = ...,
+        entries_behind: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries_behind", b"entries_behind", "groups", b"groups", "groups_behind", b"groups_behind", "node", b"node", "snapshots", b"snapshots", "snapshots_queued", b"snapshots_queued"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CatchUp: _TypeAlias = CatchUp  # noqa: Y015
+
+@_typing.final
+class IncomingSnapshot(_message.Message):
+    """A snapshot that a replica is getting."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUP_FIELD_NUMBER: _builtins.int
+    STAGE_FIELD_NUMBER: _builtins.int
+    BYTES_DONE_FIELD_NUMBER: _builtins.int
+    BYTES_TOTAL_FIELD_NUMBER: _builtins.int
+    group: _builtins.int
+    stage: _builtins.str
+    """One of "queued", "no space", "copying", "receiving", "verifying" or "installing"."""
+    bytes_done: _builtins.int
+    bytes_total: _builtins.int
+    """The size of the snapshot. 0 if it is not known."""
+    def __init__(
+        self,
+        *,
+        group: _builtins.int = ...,
+        stage: _builtins.str = ...,
+        bytes_done: _builtins.int = ...,
+        bytes_total: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes_done", b"bytes_done", "bytes_total", b"bytes_total", "group", b"group", "stage", b"stage"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IncomingSnapshot: _TypeAlias = IncomingSnapshot  # noqa: Y015
 
 @_typing.final
 class WorstLoss(_message.Message):
@@ -704,6 +786,7 @@ class GroupInfo(_message.Message):
     TAIL_DOUBT_FIELD_NUMBER: _builtins.int
     WAITS_FOR_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
+    SNAPSHOT_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
     """The type of the group: "control", "shard" or "audit"."""
@@ -730,6 +813,10 @@ class GroupInfo(_message.Message):
     """What the operator can do about `waits_for`."""
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberInfo]: ...
+    @_builtins.property
+    def snapshot(self) -> Global___IncomingSnapshot:
+        """The snapshot that the reporting replica is getting, if any."""
+
     def __init__(
         self,
         *,
@@ -748,10 +835,11 @@ class GroupInfo(_message.Message):
         tail_doubt: _builtins.bool = ...,
         waits_for: _builtins.str = ...,
         next: _builtins.str = ...,
+        snapshot: Global___IncomingSnapshot | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "next", b"next", "quarantined", b"quarantined", "tail_doubt", b"tail_doubt", "term", b"term", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "next", b"next", "quarantined", b"quarantined", "snapshot", b"snapshot", "tail_doubt", b"tail_doubt", "term", b"term", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
