@@ -18,7 +18,14 @@ def build_shard_context(
     node_context: NodeContext, network: Network, metadata: Metadata, jobs: JobStore
 ) -> ShardContext:
     node, meta, clock = node_context.identity.node_id, metadata.client, node_context.clock
-    gauges = Gauges(node=node, host=metadata.host, meta=meta, meter=metadata.databases.meter, clock=clock)
+    gauges = Gauges(
+        node=node,
+        host=metadata.host,
+        meta=meta,
+        meter=metadata.databases.meter,
+        clock=clock,
+        databases=metadata.databases,
+    )
     survey, store = ShardSurvey(meta.view, GrpcReporters(node, gauges, network.channels)), BalancerStore(meta, clock)
     balancer = BalancerWorker(meta=meta, survey=survey, store=store, jobs=jobs, clock=clock)
     return ShardContext(gauges=gauges, survey=survey, store=store, balancer=balancer)

@@ -10,25 +10,30 @@ dies between the deduction and the start, the only harm is some wasted budget.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
-from dwd.base.ids import CONTROL_GROUP, GroupId, job_name
+from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId, job_name
+from dwd.base.json_form import from_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.cluster.sharding.busy import find_running_backup, jobs_by_shard, shard_jobs
 from dwd.cluster.sharding.core.balancer import ShardBalancer, Situation
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.decisions import Decision, DecisionRow, Hold
+from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.cluster.sharding.core.rules import WINDOW, read_sharding_rules
 from dwd.cluster.sharding.core.watch import Watch
 from dwd.cluster.sharding.gauges import SHORTEST_REST_SECONDS
+from dwd.cluster.sharding.resharding import TRIM, Details
 from dwd.cluster.sharding.store import BalancerStore
 from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.job_rows import JobRow
+from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
 from dwd.meta.events import record
 from dwd.meta.jobs.store import JobStore
 from dwd.runtime.worker import Progress
@@ -89,6 +94,10 @@ class BalancerWorker:
         balancer = self._balancer = self._balancer or ShardBalancer(await self._store.load_seasons())
         ledger, revision = self._budget = self._budget or await self._store.read_budget()
         topology, live = self._meta.view.topology(), shard_jobs(self._meta.view)
+        jobs = {**_find_trimmed_shards(live, shards), **jobs_by_shard(self._meta.view)}
+        voters: dict[JobId, set[NodeId]] = {job.job: set() for job in live}
+        for shard in (shard for shard in shards if shard.group in jobs):
+            voters[jobs[shard.group].job].update(shard.voters)
         state = Situation(
             now_ms=self._clock.unix_ms(),
             topology=topology,
@@ -96,8 +105,11 @@ class BalancerWorker:
             shards=shards,
             ledger=ledger,
             job=job_name(live[0].job) if live else "",
-            concerned=jobs_by_shard(self._meta.view),
-            backup=find_running_backup(self._meta.view),
+            concerned=jobs,
+            backup=find_running_backup(self._meta.view)
+            if self._meta.version(CONTROL_GROUP) < INHERITED_VERSION
+            else "",
+            job_voters=tuple(voters.values()),
         )
         balancer.observe(state)
         keys = {shard.group: await self._survey.read_key_load(shard) for shard in balancer.list_split_candidates(state)}
@@ -133,6 +145,12 @@ class BalancerWorker:
         except DwError as error:
             return _build_row(decision.with_remark(error.message, Hold.REFUSED), seen)
         return replace(_build_row(decision, seen), job=job_name(job))
+
+
+def _find_trimmed_shards(jobs: Sequence[JobRow], shards: Sequence[ShardFacts]) -> dict[GroupId, JobRow]:
+    """Maps the new shards that still delete their siblings' rows to the split jobs that wait for that."""
+    splits = [(job, from_json(Details, job.plan.details)) for job in jobs if job.step_name == TRIM]
+    return {shard.group: job for job, keys in splits for shard in shards if keys.start <= shard.start < keys.end}
 
 
 def _build_row(decision: Decision, state: Situation) -> DecisionRow:

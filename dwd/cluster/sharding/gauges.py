@@ -12,7 +12,9 @@ from dwd.cluster.sharding.core.rules import WINDOW
 from dwd.cluster.sharding.core.windows import Windows
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.rows import ShardCounts
+from dwd.meta.core.tx import Reader, has_table
 from dwd.meta.local import Consensus
+from dwd.meta.store.databases import Databases
 from dwd.meta.store.meter import Meter
 from dwd.runtime.worker import Progress
 
@@ -27,11 +29,22 @@ class Gauges:
 
     name = "shards.load"
 
-    def __init__(self, *, node: NodeId, host: Consensus, meta: MetaClient, meter: Meter, clock: Clock) -> None:
+    def __init__(
+        self,
+        *,
+        node: NodeId,
+        host: Consensus,
+        meta: MetaClient,
+        meter: Meter,
+        clock: Clock,
+        databases: Databases | None = None,
+    ) -> None:
+        """Without `databases`, their sizes are reported as 0."""
+        self._databases = databases
         self._node, self._host, self._meta, self._meter, self._clock = node, host, meta, meter, clock
         self._began = clock.monotonic()
         self._windows: dict[GroupId, Windows] = {}
-        self._counts: dict[GroupId, tuple[LogIndex, ShardCounts]] = {}
+        self._counts: dict[GroupId, tuple[LogIndex, ShardCounts, int]] = {}
 
     @property
     def idle_seconds(self) -> float:
@@ -88,10 +101,30 @@ class Gauges:
         try:
             position, known = self._host.applied(group), self._counts.get(group)
             if known is None or known[0] != position:
-                known = self._counts[group] = (position, await self._meta.read_local_counts(group))
+                counts = await self._meta.read_local_counts(group)
+                size = self._databases.readers(group).run_in_transaction(_measure_database) if self._databases else 0
+                known = self._counts[group] = (position, counts, size)
             status = self._host.status(group)
         except (Unavailable, NotFound, Corrupt, StorageFailed):
             return None
+        _, counts, size = known
         return Leadership(
-            term=status.term, members=status.configuration, objects=known[1].objects, bytes=known[1].bytes
+            term=status.term,
+            members=status.configuration,
+            objects=counts.objects,
+            bytes=counts.bytes,
+            database_bytes=size,
         )
+
+
+def _measure_database(reader: Reader) -> int:
+    """Returns the bytes that a split would divide.
+
+    Free pages do not count. Neither do the changes that are kept for backups, because both new shards inherit them.
+    """
+    ((used,),) = reader.rows(
+        "SELECT (page_count - freelist_count) * page_size"
+        " FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
+    )
+    held = reader.row("SELECT coalesce(sum(bytes_held), 0) FROM holds") if has_table(reader, "holds") else None
+    return max(0, int(used) - (int(held[0]) if held else 0))

@@ -41,6 +41,8 @@ LOOK_SECONDS = 0.1
 TRIM_LOOK_SECONDS = 0.5
 READY_SECONDS_MAX = 3_600.0
 """How long voters get to copy the shard. There is a limit because membership is frozen until the job ends."""
+READY_ROWS = 1_000_000
+"""The rows for which READY_SECONDS_MAX is meant. A larger shard gets proportionally longer."""
 
 
 @frozen
@@ -108,7 +110,7 @@ class Steps:
 
         If a voter goes down before the parent is closed, raises SafetyRefused and changes nothing.
         """
-        deadline = self._clock.monotonic() + READY_SECONDS_MAX
+        deadline = self._clock.monotonic() + READY_SECONDS_MAX * max(1.0, job.plan.total / READY_ROWS)
         topology, closed = await self.read_topology(), False
         while change := _find_resharding(job, topology):
             closed = closed or change.published or await self._try_to_close(job, change, topology, deadline)

@@ -3,8 +3,9 @@
 Splits have priority, starting with the most overloaded shard. Merges come next, then moves.
 
 Invariants:
-* No job starts while another shard job is unfinished, too soon after the last change, or beyond the daily budget of
-  moved keys.
+* No job starts while another shard job is unfinished, or too soon after the last change. Splits of shards that are too
+  large are exempt, since they must keep up with a store that is being filled. They are limited per node instead.
+* No merge or move exceeds the daily budget of moved keys. A split moves none.
 * A merge removes only a shard boundary that lies inside a bucket. Boundaries between buckets are made only when the
   cluster is created, and they stay.
 * If an action is deferred for the same reason as before, the decision is not recorded again.
@@ -17,7 +18,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import pairwise, zip_longest
 
 from dwd.base.frozen import frozen
-from dwd.base.ids import GroupId
+from dwd.base.ids import GroupId, NodeId
 from dwd.base.units import counted, format_duration
 from dwd.cluster.sharding.core.budget import ChangeBudget, daily_budget
 from dwd.cluster.sharding.core.criteria import MERGED_OBJECTS_MAX, Criteria
@@ -34,6 +35,11 @@ from dwd.meta.core.control.queries import Topology
 
 SPLITS_LOOKED_AT = 8
 SHARDS_A_NODE_MAX = 64
+JOBS_MAX, JOBS_A_NODE_MAX = 16, 2
+"""The unfinished shard jobs, in all and on one of a shard's voters, at which a split by size waits.
+
+Each split needs disk space for two more copies of its shard.
+"""
 REST_WINDOWS = 10
 """How many windows a shard is left alone after a job for it was started or refused.
 
@@ -60,7 +66,9 @@ class Situation:
     concerned: Collection[GroupId] = ()
     """The shards that unfinished jobs work on. Part of these shards' load comes from the jobs, not from clients."""
     backup: str = ""
-    """The name of a running backup job, if any. A split would send the backup back to its last checkpoint."""
+    """The name of a running backup job that a split would restart, as it does until an upgrade from 1.1 is final."""
+    job_voters: Sequence[Collection[NodeId]] = ()
+    """For each unfinished shard job, the voters of its shards."""
 
 
 class ShardBalancer:
@@ -93,6 +101,7 @@ class ShardBalancer:
                 watch.observe(shard, right, seen.rules, seen.now_ms)
             if shard.group in seen.concerned:
                 watch.rest = max(watch.rest, LOOK_AGAIN_WINDOWS)
+                watch.large = 0  # a new shard still has its sibling's rows
         self._windows += 1
 
     def list_split_candidates(self, seen: Situation) -> tuple[ShardFacts, ...]:
@@ -205,6 +214,13 @@ def _apply_limits(proposal: Decision, state: Situation) -> Decision:
         return proposal.with_remark(in_the_way, Hold.OTHER_JOB)
     if proposal.keeps_gap and (left := ledger.gap_left_seconds(state.now_ms, rules.gap_seconds)):
         return proposal.with_remark(f"the minimum gap after the last change ends in {format_duration(left)}", Hold.GAP)
+    return _apply_budget(proposal, state)
+
+
+def _apply_budget(proposal: Decision, state: Situation) -> Decision:
+    rules, ledger = state.rules, state.ledger
+    if proposal.action is Action.SPLIT:
+        return proposal.with_remark("moves no keys between nodes", Hold.DRY_RUN if rules.dry_run else None)
     budget = daily_budget(sum(shard.objects for shard in state.shards), rules.budget_share)
     keys = counted(proposal.keys, "key", commas=True)
     spending = f"moves about {keys}; {ledger.count_moved_keys(state.now_ms):,} of the daily budget of {budget:,} used"
@@ -215,11 +231,17 @@ def _apply_limits(proposal: Decision, state: Situation) -> Decision:
 
 def _describe_blocking_job(proposal: Decision, state: Situation) -> str:
     """Returns why the proposed action must wait for a job, or an empty string."""
-    if state.job:
+    if state.job and not (proposal.is_for_size and _has_room_for_split(proposal.shard, state)):
         return f"job {state.job} is in progress"
     if state.backup and proposal.action is Action.SPLIT:
         return f"a split would delay backup job {state.backup}"
     return ""
+
+
+def _has_room_for_split(group: GroupId, state: Situation) -> bool:
+    voters = next(shard.voters for shard in state.shards if shard.group == group)
+    busiest = max((sum(voter in nodes for nodes in state.job_voters) for voter in voters), default=0)
+    return len(state.job_voters) < JOBS_MAX and busiest < JOBS_A_NODE_MAX
 
 
 def _inherit_seasons(former: Sequence[Watch], shard: ShardFacts) -> Seasons:

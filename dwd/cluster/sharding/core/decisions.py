@@ -37,7 +37,7 @@ class Hold(StrEnum):
 
 @frozen
 class Decision:
-    """A proposed split, merge or move. `keys` estimates how many keys it relocates.
+    """A proposed split, merge or move. `keys` estimates how many keys it charges to the daily budget.
 
     The action runs as a job with `arguments`, unless `held` gives a reason to defer it. `seen` describes the
     measurements behind it.
@@ -52,6 +52,8 @@ class Decision:
     """The action in words, such as "split at photos/m"."""
     keys: int = 0
     keeps_gap: bool = True
+    is_for_size: bool = False
+    """Whether it splits a shard that is too large. Such a split may run beside other jobs."""
     held: Hold | None = None
 
     @property

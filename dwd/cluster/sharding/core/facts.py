@@ -46,6 +46,7 @@ class Leadership:
     members: Configuration
     objects: int
     bytes: int
+    database_bytes: int = 0
 
 
 @frozen
@@ -71,6 +72,7 @@ class ShardFacts:
     members: Configuration = EMPTY_CONFIGURATION
     objects: int = 0
     bytes: int = 0
+    database_bytes: int = 0
     load: Load = NO_LOAD
 
     @property
@@ -103,5 +105,6 @@ def _combine_reports(held: ShardRange, end: bytes, reports: Sequence[Report]) ->
         members=leads.members,
         objects=leads.objects,
         bytes=leads.bytes,
+        database_bytes=leads.database_bytes,
         load=load,
     )

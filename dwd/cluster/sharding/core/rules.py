@@ -73,12 +73,21 @@ BYTES = Setting(
     default=16 * KIB * GIB,
     affects=f"Threshold for the total size of the objects in one shard, which its leader must repair. {_SCALED}",
 )
+DATABASE_BYTES = Setting(
+    name="shards.split_database_bytes",
+    kind=Size(least=MIB, most=KIB**5),
+    default=2 * GIB,
+    affects=f"Threshold for the size of one shard's database, which a node that catches up must copy. {_SCALED}",
+)
 MINIMUM_GAP = Setting(
     name="shards.minimum_gap",
     kind=Duration(least=1, most=7 * DAY_SECONDS),
     default=3_600,
     tiers={Tier.ENTERPRISE: 1_800, Tier.HIGH_STAKES: 300, Tier.HYPERSCALE: 60},
-    affects="Minimum time between two automatic shard changes. It does not apply to moves that fill a new node.",
+    affects=(
+        "Minimum time between two automatic shard changes. It does not apply to moves that fill a new node. It "
+        "applies to splits of shards that are too large only if you set it."
+    ),
 )
 DAILY_BUDGET = Setting(
     name="shards.daily_budget",
@@ -87,10 +96,10 @@ DAILY_BUDGET = Setting(
     tiers={Tier.HYPERSCALE: 5},
     affects=(
         "Maximum share of all keys that is moved automatically in 24 hours. One million keys, and at least one "
-        "change, are always allowed."
+        "change, are always allowed. Splits move no keys between nodes, and do not count."
     ),
 )
-THRESHOLDS = (OPERATIONS, LOG_BYTES, PROCESSOR, OBJECTS, BYTES)
+THRESHOLDS = (OPERATIONS, LOG_BYTES, PROCESSOR, OBJECTS, BYTES, DATABASE_BYTES)
 SETTINGS: tuple[AnySetting, ...] = (MODE, PAUSED, DRY_RUN, WINDOW, *THRESHOLDS, MINIMUM_GAP, DAILY_BUDGET)
 
 _FORMATTERS: tuple[Callable[[float], str], ...] = (
@@ -99,8 +108,9 @@ _FORMATTERS: tuple[Callable[[float], str], ...] = (
     lambda figure: f"{figure:.2f} cores",
     lambda figure: f"{figure:,.0f} objects",
     lambda figure: f"{format_bytes(round(figure))} of objects",
+    lambda figure: f"{format_bytes(round(figure))} of database",
 )
-_LOAD, _SIZE = range(3), range(3, 5)
+_LOAD, _SIZE = range(3), range(3, 6)
 
 
 @frozen
@@ -128,6 +138,8 @@ class Rules:
     """The values of THRESHOLDS, in the same order."""
     gap_seconds: int
     budget_share: float
+    is_gap_explicit: bool = False
+    """Whether an operator has set the minimum gap, which then applies to splits by size too."""
 
     @property
     def criteria(self) -> Criteria | None:
@@ -164,7 +176,10 @@ class Rules:
         )
 
     def _compute_pressure(self, measures: range, shards: tuple[ShardFacts, ...]) -> Pressure:
-        rows = [(s.load.operations, s.load.log_bytes, s.load.processor, s.objects, s.bytes) for s in shards]
+        rows = [
+            (s.load.operations, s.load.log_bytes, s.load.processor, s.objects, s.bytes, s.database_bytes)
+            for s in shards
+        ]
         figures = [sum(column) for column in zip(*rows, strict=True)]
         worst = max(measures, key=lambda index: figures[index] / self.thresholds[index])
         share = figures[worst] / self.thresholds[worst] / self.split_at
@@ -182,4 +197,5 @@ def read_sharding_rules(topology: Topology) -> Rules:
         thresholds=tuple(setting.effective_value(topology) for setting in THRESHOLDS),
         gap_seconds=MINIMUM_GAP.effective_value(topology),
         budget_share=DAILY_BUDGET.effective_value(topology) / 100,
+        is_gap_explicit=any(row.name == MINIMUM_GAP.name for row in topology.settings),
     )

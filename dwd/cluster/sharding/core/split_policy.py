@@ -24,13 +24,15 @@ def needs_split(shard: ShardFacts, watch: Watch, criteria: Criteria) -> bool:
 
 def plan_shard_split(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rules, criteria: Criteria) -> Decision:
     """Chooses where to split a shard. If the load gives no split key, a large shard is split at its median key."""
+    is_large = watch.large >= criteria.hot_windows
     split = Decision(
         shard=shard.group,
         action=Action.SPLIT,
         seen="",
         arguments={"shard": str(shard.group)},
         aim="split",
-        keys=shard.objects // 2,
+        keeps_gap=rules.is_gap_explicit or not is_large,
+        is_for_size=is_large,
     )
     median = find_load_median(keys, shard.start, shard.end, trickle=rules.idle_threshold)
     if watch.busy >= criteria.hot_windows:
@@ -40,7 +42,7 @@ def plan_shard_split(shard: ShardFacts, watch: Watch, keys: KeyLoad, rules: Rule
         )
     elif watch.foreseen >= criteria.hot_windows:
         split = _split_by_forecast(split, watch, median, rules)
-    if watch.large >= criteria.hot_windows and (split.held or not split.seen):
+    if is_large and (split.held or not split.seen):
         return _split_at_key_median(replace(split, seen=str(rules.size_pressure(shard)), held=None))
     return split
 

@@ -48,7 +48,13 @@ def encode_report(report: Report) -> pb.ReplicaReport:
     if leads := report.leads:
         members = encode_configuration(leads.members)
         message.leads.CopyFrom(
-            pb.LeaderReport(term=leads.term, members=members, objects=leads.objects, bytes=leads.bytes)
+            pb.LeaderReport(
+                term=leads.term,
+                members=members,
+                objects=leads.objects,
+                bytes=leads.bytes,
+                database_bytes=leads.database_bytes,
+            )
         )
     if keys := report.keys:
         message.keys.CopyFrom(
@@ -77,7 +83,13 @@ def decode_report(node: NodeId, told: pb.ReplicaReport) -> Report:
 
 def _decode_leadership(message: pb.LeaderReport) -> Leadership:
     members = decode_configuration(message.members)
-    return Leadership(term=message.term, members=members, objects=message.objects, bytes=message.bytes)
+    return Leadership(
+        term=message.term,
+        members=members,
+        objects=message.objects,
+        bytes=message.bytes,
+        database_bytes=message.database_bytes,
+    )
 
 
 def _decode_keys(message: pb.KeysReport) -> KeyLoad:

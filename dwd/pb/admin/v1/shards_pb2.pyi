@@ -666,11 +666,14 @@ class LeaderReport(_message.Message):
     MEMBERS_FIELD_NUMBER: _builtins.int
     OBJECTS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
+    DATABASE_BYTES_FIELD_NUMBER: _builtins.int
     term: _builtins.int
     members: _builtins.bytes
     """The members, encoded as in the Raft log."""
     objects: _builtins.int
     bytes: _builtins.int
+    database_bytes: _builtins.int
+    """The used size of the shard's database, without the changes that are kept for backups."""
     def __init__(
         self,
         *,
@@ -678,10 +681,11 @@ class LeaderReport(_message.Message):
         members: _builtins.bytes = ...,
         objects: _builtins.int = ...,
         bytes: _builtins.int = ...,
+        database_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "members", b"members", "objects", b"objects", "term", b"term"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "database_bytes", b"database_bytes", "members", b"members", "objects", b"objects", "term", b"term"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

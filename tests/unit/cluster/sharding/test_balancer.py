@@ -101,7 +101,8 @@ def test_large_shard_is_split_at_the_key_median_even_beside_a_hot_key() -> None:
 
 @pytest.mark.parametrize(("tier", "minutes"), [("smb", 60), ("enterprise", 30), ("high-stakes", 5), ("hyperscale", 1)])
 def test_second_split_waits_for_the_gap_of_the_tier(tier: str, minutes: int) -> None:
-    world = aggressive(*shards(2, objects=12), split_objects="10")
+    world = aggressive(*shards(2, load=Load(reads=1_200)))
+    world.keys = KeyLoad(operations=100, sample=EVEN.sample + tuple((b"d" + key, 1.0) for key in KEYS))
     (row, *_) = world.topology.settings
     world.topology = replace(
         world.topology, settings=(*world.topology.settings, replace(row, name="blocks.tier", value=tier))
@@ -110,9 +111,54 @@ def test_second_split_waits_for_the_gap_of_the_tier(tier: str, minutes: int) -> 
 
 
 def test_budget_allows_the_first_change_and_holds_the_next_for_a_day() -> None:
-    world = aggressive(*shards(2, objects=6_000_000), minimum_gap="1s", window="10m")
-    decided = [(window, decision.held) for window, decision in world.run(150)]
-    assert decided == [(3, None), (4, Hold.BUDGET), (3 + 144, None)]
+    ledger = ChangeBudget()
+    assert ledger.allows(3_000_000, 1_000_000, EPOCH_MS)
+    world = aggressive(*shards(2, objects=10), minimum_gap="1s", window="10m")
+    world.ledger = ledger.with_charge(3_000_000, EPOCH_MS, begins_gap=True)
+    assert [(window, decision.held) for window, decision in world.run(150)] == [(60, Hold.BUDGET), (144, None)]
+
+
+def test_splits_neither_use_the_budget_nor_wait_for_it() -> None:
+    world = aggressive(*shards(2, objects=6_000_000))
+    world.ledger = ChangeBudget().with_charge(10**9, EPOCH_MS, begins_gap=True)
+    assert [(window, decision.held) for window, decision in world.run(9)] == [(3, None), (4, None)]
+    assert world.ledger.count_moved_keys(world.now_ms) == 10**9
+
+
+def test_splits_by_size_wait_for_a_gap_that_was_set() -> None:
+    world = aggressive(*shards(2, objects=6_000_000), minimum_gap="10m")
+    assert [window for window, decision in world.run(20) if decision.held is None] == [3, 13]
+
+
+def test_shard_with_few_objects_is_split_when_its_database_is_large() -> None:
+    ((_, decision),) = aggressive(shard(1, objects=500_000, database_bytes=3 << 30)).run(9)
+    assert (decision.outcome_text, decision.seen) == (
+        "split at the key median",
+        "3 GiB of database, 150% of the limit",
+    )
+
+
+@pytest.mark.parametrize(
+    ("others", "held"),
+    [([{1, 2, 3}], None), ([{1}, {2}, {7}, {7}], None), ([{1}, {1, 7}], Hold.OTHER_JOB), ([{7}] * 16, Hold.OTHER_JOB)],
+)
+def test_split_by_size_runs_beside_a_few_other_jobs(others: list[set[int]], held: Hold | None) -> None:
+    world = aggressive(shard(1, objects=6_000_000))
+    world.job, world.job_voters = "j7", others
+    assert [decision.held for _, decision in world.run(5)] == [held]
+
+
+def test_splits_keep_up_when_100_million_small_objects_arrive_in_a_day_at_the_defaults() -> None:
+    world, largest = World(nodes_in("abc"), [shard(1)]), 0
+    for _ in range(24 * 60):
+        added = 70_000 // len(world.shards)
+        world.shards = [
+            replace(old, objects=old.objects + added, database_bytes=old.database_bytes + 2_000 * added)
+            for old in world.shards
+        ]
+        world.run(1)
+        largest = max(largest, *(now.database_bytes for now in world.shards))
+    assert largest < 6 << 30
 
 
 def test_clock_that_was_days_ahead_holds_nothing_up() -> None:

@@ -12,16 +12,17 @@ import pytest
 
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
+from dwd.base.json_form import to_json
 from dwd.cluster.sharding import store as books
 from dwd.cluster.sharding.balancer_worker import BalancerWorker
 from dwd.cluster.sharding.core.budget import ChangeBudget
 from dwd.cluster.sharding.core.facts import Report
 from dwd.cluster.sharding.gauges import Gauges
+from dwd.cluster.sharding.resharding import TRIM, Details
 from dwd.cluster.sharding.survey import ShardSurvey
 from dwd.features.backup.capture.policy_cursors import RUN_KIND
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.events.commands import ListEvents
-from dwd.meta.core.control.job_rows import JobWish
 from dwd.meta.core.shard.commands import DeleteObject
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.meta.core.versions import NEWEST, OLDEST
@@ -41,7 +42,14 @@ class Steered:
     def __init__(self, node: Node) -> None:
         self.meta, self.clock, self.refusal = node.client, ManualClock(), ""
         self.clock.advance(int(CLOCK.monotonic()))  # its deadlines must lie ahead; whole seconds add up exactly
-        self.gauges = Gauges(node=node.id, host=node.host, meta=self.meta, meter=node.databases.meter, clock=self.clock)
+        self.gauges = Gauges(
+            node=node.id,
+            host=node.host,
+            meta=self.meta,
+            meter=node.databases.meter,
+            clock=self.clock,
+            databases=node.databases,
+        )
         self.survey = ShardSurvey(self.meta.view, self)
         self.lead_anew()
 
@@ -94,6 +102,21 @@ async def test_reads_and_writes_are_measured_with_their_cost(steered: Steered) -
     assert (await steered.survey.read_key_load(shard)).hot[0].key == b"b\0hot"
 
 
+async def test_leader_reports_the_size_of_its_database(steered: Steered) -> None:
+    assert 50_000 < (await steered.survey.shard(SHARD)).database_bytes < 5_000_000
+
+
+async def test_shard_that_a_split_still_trims_is_left_alone(steered: Steered) -> None:
+    async def plan(*_arguments: Any, **_options: Any) -> JobPlan:
+        return JobPlan(steps=(TRIM,), details=to_json(Details(parents=(GroupId(99),), start=b"", end=b"z")))
+
+    split: Any = SimpleNamespace(name=steered.name, plan=plan)
+    book = JobStore(meta=steered.meta, kinds=[split], clock=steered.clock)
+    await book.start(steered.name, {"shard": "99"}, asked_by="op", deadline=soon())
+    await steered.windows(4, reads=70)
+    assert await steered.store.list_decisions(SHARD, 9) == []
+
+
 async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: Steered) -> None:
     await steered.windows(3)
     (job,), (row,) = steered.meta.view.live_jobs(), await steered.store.list_decisions(SHARD, 9)
@@ -107,15 +130,11 @@ async def test_hot_shard_gets_a_job_with_a_decision_an_event_and_a_gap(steered: 
     assert steered.worker.get_busy_shard_loads() == {SHARD: pytest.approx(2)}
 
 
-async def test_split_waits_for_a_backup_that_it_would_set_back(steered: Steered) -> None:
+async def test_split_does_not_wait_for_a_backup(steered: Steered) -> None:
     backup: Any = SimpleNamespace(name=RUN_KIND, plan=steered.plan)
     book = JobStore(meta=steered.meta, kinds=[backup], clock=steered.clock)
-    job, _ = await book.start(RUN_KIND, {}, agreed="", force=False, asked_by="op", deadline=soon())
+    await book.start(RUN_KIND, {}, agreed="", force=False, asked_by="op", deadline=soon())
     await steered.windows(3, reads=70)
-    (row,) = await steered.store.list_decisions(SHARD, 9)
-    assert (row.held, row.considered[-1]) == ("other job", f"a split would delay backup job j{job}")
-    await book.ask(job, JobWish.PAUSE, deadline=soon())
-    await steered.windows(1, reads=70)
     assert [one.kind for one in steered.meta.view.live_jobs()] == [RUN_KIND, "shard.split"]
 
 

@@ -64,6 +64,7 @@ class World:
         self.balancer, self.ledger, self.now_ms = ShardBalancer(), ChangeBudget(), EPOCH_MS
         self.keys, self.job = EVEN, ""
         self.concerned: set[GroupId] = set()
+        self.job_voters: list[set[int]] = []
         self.windows = 0
 
     def run(self, windows: int, load: Callable[[int], float] | None = None) -> list[tuple[int, Decision]]:
@@ -87,6 +88,7 @@ class World:
             ledger=self.ledger,
             job=self.job,
             concerned=self.concerned,
+            job_voters=self.job_voters,
         )
         self.balancer.observe(seen)
         decisions = self.balancer.decide(
@@ -103,7 +105,12 @@ class World:
         old, new = self.shards[at], GroupId(max(one.group for one in self.shards) + 1)
         if decision.action is Action.SPLIT:
             key = bytes.fromhex(decision.arguments.get("at", "")) or (old.start or b"a") + b"\0"
-            half = replace(old, objects=old.objects // 2, load=Load(reads=old.load.reads / 2))
+            half = replace(
+                old,
+                objects=old.objects // 2,
+                database_bytes=old.database_bytes // 2,
+                load=Load(reads=old.load.reads / 2),
+            )
             self.shards[at : at + 1] = (
                 replace(half, group=new, end=key),
                 replace(half, group=GroupId(new + 1), start=key),

@@ -116,7 +116,7 @@ class MedianAnswer:
 
 @frozen
 class FindMedian(ShardQuery[MedianAnswer]):
-    """Asks for the median object key, as a split point. It scans all objects."""
+    """Asks for the median object key, as a split point. In a large shard, it is estimated from a sample."""
 
 
 @frozen

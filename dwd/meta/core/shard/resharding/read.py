@@ -11,6 +11,10 @@ from dwd.meta.core.shard.resharding import bounds, commands, foreign, schema
 from dwd.meta.core.shard.resharding.commands import ForeignName, ForeignNames
 from dwd.meta.core.tx import Reader
 
+EXACT_MEDIAN_OBJECTS_MAX = 200_000
+"""The most objects that are scanned for the median. A longer scan could exceed the query's deadline on a hard disk."""
+MEDIAN_SAMPLES = 127
+_SAMPLE = "SELECT bucket, key FROM objects WHERE changed >= ? ORDER BY changed LIMIT 1"
 _MIDDLE = "SELECT bucket, key FROM objects ORDER BY bucket, key LIMIT 1 OFFSET ?"
 _UNUSED = "SELECT name, bucket, key FROM foreign_names WHERE refs = 0 AND name > ? ORDER BY name LIMIT ?"
 
@@ -59,9 +63,23 @@ def _read_status(reader: Reader) -> commands.ShardStanding:
 
 def _find_median(reader: Reader) -> commands.MedianAnswer:
     bounds.require_trimmed(reader)
+    ((objects,),) = reader.rows("SELECT coalesce(sum(objects), 0) FROM buckets")
+    if objects > EXACT_MEDIAN_OBJECTS_MAX and len(sample := _sample_keys(reader)) > MEDIAN_SAMPLES // 4:
+        return commands.MedianAnswer(keys=objects, key=sample[len(sample) // 2])
     ((keys,),) = reader.rows("SELECT count(*) FROM objects")
     middle = reader.row(_MIDDLE, (keys // 2,)) if keys > 1 else None
     return commands.MedianAnswer(keys=keys, key=b"" if middle is None else middle[0].encode() + b"\0" + middle[1])
+
+
+def _sample_keys(reader: Reader) -> list[bytes]:
+    """Returns distinct keys that were written at evenly spaced log indexes, in key order."""
+    ((first, last),) = reader.rows("SELECT (SELECT min(changed) FROM objects), (SELECT max(changed) FROM objects)")
+    if first is None:
+        return []
+    indexes = (first + (last - first) * step // MEDIAN_SAMPLES for step in range(MEDIAN_SAMPLES))
+    return sorted(
+        {bucket.encode() + b"\0" + key for index in indexes for bucket, key in reader.rows(_SAMPLE, (index,))}
+    )
 
 
 def _list_foreign_blocks(reader: Reader, query: commands.ListForeignBlocks) -> commands.ForeignBlocksAnswer:
