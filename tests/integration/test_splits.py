@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.daemons.clients import Anywhere, Load, verify
+from tests.support.daemons.clients import Anywhere, Load, content, verify
 from tests.support.daemons.harness import Cluster, until
 
 BUCKET = "cut"
@@ -63,3 +63,34 @@ def test_continuous_backup_goes_on_by_itself_after_a_split(
     cluster.dwctl("restore", "vault", "--bucket", BUCKET, "--to-bucket", "again", "--yes").good()
     assert listed(cluster, "again") == sorted(load.acknowledged)
     verify(cluster, "again", load.acknowledged)
+
+
+@pytest.mark.campaign
+def test_large_database_is_split_while_a_slow_backup_runs(
+    make_cluster: Callable[..., Cluster], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    cluster = make_cluster(1)
+    cluster.dwctl("bucket", "create", BUCKET).good()
+    client, sizes = Anywhere(cluster), {"a-large": 32 << 20, **{f"k{number:03}": 8_000 for number in range(300)}}
+    for key, size in sizes.items():
+        client.put(BUCKET, key, content(key, size))
+    recipient = cluster.dwctl("backup", "keygen", str(tmp_path / "key")).good().json["recipient"]
+    cluster.dwctl("backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient).good()
+    cluster.dwctl("backup", "policy", "set", "all", "--repo", "vault", "--bandwidth", "64KiB").good()
+    cluster.dwctl("backup", "run", "all", "--no-wait").good()
+    (job,) = (job["name"] for job in cluster.dwctl("job", "list").good().json["jobs"] if job["kind"] == "backup.run")
+
+    settings = ("shards.window=1s", "shards.split_database_bytes=1MiB", "shards.mode=aggressive")
+    cluster.dwctl("settings", "set", *settings).good()
+    until("the shard and its halves are split", lambda: len(groups(cluster)) >= 4, seconds=120)
+    assert cluster.dwctl("job", "show", job).good().json["state"] == "running"
+
+    cluster.dwctl("job", "pause", job).good()  # a run reads its bandwidth limit when it starts or resumes
+    cluster.dwctl("backup", "policy", "set", "all", "--bandwidth", "0").good()
+    until("the backup has paused", lambda: cluster.dwctl("job", "show", job).good().json["state"] == "paused")
+    cluster.dwctl("job", "resume", job).good()
+    cluster.dwctl("job", "watch", job).good()
+    cluster.dwctl("restore", "vault", "--bucket", BUCKET, "--to-bucket", "again", "--yes").good()
+    assert listed(cluster, "again") == sorted(sizes)
+    verify(cluster, "again", sizes)
