@@ -66,9 +66,12 @@ def _find_successors(status: GroupStatus) -> tuple[NodeId, ...]:
     """Returns the nodes that could take over the group's leadership.
 
     These are the other voters that store data, responded recently, are replicating, and have the leader's priority.
+    There are none while a member catches up from a snapshot, which it would have to fetch again.
     """
     leader = status.configuration.find(status.replica)
     if leader is None or status.configuration.is_joint or status.quarantined is not None:
+        return ()
+    if status.is_sending_snapshot:
         return ()
     return tuple(
         peer.member.node

@@ -120,3 +120,5 @@ class GroupStatus:
     """The version of the command set that the group currently uses. It is 0 on a witness, or if unknown."""
     last_stamp: Stamp = Stamp(0)
     """When the last log entry was proposed. It is 0 if that is unknown."""
+    is_sending_snapshot: bool = False
+    """Whether a member is catching up from this replica's snapshot, and would start again with another leader."""

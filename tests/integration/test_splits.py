@@ -79,7 +79,7 @@ def test_large_database_is_split_while_a_slow_backup_runs(
     cluster.dwctl("backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient).good()
     cluster.dwctl("backup", "policy", "set", "all", "--repo", "vault", "--bandwidth", "64KiB").good()
     cluster.dwctl("backup", "run", "all", "--no-wait").good()
-    (job,) = (job["name"] for job in cluster.dwctl("job", "list").good().json["jobs"] if job["kind"] == "backup.run")
+    (job,) = (job["job"] for job in cluster.dwctl("job", "list").good().json["jobs"] if job["kind"] == "backup.run")
 
     settings = ("shards.window=1s", "shards.split_database_bytes=1MiB", "shards.mode=aggressive")
     cluster.dwctl("settings", "set", *settings).good()

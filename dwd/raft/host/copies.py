@@ -168,6 +168,10 @@ class Copies:
             indexes.append(self._making[group].index_min)
         return min(indexes, default=None)
 
+    def is_sending(self, group: GroupId) -> bool:
+        """Returns whether a replica would have to start catching up again if the group got another leader."""
+        return group in self._delivered or self.find_oldest_index(group, sending=True) is not None
+
     def list_receivers(self, group: GroupId) -> dict[ReplicaId, LogIndex]:
         """Returns the replicas that have received a whole copy, each with its log index, until `forget_receiver`."""
         return dict(self._delivered.get(group, ()))

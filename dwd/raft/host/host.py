@@ -151,6 +151,7 @@ class Host(HostView):
             engine=self._engine,
             transport=self._transport,
             transfer=self._transfer_to_any_voter,
+            is_sending_snapshot=self._copies.is_sending,
         )
 
     def _build_clock_probe(self, clocks: PeerClocks) -> ClockProbe:

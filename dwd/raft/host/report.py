@@ -72,6 +72,7 @@ def build_group_status(
         state_hash=replica.applier.machine.state_hash(),
         alarm=replica.alarm,
         version=replica.applier.machine.version(),
+        is_sending_snapshot=copies.is_sending(group),
         hibernating=engine.hibernation.is_hibernating(group),
     )
 

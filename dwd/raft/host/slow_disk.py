@@ -26,6 +26,11 @@ TRANSFER_SECONDS = 2.0
 AGAIN_SECONDS = 10.0
 """How long a node with a slow disk waits before it retries a leadership transfer."""
 POOR_LINKS_SECONDS = 20.0
+SENDING_SYNC_SECONDS_MAX = 3.0
+"""The log write latency up to which a leader keeps a group whose snapshot it is sending.
+
+Copying a database slows any disk. If that moved the leadership, every leader in turn would start a copy and give it up.
+"""
 
 _log = structlog.get_logger("dwd.raft")
 
@@ -42,7 +47,9 @@ class SlowDisk:
         engine: Engine,
         transport: Transport,
         transfer: Callable[[GroupId, float], Awaitable[object]],
+        is_sending_snapshot: Callable[[GroupId], bool] = lambda _group: False,
     ) -> None:
+        self._is_sending_snapshot = is_sending_snapshot
         self._node = node
         self._pace = pace
         self._clock = clock
@@ -100,9 +107,14 @@ class SlowDisk:
         for group, replica in self._engine.replicas.items():
             if replica.dormant or replica.soft.role is not Role.LEADER or self._not_before.get(group, now) > now:
                 continue
-            if len(replica.configurations[-1][1].voters()) > 1:
+            if len(replica.configurations[-1][1].voters()) > 1 and not self._must_finish_snapshot(group, now):
                 self._not_before[group] = now + (AGAIN_SECONDS if self._pace.slow else TRANSFER_SECONDS)
                 self._engine.spawn(group, self._transfer_leadership(group), name="slow-disk")
+
+    def _must_finish_snapshot(self, group: GroupId, now: float) -> bool:
+        if self.has_poor_links() or not self._is_sending_snapshot(group):
+            return False
+        return (self._pace.sync_seconds(now) or 0.0) < SENDING_SYNC_SECONDS_MAX
 
     async def _transfer_leadership(self, group: GroupId) -> None:
         reason = "slow disk" if self._pace.slow else "poor links"

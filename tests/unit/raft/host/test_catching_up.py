@@ -11,6 +11,7 @@ import pytest
 
 from dwd.base.ids import GroupId
 from dwd.base.units import MIB
+from dwd.meta.leaderships import get_local_leaderships
 from dwd.raft.host import compaction, copies, transfers
 from dwd.raft.snapshots import incoming_file
 from dwd.raft.snapshots.incoming_file import IncomingFile
@@ -91,16 +92,19 @@ def get_stage(node, group=GROUP):
 async def test_each_database_is_copied_once_when_a_node_needs_many_snapshots(tmp_path, monkeypatch):
     async with TestCluster(tmp_path, 3, options=OPTIONS, groups=GROUPS, padding=MIB) as cluster:
         leader, behind = await leave_behind(cluster, GROUPS)
+        await until(lambda: all(cluster.node(2).host.status(group).first > 20 for group in GROUPS), "compactions")
+        for group in GROUPS[::2]:
+            await leader.host.transfer(group, cluster.node(2).id, deadline=soon())
         begun, opened, begin = [], threading.Event(), IncomingFile.begin
         monkeypatch.setattr(IncomingFile, "begin", lambda *a: (begun.append(a), opened.wait(20), begin(*a)))
         await behind.start()
-        await until(lambda: len(begun) == 2 and all(get_stage(behind, group) for group in GROUPS), "all offers")
+        await until(lambda: len(begun) >= 2 and all(get_stage(behind, group) for group in GROUPS), "all offers")
         stages = [get_stage(behind, group) for group in GROUPS]
         opened.set()
         assert (stages.count(SnapshotStage.COPYING), stages.count(SnapshotStage.QUEUED)) == (2, 4)
         for group in GROUPS:
             await catch_up(behind, 60, group)
-        assert [leader.machines[group].copies for group in GROUPS] == [1] * len(GROUPS)
+        assert {sum(node.machines[group].copies for node in cluster.nodes[:2]) for group in GROUPS} == {1}
 
 
 async def test_two_returning_nodes_take_turns_at_one_leader(tmp_path):
@@ -201,6 +205,22 @@ async def test_catching_up_ends_after_an_interruption(tmp_path, event):
         for group in GROUPS:
             await catch_up(behind, await write(cluster, 1, group), group)
         assert max(node.machines[group].copies for node in cluster.nodes[:2] for group in GROUPS) <= 2
+
+
+async def test_leadership_stays_while_a_snapshot_is_under_way(tmp_path, monkeypatch):
+    async with TestCluster(tmp_path, 3, options=OPTIONS) as cluster:
+        leader, behind = await leave_behind(cluster)
+        gate = Gate(monkeypatch, IncomingFile, "finish")
+        await behind.start()
+        await until(lambda: gate.reached, "the snapshot to arrive")
+        pace, checks = leader.host._engine.pace, []
+        pace.slow = True
+        monkeypatch.setattr(pace, "update_status", checks.append)
+        await until(lambda: len(checks) > 3, "the slow disk to be noticed")
+        led = get_local_leaderships(leader.host).groups
+        gate.open()
+        assert [(group.group, group.fit) for group in led] == [(GROUP, ())]
+        await cluster.leader(other_than=leader)
 
 
 async def test_a_receiver_without_space_asks_again_only_when_it_has_some(tmp_path, monkeypatch):
