@@ -3,7 +3,7 @@
 The first table empties one of a node's six disks, which hold 4+2 objects of mixed sizes. Head time is that of all disks
 together, from the node's start with cold caches until all is redundant again. No scrub runs meanwhile.
 
-The second is for a node with five fast devices and three copies of each object. It gives the processor time of all its
+The second is for five fast devices and three copies of each object. It gives the processor time of all
 processes for each block that the presence check looks at, a drain moves, and a rebuild restores. `--against TREE`
 compares that with another checkout, and `--grow 10` with a store that has ten times the objects.
 """
@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import apsw
@@ -38,6 +39,7 @@ from perf.harness.hard_disks import enter_namespace_or_skip, explain_unsupported
 MIX_PER_GIB = {64 * KIB: 1_024, 256 * KIB: 768, MIB: 256, 16 * MIB: 32}
 HEAD_MS_MAX, OF_OTHER_TREE_MAX, GROWTH_MAX = 40.0, 0.2, 1.2
 NEVER_INLINE = {**CHILD_PROCESSES, "DWD_S3_INLINE_BYTES_MAX": "0"}
+SMALL_DEVICES = 5
 LOOK_SECONDS = 0.1
 QUIET_SECONDS = 2.5
 """How long the repair log must stand still before the cluster is asked whether it is done."""
@@ -61,8 +63,8 @@ def wait_for(condition: Callable[[], object], what: str) -> None:
         time.sleep(LOOK_SECONDS)
 
 
-def get_data(store: FullStore) -> Path:
-    return DevFolder(root=store.folder).data("n1")
+def list_data_folders(store: FullStore) -> list[Path]:
+    return [DevFolder(root=store.folder).data(name) for name in store.cluster.names]
 
 
 def keep_scrubs_away(store: FullStore) -> None:
@@ -72,10 +74,13 @@ def keep_scrubs_away(store: FullStore) -> None:
 
 
 def count_repairs(store: FullStore) -> int:
-    """Returns the number of entries that the repair log has had. Reading the file costs the daemon nothing."""
-    with closing(apsw.Connection(str(get_data(store) / "heal.sqlite"), flags=apsw.SQLITE_OPEN_READONLY)) as db:
-        db.set_busy_timeout(5_000)
-        return int(db.execute("SELECT coalesce(max(id), 0) FROM repairs").get)
+    """Returns the number of entries that the repair logs have had. Reading the files costs the daemons nothing."""
+    total = 0
+    for data in list_data_folders(store):
+        with closing(apsw.Connection(str(data / "heal.sqlite"), flags=apsw.SQLITE_OPEN_READONLY)) as db:
+            db.set_busy_timeout(5_000)
+            total += int(db.execute("SELECT coalesce(max(id), 0) FROM repairs").get)
+    return total
 
 
 def is_healed(store: FullStore) -> bool:
@@ -130,8 +135,10 @@ def measure_presence(store: FullStore, start_seconds: float) -> float:
 
     The shard's saved pass is dated ahead by `start_seconds`, so that the next begins only once the node has settled.
     """
-    path, due = get_data(store) / "passes/presence-1.json", time.time() + start_seconds
-    path.write_bytes(to_json(Pass(began_ms=int(due * 1e3), saved_ms=int(time.time() * 1e3))))
+    paths, due = [data / "passes/presence-1.json" for data in list_data_folders(store)], time.time() + start_seconds
+    for path in paths:
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(to_json(Pass(began_ms=int(due * 1e3), saved_ms=int(time.time() * 1e3))))
     store.start()
     if time.time() > due:
         sys.exit("the node took too long to start: is the machine busy?")
@@ -139,8 +146,8 @@ def measure_presence(store: FullStore, start_seconds: float) -> float:
     before = store.cluster.cpu_seconds()
 
     def has_finished() -> bool:
-        saved = from_json(Pass, path.read_bytes())
-        return saved.is_finished and saved.saved_ms > due * 1e3
+        passes = (from_json(Pass, path.read_bytes()) for path in paths)
+        return any(saved.is_finished and saved.saved_ms > due * 1e3 for saved in passes)
 
     wait_for(has_finished, "the presence check")
     return store.cluster.cpu_seconds() - before
@@ -154,9 +161,11 @@ def measure_repairs(store: FullStore, *command: str) -> float:
     return (cpu - cpu_before) / repairs
 
 
-def measure_small(tree: Path | None, objects: int, size: int) -> Costs:
+def measure_small(tree: Path | None, objects: int, *, size: int, nodes: int) -> Costs:
     began = time.monotonic()
-    with open_full_store(nodes=1, devices=5, profile="replica-3", tree=tree, environment=NEVER_INLINE) as store:
+    with open_full_store(
+        nodes=nodes, devices=SMALL_DEVICES // nodes, profile="replica-3", tree=tree, environment=NEVER_INLINE
+    ) as store:
         devices = [device["id"] for device in list_devices(store)]
         start_seconds = 1.5 * (time.monotonic() - began)
         keep_scrubs_away(store)
@@ -199,6 +208,7 @@ def main() -> None:
     parser.add_argument("--shards", type=int, nargs="+", default=[1, 8], help="the shards of the hard disks' node")
     parser.add_argument("--objects", type=int, default=50_000, help="the small objects, over 1,024; 0 skips them")
     parser.add_argument("--size", type=parse_bytes, default=4 * KIB, help="the size of a small object")
+    parser.add_argument("--nodes", type=int, choices=(1, SMALL_DEVICES), default=1, help="the nodes of those devices")
     parser.add_argument("--against", type=Path, help="also measure the small objects with the code of this checkout")
     parser.add_argument("--grow", type=int, default=0, help="also measure this many times the small objects")
     parser.add_argument("--tree", type=Path, help="measure the code of this checkout")
@@ -211,9 +221,10 @@ def main() -> None:
         heads = ("", "MB rebuilt", "head ms/MB", "seeks/MB", "MB read/MB", "MB written/MB")
         is_missed = show("A rebuild on six idle, modelled hard disks", heads, rows)
     if options.objects:
-        ours = measure_small(options.tree, options.objects, options.size)
-        other = measure_small(options.against, options.objects, options.size) if options.against else None
-        grown = measure_small(options.tree, options.grow * options.objects, options.size) if options.grow else None
+        measure = partial(measure_small, size=options.size, nodes=options.nodes)
+        ours = measure(options.tree, options.objects)
+        other = measure(options.against, options.objects) if options.against else None
+        grown = measure(options.tree, options.grow * options.objects) if options.grow else None
         heads = (
             "",
             "measured",
