@@ -280,6 +280,8 @@ class ErasureBlockStore:
         block has fragments, it is an equally durable scheme with fewer fragments.
         """
         wanted, present = parse_scheme(row.wanted or row.profile), parse_scheme(row.profile)
+        if not row.wanted and self.domains().devices >= present.fragments:
+            return None
         goal = self._topology.goal(bucket)
         if row.wanted and self.can_write(wanted, goal):
             return wanted

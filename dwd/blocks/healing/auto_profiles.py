@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
+from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.placement.core.choice import choose_profile, describe_shortfall
@@ -63,6 +64,7 @@ class AutoProfiles:
         self._get_version = get_version
         self._view, self._topology, self._store = view, topology, store
         self._writable: tuple[int, Domains] | None = None
+        self._last_policy: tuple[object, object, str, Policy] = (None, None, "", Policy())
 
     @property
     def revision(self) -> int:
@@ -93,17 +95,15 @@ class AutoProfiles:
 
     def plan_conversion(self, owned: OwnedBlock) -> Conversion | None:
         """Returns the conversion that the `auto` profile calls for on this block, if any."""
-        row, bucket, settings = owned.stored, self._view.bucket(owned.bucket), self._view.topology()
-        if bucket is None:
+        policy = self._find_auto_policy(owned.bucket, owned.storage_class)
+        if policy is None:
             return None
-        policy = class_policy(owned.storage_class, policy_of(bucket, settings), settings)
-        if not is_auto(policy):
-            return None
+        row, settings = owned.stored, self._view.topology()
         stored, domains, tier = parse_scheme(row.profile), self._store.domains(), TIER.effective_value(settings)
         target = required = choose_required_profile(stored, policy, domains, tier)
         if target is None and row.layout_epoch < self._topology.layout().epoch and not row.wanted:
             target = choose_cheaper_profile(stored, policy, domains, tier)
-        if stored.fragments <= domains.devices and not self._is_enabled(owned.bucket):
+        if target is not None and stored.fragments <= domains.devices and not self._is_enabled(owned.bucket):
             target = None
         scheme = stored if target is None else self._store.choose_scheme(target, row.length)
         if scheme.scheme == row.profile:
@@ -112,6 +112,17 @@ class AutoProfiles:
         if scheme.parity < stored.parity and not self._may_lower_protection(row, scheme):
             return None  # only an operator lowers protection: a lost or read-only device may come back
         return Conversion(scheme=scheme, is_required=required is not None, is_possible=self._can_write(scheme))
+
+    def _find_auto_policy(self, name: str, storage_class: str) -> Policy | None:
+        """Returns the policy of the bucket's blocks of this class, if it is `auto`. Scans ask for every row."""
+        bucket, settings = self._view.bucket(name), self._view.topology()
+        if bucket is None:
+            return None
+        last_bucket, last_settings, last_class, policy = self._last_policy
+        if not (bucket is last_bucket and settings is last_settings and storage_class == last_class):
+            policy = class_policy(storage_class, policy_of(bucket, settings), settings)
+            self._last_policy = bucket, settings, storage_class, policy
+        return policy if is_auto(policy) else None
 
     def _is_enabled(self, bucket: str) -> bool:
         return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.effective_value(

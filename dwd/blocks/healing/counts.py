@@ -108,8 +108,10 @@ class WalkCounts:
 
     def record_tolerance(self, bucket: str, losses: int) -> None:
         """Counts one block of the bucket that can currently survive `losses` device failures."""
-        if bucket in self.survives or len(self.survives) < BUCKETS_MAX:
-            self.survives.setdefault(bucket, Counter())[losses] += 1
+        if bucket in self.survives:
+            self.survives[bucket][losses] += 1
+        elif len(self.survives) < BUCKETS_MAX:
+            self.survives[bucket] = Counter({losses: 1})
 
     def count(self, row: StoredBlock, verdict: BlockNeeds, since_ms: int) -> None:
         self.blocks += 1

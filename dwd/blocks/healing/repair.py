@@ -14,7 +14,7 @@ These invariants make it safe to interrupt a repair, or to run several at once:
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import chain
@@ -216,8 +216,9 @@ class Repairer:
         """Commits the blocks that need no more writes, and sends one rebuild request per device for the rest."""
         ready: list[tuple[_Work, _Plan]] = []
         orders: dict[tuple[NodeId, DeviceId], list[tuple[_Work, BlockOrder]]] = {}
+        plans: dict[Hashable, _Plan] = {}
         for work in works:
-            plan = self._plan_placement(work)
+            plan = self._plan_once(work, plans)
             while await self._exclude_crowded_devices(work, plan, batch.space):
                 plan = self._plan_placement(work)
             make = tuple(
@@ -235,12 +236,14 @@ class Repairer:
 
     async def _exclude_crowded_devices(self, work: _Work, plan: _Plan, space: SpaceRules) -> bool:
         """Excludes devices for the first lost fragment that would take the clients' space. Returns whether it did."""
-        scheme = parse_scheme(work.row.profile)
         lost = {
             index: device
             for index, device in plan.list_writes()
-            if not self._is_present(index, work) and (index, device) not in work.account.written
+            if (index, device) not in work.account.written and not self._is_present(index, work)
         }
+        if not lost:
+            return False
+        scheme = parse_scheme(work.row.profile)
         placed = (device for index, device in enumerate(plan.final) if index not in lost)
         held = [device for device in placed if device is not None and device not in work.world.down]
         for index, device in lost.items():
@@ -351,6 +354,15 @@ class Repairer:
         answers = await run_all([update_rows(self._catalogue, *entry, deadline=deadline) for entry in by_group.items()])
         errors = dict(zip(by_group, map(iter, answers), strict=True))
         return [next(errors[group]) for group in groups]
+
+    def _plan_once(self, work: _Work, plans: dict[Hashable, _Plan]) -> _Plan:
+        """Plans a block, and shares the plan among the blocks that go from the same devices to their assigned ones."""
+        if work.refused or work.unread or work.crowded:
+            return self._plan_placement(work)
+        key = (work.target, *work.places.items())
+        if (plan := plans.get(key)) is None and (plan := self._plan_placement(work)).final == work.target:
+            plans[key] = plan
+        return plan
 
     def _plan_placement(self, work: _Work) -> _Plan:
         """Assigns each fragment a device.

@@ -199,7 +199,11 @@ class RowScanner:
         return wanted, {device: b"".join(keys) for device, keys in expected.items() if keys}, count
 
     async def _scan_rows(self, walk: Walk, page: Sequence[OwnedBlock]) -> None:
-        changed = await self.presence.check(walk.group, page, walk.asking)
+        is_doubtful = walk.asking or any(
+            needs is not None and needs.survives < 0
+            for needs in self.assess_many((owned.stored for owned in page if _is_on_devices(owned)), walk.world)
+        )
+        changed = await self.presence.check(walk.group, page, walk.asking) if is_doubtful else []
         if changed:
             walk.misses += self.presence.count_misses(page, changed)
         rows = {owned.stored.block: owned for owned in (*page, *changed)}
@@ -263,10 +267,13 @@ class RowScanner:
             walk.met_conversion = True
             self.converting.add(walk.group)
         since_ms = self._find_degraded_since(row, walk, verdict, needs) if needs.degraded else self.clock.unix_ms()
-        walk.counting.count(row, needs, since_ms)
-        walk.counting.record_tolerance(owned.bucket, needs.survives)
-        if needs.degraded:
-            walk.counting.mark_degraded(owned.bucket)
+        if walk.urgency is not None:  # nobody reads the counts of a refill
+            walk.counting.blocks += 1
+        else:
+            walk.counting.count(row, needs, since_ms)
+            walk.counting.record_tolerance(owned.bucket, needs.survives)
+            if needs.degraded:
+                walk.counting.mark_degraded(owned.bucket)
         if not needs.advance and needs.cause is not None and walk.urgency in {None, needs.urgency}:
             homes = [home for _, _, home in needs.moves]
             item = Item(
@@ -297,6 +304,10 @@ class RowScanner:
         walk.met_down_device |= bool(down_since) or None in views
         exposed_since = walk.exposed_before.get(row.block, now) if needs.exposed else now
         return min(exposed_since, max(down_since, default=now), now)
+
+
+def _is_on_devices(owned: OwnedBlock) -> bool:
+    return not is_remote_tier(owned.stored.profile)
 
 
 def _needs_row(needs: BlockNeeds, walk: Walk) -> bool:
