@@ -329,12 +329,12 @@ async def test_background_work_stays_within_its_bytes_when_repair_scrub_and_veri
     tmp_path: Path,
 ) -> None:
     async with MemoryCluster(tmp_path, nodes=7) as cluster:
-        heal = Heal(cluster)
-        blocks = [await heal.put() for _ in range(12)]
         one = estimate_block_memory(parse_scheme("rs-4-2"), len(BIG))
         memory = ByteBudget(cluster.clock, 2 * one)
-        for node in cluster.node_ids:
-            heal.rebuilds.of(node)._memory = memory
+        for store in cluster.stores.values():
+            store.background = memory
+        heal = Heal(cluster)
+        blocks = [await heal.put() for _ in range(12)]
         held = {node: ByteBudget(cluster.clock, PIECE_BYTES) for node in cluster.node_ids}
         for node, local in cluster.wire.services.items():
             local.background = held[node]
