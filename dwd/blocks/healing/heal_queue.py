@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Container, Iterable, Iterator
+from contextlib import contextmanager
 
 from dwd.base import backoff
 from dwd.base.clock import Clock
@@ -95,6 +96,7 @@ class HealQueue:
         self.moves_held = False
         """Whether rebalancing is paused. If so, `take` skips the blocks that only need to be moved."""
         self.on_offer = on_offer
+        self._is_filling = False
         self._next_offer: asyncio.Future[None] | None = None
 
     def __len__(self) -> int:
@@ -118,11 +120,28 @@ class HealQueue:
             self.overflowed.setdefault(item.group, set()).add(item.urgency)
             return False
         self._insert(item)
+        self._announce_offer()
+        return True
+
+    def _announce_offer(self) -> None:
         if self.on_offer is not None:
             self.on_offer()
         if self._next_offer is not None and not self._next_offer.done():
             self._next_offer.set_result(None)
-        return True
+
+    @contextmanager
+    def filling(self) -> Iterator[None]:
+        """If the queue is empty, hands out only exposed blocks until the context ends.
+
+        The first batches then hold the neighboring blocks of all shards, and not the scattered ones of the first.
+        """
+        self._is_filling = was_empty = not self._items
+        try:
+            yield
+        finally:
+            self._is_filling = False
+            if was_empty and self._items:
+                self._announce_offer()
 
     def postpone(self, item: Item) -> None:
         """Leaves the block to the scan for dropped entries, unless it would go before a queued block."""
@@ -170,7 +189,7 @@ class HealQueue:
 
     def _take(self, busy: Container[DeviceId | None], blocks_max: int, *, across_shards: bool) -> list[Item]:
         ranks = sorted(rank for rank in self._subqueues if not (self.moves_held and rank[0] == Urgency.MOVE))
-        for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ranks:
+        for rank in [rank for rank in ranks if rank[0] == Urgency.EXPOSED] or ([] if self._is_filling else ranks):
             subqueues = self._subqueues[rank]
             next_key = next(((group, target) for group, target in subqueues if target not in busy), None)
             if next_key is None:

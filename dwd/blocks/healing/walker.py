@@ -254,6 +254,10 @@ class Walker:
         self._retain_shards(groups)
         self._retry_deferred(world)
         _ = self._queue.requeue_due()
+        with self._queue.filling():
+            return Progress.BUSY if await self._advance_scans(world) else Progress.IDLE
+
+    async def _advance_scans(self, world: ClusterState) -> bool:
         busy = False
         for shard in self._shards.values():
             if self._inventory is not None:
@@ -265,8 +269,7 @@ class Walker:
             for step in (self._advance_count, self._advance_marked_scan, self._advance_presence_scan):
                 busy |= await step(shard, world)
             shard.marked_rows = (await self._read_counts(shard)).not_fully_redundant
-        busy |= await self._advance_refills(world)
-        return Progress.BUSY if busy else Progress.IDLE
+        return await self._advance_refills(world) or busy
 
     async def _sample_returned_devices(self, shard: ShardScans, world: ClusterState) -> None:
         """Checks a sample on the devices that came up. If one lacks fragments, the check of all rows starts again."""

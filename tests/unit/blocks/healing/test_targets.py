@@ -336,3 +336,15 @@ async def test_batches_stay_within_the_memory_and_urgent_ones_wait_for_no_other(
         usual = await rebuilder.rebuild(order, deadline=cluster.soon)
         assert [(len(each.written), each.failure) for each in (*urgent.blocks, *usual.blocks)] == [(1, b"")] * 18
         assert (memory.peak, memory.used) == (memory.limit, 0)
+
+
+async def test_only_exposed_blocks_are_taken_while_an_empty_queue_is_filled() -> None:
+    queue = HealQueue(ManualClock())
+    with queue.filling():
+        assert all(map(queue.try_enqueue, (item(3), item(9, urgency=Urgency.EXPOSED))))
+        assert [[each.block[0] for each in queue.take_across_shards()] for _ in range(2)] == [[9], []]
+        assert queue.try_enqueue(item(2, group=2))
+        offered = queue.watch_next_enqueue()
+    assert offered.done()
+    with queue.filling():
+        assert [each.block[0] for each in queue.take_across_shards()] == [2, 3]
