@@ -151,7 +151,9 @@ class Batcher:
 
     def _on_batch_done(self, jobs: Sequence[Job], lease: Lease, task: asyncio.Task[BaseException | None]) -> None:
         lease.release()
-        _finish(jobs, Unavailable("blocks.stopping", "the rebuild was stopped") if task.cancelled() else task.result())
+        _finish(
+            jobs, Unavailable("runtime.tasks_closed", "the rebuild was stopped") if task.cancelled() else task.result()
+        )
         self._start_batches()
 
 
