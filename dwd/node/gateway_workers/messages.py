@@ -35,7 +35,10 @@ ROUND = struct.Struct(">QQ")
 ROUND_REQUEST = struct.Struct(">Q")
 """One shard's id in a ReadIndex request. A request has one such entry per shard."""
 ROUND_HEAD = struct.Struct(">Q?")
-"""The header of a ReadIndex reply: the shard's id, and whether an error follows instead of a ROUND."""
+"""The header of a ReadIndex reply: the shard's id, and whether an error follows instead of a ROUND.
+
+A message holds either one error, or any number of other replies.
+"""
 AGE = struct.Struct(">d")
 """The reply to `Verb.CONFIRM`: by how many seconds this node's copy of the cluster-wide state may be out of date."""
 

@@ -125,3 +125,21 @@ async def test_crowd_shares_a_round_and_the_next_read_waits_for_no_timer(
     assert set(delays) <= {read_rounds.SWEEP_SECONDS}
     await daemon.answer(2)
     assert await read == 2
+
+
+async def test_rounds_that_end_together_share_a_message_and_keep_their_own_results(daemon: Daemon) -> None:
+    worker, messages = await daemon.start_worker(), []
+    write = daemon.sockets[1].write
+    daemon.sockets[1].write = lambda message: messages.append(message) or write(message)
+    reads = {}
+    for shard in range(20, 26):
+        reads[shard] = worker.request_index(GroupId(shard), NEVER), await daemon.rounds.get()
+    slow_read, slow_round = reads.pop(25)
+    failed_read, failed_round = reads.pop(21)
+    failed_round.set_exception(NotLeader("raft.not_leader", "no leader"))
+    for shard, (_, index) in reads.items():
+        index.set_result(shard)
+    assert {shard: await read for shard, (read, _) in reads.items()} == {20: 20, 22: 22, 23: 23, 24: 24}
+    assert (type(failed_read.exception()), slow_read.done(), len(messages)) == (NotLeader, False, 2)
+    slow_round.set_result(25)
+    assert await slow_read == 25

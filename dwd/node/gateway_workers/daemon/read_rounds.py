@@ -3,12 +3,14 @@
 Invariants:
 * A worker gets only the index of a round that began after its request arrived. An earlier round could miss a write that
   was acknowledged before the read.
-* A request may name several shards. Each shard gets one reply, independently of the others.
+* A request may name several shards. Each shard gets one reply, and never waits for another shard's round. Replies that
+  are ready together share a message, unless they are errors.
 * A round continues if the worker that started it exits, because other workers may be waiting for it.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
@@ -30,6 +32,7 @@ class RoundServer:
         self._run_round, self._clock, self._tasks = run_round, clock, tasks
         self._waiting: dict[GroupId, list[SocketCarrier]] = {}
         """For each shard with a round in progress, the workers that wait for the next round."""
+        self._unsent: dict[SocketCarrier, list[bytes]] = {}
 
     async def serve(self, worker: SocketCarrier) -> None:
         """Serves one worker's ReadIndex requests until the worker exits."""
@@ -46,17 +49,30 @@ class RoundServer:
         while workers := self._pop_waiting(group):
             try:
                 result = await self._run_round(IpcCall(group, b"", self._clock.monotonic() + LOCAL_SECONDS))
-                answer = ROUND_HEAD.pack(group, False) + result
             except Exception as error:  # noqa: BLE001 - without an answer, the workers would never ask again
                 log_if_bug("read round", error)
                 refusal = error if isinstance(error, DwError) else DwError("gateway.failed", "internal error")
-                answer = ROUND_HEAD.pack(group, True) + wire.encode(refusal)
                 workers += self._pop_waiting(group)  # they try another replica now, not after a second timeout
-            for worker in workers:
-                with suppress(Unavailable):  # the worker has exited
-                    await worker.write(answer)
+                for worker in workers:
+                    await _send(worker, ROUND_HEAD.pack(group, True) + wire.encode(refusal))
+            else:
+                await self._answer(workers, ROUND_HEAD.pack(group, False) + result)
         del self._waiting[group]
+
+    async def _answer(self, workers: list[SocketCarrier], answer: bytes) -> None:
+        for worker in workers:
+            self._unsent.setdefault(worker, []).append(answer)
+        if len(self._waiting) > 1:
+            await asyncio.sleep(0)  # one frame of Raft messages often ends the rounds of many shards
+        while self._unsent:
+            worker, answers = self._unsent.popitem()
+            await _send(worker, b"".join(answers))
 
     def _pop_waiting(self, group: GroupId) -> list[SocketCarrier]:
         workers, self._waiting[group] = self._waiting[group], []
         return workers
+
+
+async def _send(worker: SocketCarrier, message: bytes) -> None:
+    with suppress(Unavailable):  # the worker has exited
+        await worker.write(message)

@@ -70,22 +70,30 @@ class RoundClient:
             await self._daemon.write(b"".join(map(ROUND_REQUEST.pack, groups)))
 
     async def _receive(self) -> None:
-        while (answer := await self._daemon.read()) is not None:
-            group, has_failed = ROUND_HEAD.unpack_from(answer)
-            reads = self._in_flight.pop(group)
-            try:
-                if has_failed:
-                    raise wire.decode(bytes(answer[ROUND_HEAD.size :]))
-                index, live = ROUND.unpack_from(answer, ROUND_HEAD.size)
-                self._on_round(group, live)
-            except DwError as error:  # the later reads try another replica now, not after a second timeout
-                _fail(reads + self._waiting.pop(group, []), error)
+        while (message := await self._daemon.read()) is not None:
+            group, has_failed = ROUND_HEAD.unpack_from(message)
+            if has_failed:
+                self._fail_round(group, wire.decode(bytes(message[ROUND_HEAD.size :])))
                 continue
-            for _, future in reads:
-                if not future.done():
-                    future.set_result(index)
-            if group in self._waiting:
-                self._due.set()
+            for start in range(0, len(message), ROUND_HEAD.size + ROUND.size):
+                group, _ = ROUND_HEAD.unpack_from(message, start)
+                self._finish_round(group, *ROUND.unpack_from(message, start + ROUND_HEAD.size))
+
+    def _finish_round(self, group: GroupId, index: LogIndex, live: int) -> None:
+        try:
+            self._on_round(group, live)
+        except DwError as error:
+            self._fail_round(group, error)
+            return
+        for _, future in self._in_flight.pop(group):
+            if not future.done():
+                future.set_result(index)
+        if group in self._waiting:
+            self._due.set()
+
+    def _fail_round(self, group: GroupId, error: DwError) -> None:
+        """Also fails the later reads, so that they try another replica now, and not after a second timeout."""
+        _fail(self._in_flight.pop(group) + self._waiting.pop(group, []), error)
 
     def _expire_reads(self) -> None:
         """Fails the reads that a stalled daemon has left waiting past their deadline, and drops canceled reads."""
