@@ -18,7 +18,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   read_only: true
   tmpfs: [/tmp]
-  ulimits: { nofile: 65536 }
+  ulimits: { nofile: 131072 }
 
 x-environment: &environment
   DWD_LISTEN_GRPC: 0.0.0.0:7400

@@ -11,6 +11,7 @@ import structlog
 from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
+from dwd.blocks.rpc.client import LANE
 from dwd.features.upgrade.rpc.peer_releases import require_compatible_peers
 from dwd.meta.freshness import Freshness
 from dwd.meta.view import ControlView
@@ -116,6 +117,7 @@ class Network:
             limits=Limits(
                 calls_max=bounds.calls_max,
                 calls_per_peer_max=bounds.calls_per_peer_max,
+                uncounted_streams=frozenset({node_context.settings.rpc.bulk.method(LANE)}),
                 connections_max=node_context.descriptors.grpc,
                 wide_area=True,
             ),
@@ -239,7 +241,9 @@ def _make_bulk_listener(node_context: NodeContext) -> BulkListener | None:
     if rpc.bulk is BulkMode.CLEAR:
         _log.warning("fragments are sent between nodes without TLS", setting="rpc.bulk")
     credential = node_context.identity.credential if rpc.bulk is BulkMode.TLS else None
-    return BulkListener(node_context.settings.listen.grpc.host, rpc.bulk_port, credential)
+    return BulkListener(
+        node_context.settings.listen.grpc.host, rpc.bulk_port, credential, limit=node_context.descriptors.bulk
+    )
 
 
 def _measure_operator_expiry(membership: Membership, now_ms: int) -> list[tuple[float, dict[str, str | int]]]:

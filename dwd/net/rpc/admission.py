@@ -58,6 +58,8 @@ class Limits:
     calls_max: int = 2_000
     """The most concurrent calls from all peers, including streams."""
     calls_per_peer_max: int = 1_000
+    uncounted_streams: frozenset[str] = frozenset()
+    """The streaming methods that limit their own calls. The two limits above ignore them."""
     streams_per_connection: int = 1_000
     """The most HTTP/2 streams per connection. Further streams wait at the client."""
     connections_max: int = 2_048

@@ -183,7 +183,8 @@ class Guard(grpc.aio.ServerInterceptor):
                     self._live.add_stream(stream)
                     return await behaviour(request, context)
                 finally:
-                    self._live.remove_call(peer)
+                    if self._live.counts(method):
+                        self._live.remove_call(peer)
                     if stream is not None:
                         self._live.remove_stream(stream)
             except asyncio.CancelledError:
@@ -208,7 +209,7 @@ class Guard(grpc.aio.ServerInterceptor):
     async def _admit(self, method: str, context: Context, request: Any) -> Peer:
         """Authenticates, authorizes and counts a call, or raises DwError.
 
-        On success, the caller must call `LiveCalls.remove_call` when the call ends.
+        On success, the caller must call `LiveCalls.remove_call` when a call that counts ends.
         """
         peer: Peer | None = None
         try:
@@ -233,7 +234,8 @@ class Guard(grpc.aio.ServerInterceptor):
                 "security.certificate_expired", f"the certificate of {peer} has expired", hint="renew the certificate"
             )
         self._admission.check(peer, method)
-        self._live.add_call(peer)
+        if self._live.counts(method):
+            self._live.add_call(peer)
         _caller.set(peer)
 
     def _sanitize_error(self, method: str, error: Exception) -> DwError:

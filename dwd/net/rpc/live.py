@@ -28,7 +28,8 @@ class LiveCalls:
         self._limits = limits
         self._total = 0
         self._by_peer: dict[str, int] = {}
-        self._streams: set[LiveCall] = set()
+        self._streams: dict[tuple[Peer, str], set[LiveCall]] = {}
+        """The streams by peer and method. A peer may have hundreds, which a periodic sweep judges together."""
 
     @property
     def total(self) -> int:
@@ -36,7 +37,11 @@ class LiveCalls:
 
     @property
     def stream_count(self) -> int:
-        return len(self._streams)
+        return sum(map(len, self._streams.values()))
+
+    def counts(self, method: str) -> bool:
+        """Returns whether the limits apply to calls of this method."""
+        return method not in self._limits.uncounted_streams
 
     def add_call(self, peer: Peer) -> None:
         """Counts a new call. If a limit is reached, raises Busy and does not count the call."""
@@ -62,18 +67,25 @@ class LiveCalls:
             del self._by_peer[peer.name]
 
     def add_stream(self, stream: LiveCall) -> None:
-        self._streams.add(stream)
+        self._streams.setdefault((stream.peer, stream.method), set()).add(stream)
 
     def remove_stream(self, stream: LiveCall) -> None:
-        self._streams.discard(stream)
+        alike = self._streams.get((stream.peer, stream.method), set())
+        alike.discard(stream)
+        if not alike:
+            _ = self._streams.pop((stream.peer, stream.method), None)
 
     def end_streams(self, error: DwError, chosen: Callable[[Peer], bool]) -> int:
         """Ends the streams of the chosen peers with `error`, and returns their number."""
         return self.end_matching_streams(lambda stream: error if chosen(stream.peer) else None)
 
     def end_matching_streams(self, judge: Callable[[LiveCall], DwError | None]) -> int:
-        """Ends each stream for which `judge` returns an error, and returns their number."""
-        ending = [(s, error) for s in self._streams if s.ended_by is None and (error := judge(s)) is not None]
+        """Ends each stream for which `judge` returns an error, and returns their number.
+
+        `judge` sees only one of the streams that have the same peer and method.
+        """
+        denied = [(alike, error) for alike in self._streams.values() if (error := judge(next(iter(alike)))) is not None]
+        ending = [(stream, error) for alike, error in denied for stream in alike if stream.ended_by is None]
         for stream, error in ending:
             stream.ended_by = error
             stream.task.cancel()

@@ -5,7 +5,7 @@
 * The S3, admin, gRPC and SQL listeners get their configured connection limits. If there are too few descriptors, all
   these limits shrink by the same factor.
 * A connection limit that is not configured starts from a base value, and grows as far as the remaining descriptors
-  allow.
+  allow. Bulk sockets from other nodes come first, and take at most half of those descriptors.
 
 Invariant: connections never use descriptors that storage may need. The exception is a descriptor limit so low that
 connections would get almost none. `FdBudget.is_too_low` is then true.
@@ -13,7 +13,7 @@ connections would get almost none. `FdBudget.is_too_low` is then true.
 
 from __future__ import annotations
 
-from dwd.net.rpc.bulk.tickets import BulkMode, get_bulk_socket_limit
+from dwd.net.rpc.bulk.tickets import SERVED_A_PROCESS, BulkMode, get_bulk_socket_limit
 from dwd.node.config.client_limits import ADMIN_CONNECTIONS_MIN, choose_admin_connections, choose_s3_connections
 from dwd.node.config.settings import Settings
 from dwd.runtime.config.fd_budget import FdBudget
@@ -50,22 +50,39 @@ def compute_fd_budget(settings: Settings, limit: int) -> FdBudget:
         "admin": bounds.admin_connections_max or ADMIN_CONNECTIONS_MIN,
         **({"sql": settings.postgres.connections_max} if settings.postgres.enabled else {}),
     }
+    opened, served, served_max = _choose_bulk_sockets(settings, limit)
     store = (
         settings.raft.open_databases * WRITER_FILES
         + min(settings.raft.open_databases, READ_GROUPS_MAX) * READERS_A_GROUP * READER_FILES
         + len(settings.devices) * FILES_A_DEVICE
         + FILES_OF_LOG
         + FILES_OF_PROCESS
-        + (0 if settings.rpc.bulk is BulkMode.OFF else 2 * get_bulk_socket_limit(limit))
+        + opened
+        + served
     )
     total = sum(wanted.values())
+    needed = store + total
+    more_served = min(served_max - served, max(0, limit - needed) // 2)
+    store += more_served
     left = max(CONNECTIONS_MIN, limit - store, limit // 4)
     if left < total:
         wanted = {name: max(8, count * left // total) for name, count in wanted.items()}
     elif growth := sum(count - wanted[name] for name, count in chosen.items()):
         for name, count in chosen.items():
             wanted[name] += (count - wanted[name]) * min(growth, left - total) // growth
-    return FdBudget(limit=limit, needed=store + total, store=store, **wanted)
+    return FdBudget(limit=limit, needed=needed, store=store, bulk=served + more_served, **wanted)
+
+
+def _choose_bulk_sockets(settings: Settings, limit: int) -> tuple[int, int, int]:
+    """Returns how many bulk sockets the daemon may open, and how many the node serves at least and at most.
+
+    The daemon holds a descriptor for each served socket, even if a device process uses the socket.
+    """
+    if settings.rpc.bulk is BulkMode.OFF:
+        return 0, 0, 0
+    opened, configured = get_bulk_socket_limit(limit), settings.rpc.bulk_sockets_max
+    served_max = SERVED_A_PROCESS * (1 + (len(settings.devices) if settings.blocks.device_processes else 0))
+    return opened, configured or min(opened, served_max), configured or served_max
 
 
 def describe_fd_budget(found: FdBudget) -> str:

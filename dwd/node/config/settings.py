@@ -77,6 +77,15 @@ class Rpc(Section):
             "fixed one, usually 7403. Nodes that cannot reach it use gRPC."
         ),
     )
+    bulk_sockets_max: int = Field(
+        default=0,
+        ge=0,
+        le=1_000_000,
+        description=(
+            "Maximum number of those sockets that this node serves. Further data passes through its daemon. 0: 1,536, "
+            "and as many again for each device process, if there are enough file descriptors."
+        ),
+    )
 
 
 class Settings(Section):

@@ -36,6 +36,9 @@ class LocalDialer(BulkDialer):
         super().__init__(channels, mode)
         self._own, self._local = own, local
 
+    def is_local(self, node: NodeId) -> bool:
+        return node == self._own
+
     async def _connect(
         self, node: NodeId, part: int, methods: tuple[str, str], retire: Retire | None, ending: ExitStack
     ) -> Opened[Buffer]:

@@ -19,6 +19,8 @@ class FdBudget:
     grpc: int
     admin: int
     sql: int = 0
+    bulk: int = 0
+    """The bulk sockets that the node serves. They are a part of `store`."""
 
     @property
     def is_too_low(self) -> bool:

@@ -20,6 +20,7 @@ from dwd.base.errors import Busy, DwError, Unavailable, VersionRefused
 from dwd.base.ids import NodeId, hex_id
 from dwd.net.pki.peers import node_server_name
 from dwd.net.rpc.bulk import handshake
+from dwd.net.rpc.bulk.fallbacks import Cause, count_fallback
 from dwd.net.rpc.bulk.tickets import HAS_PARTS, OFFER, PART, BulkMode, get_bulk_socket_limit
 from dwd.net.rpc.channels import TUNNEL, ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
@@ -36,7 +37,7 @@ CONNECT_SECONDS = 1.5
 It is below 2 s, the time after which a write abandons an unresponsive device.
 """
 RETRY_SECONDS_MIN = 30.0
-RETRY_SECONDS_MAX = 3_600.0
+RETRY_SECONDS_MAX = 300.0
 """The bounds of the pause between attempts to open a bulk socket after a fallback to gRPC. Each pause doubles."""
 
 Detour = Callable[[NodeId, int], tuple[str, int]]
@@ -54,6 +55,13 @@ _OPENED = metrics.counter(
     labels=("way",),
     needed_by=Audience.DEVELOPERS,
 )
+_HINTS = {
+    Cause.MODE: "give rpc.bulk the same value on both nodes",
+    Cause.OWN_LIMIT: "raise the file descriptor limit of this node",
+    Cause.PEER_LIMIT: "raise the file descriptor limit of that node, or its rpc.bulk_sockets_max",
+    Cause.PORT: "set rpc.bulk_port on that node and open it in the firewall, or set rpc.bulk to off",
+    Cause.ROUTE: "see `dwctl node links`",
+}
 _log = structlog.get_logger("dwd.rpc")
 
 
@@ -66,6 +74,8 @@ class BulkDialer:
         self._calls: set[object] = set()
         self.has_parts: set[NodeId] = set()
         """The nodes that run one process per device. For them, pass the device's ID to `open` as `part`."""
+        self._logged: set[tuple[NodeId, Cause]] = set()
+        """The fallbacks that were logged since a socket to their node last opened."""
         self._tasks = Tasks("rpc.bulk.dialer", _log_failure)
 
     def open(
@@ -77,6 +87,24 @@ class BulkDialer:
         """
         return LazyStream(partial(self._connect, node, part, (lane, otherwise), retire))
 
+    async def open_socket(self, node: NodeId, *, lane: str, part: int) -> Opened[Buffer] | Cause:
+        """Connects a bulk socket now, or returns why that is impossible. Raises the error of the gRPC call."""
+        with ExitStack() as ending:
+            opened = await self._request_socket(node, part, lane, ending)
+            if not isinstance(opened, Cause):
+                _OPENED.add(1, way=self._mode.value)
+                opened.cut = ending.pop_all().close
+            return opened
+
+    @property
+    def is_off(self) -> bool:
+        """Whether this node's settings forbid bulk sockets."""
+        return self._mode is BulkMode.OFF
+
+    def is_local(self, node: NodeId) -> bool:  # noqa: ARG002 - for subclasses
+        """Returns whether streams to the node stay on this machine, and need no handshake."""
+        return False
+
     async def close(self) -> None:
         """Stops the background retries of bulk sockets. Open streams must be closed by their owners."""
         await self._tasks.close()
@@ -86,16 +114,17 @@ class BulkDialer:
     ) -> Opened[Buffer]:
         """Opens a stream on a bulk socket, or falls back to a gRPC stream."""
         lane, otherwise = methods
-        request_socket = partial(self._request_socket, node, part, lane)
-        if (opened := await request_socket(ending)) is not None:
-            _OPENED.add(1, way=self._mode.value)
-            return opened
-        ending.close()
-        self.has_parts.discard(node)  # gRPC carries fewer streams better; a later bulk socket tells again
+        if self._mode is not BulkMode.OFF:
+            request_socket = partial(self._request_socket, node, part, lane)
+            if not isinstance(opened := await request_socket(ending), Cause):
+                _OPENED.add(1, way=self._mode.value)
+                return opened
+            ending.close()
+            ending.enter_context(count_fallback(node, opened))
+            if retire is not None:
+                ending.callback(self._tasks.spawn(_retry_bulk_socket(request_socket, retire), name="retry").cancel)
         call = self._start_call(node, otherwise)
         ending.callback(call.cancel)
-        if retire is not None and self._mode is not BulkMode.OFF:
-            ending.callback(self._tasks.spawn(_retry_bulk_socket(request_socket, retire), name="retry").cancel)
         _OPENED.add(1, way="grpc")
         return GrpcStream[Buffer](call)
 
@@ -105,48 +134,55 @@ class BulkDialer:
             metadata=[(PART, hex_id(part))] if part else None
         )
 
-    async def _request_socket(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | None:
-        if (
-            self._mode is BulkMode.OFF
-            or len(self._calls) >= get_bulk_socket_limit()
-            or self._channels.address(node).startswith(TUNNEL)
-        ):
-            return None
+    async def _request_socket(self, node: NodeId, part: int, lane: str, ending: ExitStack) -> _BulkSocket | Cause:
+        if self._channels.address(node).startswith(TUNNEL):
+            return Cause.ROUTE  # the change of route has been logged
+        if len(self._calls) >= get_bulk_socket_limit():
+            return self._log_fallback(node, Cause.OWN_LIMIT)
         call = self._start_call(node, self._mode.method(lane), part)
         self._calls.add(call)
         call.add_done_callback(self._calls.discard)
         ending.callback(call.cancel)
         return await self._connect_with_ticket(node, call, ending)
 
-    async def _connect_with_ticket(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | None:
+    async def _connect_with_ticket(self, node: NodeId, call: Any, ending: ExitStack) -> _BulkSocket | Cause:
         """Reads the offered port and ticket from the gRPC call, and connects a bulk socket with them.
 
-        Returns None if the node answers but no socket can be opened. Raises the call's error.
+        Returns the cause if the node answers but no socket can be opened. Raises the call's error.
         """
         credential = self._channels.credential if self._mode is BulkMode.TLS else None  # that of the call
         try:
             port, ticket = OFFER.unpack(await GrpcStream[bytes](call).read() or b"")
-        except (VersionRefused, Busy, struct.error):  # it is of another release, has bulk sockets off, or has too many
-            return None
+        except Busy as error:
+            return self._log_fallback(node, Cause.PEER_LIMIT, error=error.message)
+        except (VersionRefused, struct.error):  # it lacks the method of this mode
+            return self._log_fallback(node, Cause.MODE)
         try:
             async with asyncio.timeout(CONNECT_SECONDS):
                 host, port = self._place(node, port)
                 carrier, greeting = await handshake.connect(host, port, ticket, credential, node_server_name(node))
         except (OSError, DwError) as error:
-            _log.warning(
-                "no bulk connection to a node: sending fragments over gRPC, which is less efficient",
-                peer=hex_id(node),
-                port=port,
-                error=str(error) or "no response",
-                hint="set rpc.bulk_port on that node and open it in the firewall, or set rpc.bulk to off",
-            )
-            return None
+            return self._log_fallback(node, Cause.PORT, port=port, error=str(error) or "no response")
+        self._logged.difference_update((node, cause) for cause in Cause)
         (self.has_parts.add if greeting == HAS_PARTS else self.has_parts.discard)(node)
         ending.callback(carrier.cut)
         call.add_done_callback(lambda _: carrier.cut())
         if call.done():
             carrier.cut()
         return _BulkSocket(carrier, GrpcStream(call))
+
+    def _log_fallback(self, node: NodeId, cause: Cause, **details: object) -> Cause:
+        """Logs the fallback unless it is already known, and returns `cause`."""
+        if (node, cause) not in self._logged:
+            self._logged.add((node, cause))
+            _log.warning(
+                "no bulk connection to a node: sending fragments over gRPC, which is less efficient",
+                peer=hex_id(node),
+                cause=cause.value,
+                **details,
+                hint=_HINTS[cause],
+            )
+        return cause
 
     def _resolve_bulk_address(self, node: NodeId, port: int) -> tuple[str, int]:
         address = self._channels.leads_to(node)
@@ -209,7 +245,7 @@ class LazyStream:
         return self._inner
 
 
-async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | None]], retire: Retire) -> None:
+async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | Cause]], retire: Retire) -> None:
     """Retries until a bulk socket can be opened, and then calls `retire`.
 
     It runs in the background, so that no request waits for a blocked port.
@@ -219,7 +255,7 @@ async def _retry_bulk_socket(ask: Callable[[ExitStack], Awaitable[_BulkSocket | 
         await asyncio.sleep(pause)
         pause = backoff.double_pause(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
         with ExitStack() as trial, suppress(DwError):
-            connected = await ask(trial) is not None
+            connected = not isinstance(await ask(trial), Cause)
     retire()
 
 

@@ -25,37 +25,50 @@ from dwd.net.rpc.exchange.carrier import Carrier
 from dwd.net.rpc.guard import certificate_of
 from dwd.net.rpc.server import diagnose_listen_failure
 from dwd.runtime.files import Buffer
+from dwd.runtime.observability import metrics
+from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.tasks import Tasks
 
 if TYPE_CHECKING:
     from dwd.net.rpc.guard import Context
 
-HANDSHAKES_MAX = 64
+HANDSHAKES_MAX = 1_024
+"""The most connections that have yet to present a ticket. Each process of each peer may be opening a few."""
+SPARE_HANDSHAKES = 64
+"""How many such connections there may be beyond the tickets that wait for one."""
 PAUSE_SECONDS = 0.2
 """How long accepting pauses after an error, such as running out of descriptors."""
 
+_SERVED = metrics.gauge(
+    "dwd.rpc.bulk.served", "Bulk sockets that this node serves", "{connection}", needed_by=Audience.DEVELOPERS
+)
 _log = structlog.get_logger("dwd.rpc")
 
 
 class BulkListener:
     """The server for bulk sockets. It listens from its creation until `close`."""
 
-    def __init__(self, host: str, port: int = 0, credential: Credential | None = None) -> None:
+    def __init__(self, host: str, port: int = 0, credential: Credential | None = None, *, limit: int = 0) -> None:
         """Binds the port and starts accepting. Without a credential, connections use no TLS.
+
+        It serves at most `limit` sockets, by default as many as a process may open.
 
         Raises Unavailable if the port is taken, and InvalidArgument if it cannot listen for another reason.
         """
         self.mode = BulkMode.CLEAR if credential is None else BulkMode.TLS
         self.credential = credential
-        self._tickets = Tickets(get_bulk_socket_limit())
+        self._tickets = Tickets(limit or get_bulk_socket_limit())
         try:
             family, *_, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
-            self._socket = socket.create_server(address, family=family, dualstack_ipv6=host == "::")
+            self._socket = socket.create_server(
+                address, family=family, backlog=HANDSHAKES_MAX, dualstack_ipv6=host == "::"
+            )
         except OSError as error:
             raise diagnose_listen_failure(f"{host}:{port}") from error
         self._socket.setblocking(False)
         self.port: int = self._socket.getsockname()[1]
         self._tasks = Tasks("rpc.bulk", _log_failure)
+        self._unwatch = _SERVED.watch(lambda: self._tickets.issued)
         _ = self._tasks.spawn(self._accept_forever(), name="accept")
 
     async def serve(
@@ -98,6 +111,7 @@ class BulkListener:
 
     async def close(self) -> None:
         """Stops accepting. Open bulk sockets end with their calls."""
+        self._unwatch()
         await self._tasks.close()
         self._socket.close()
 
@@ -108,7 +122,8 @@ class BulkListener:
             except OSError:
                 await asyncio.sleep(PAUSE_SECONDS)
                 continue
-            if self._tickets.has_unredeemed and len(self._tasks) <= HANDSHAKES_MAX:
+            handshakes_max = min(HANDSHAKES_MAX, self._tickets.unredeemed + SPARE_HANDSHAKES)
+            if self._tickets.has_unredeemed and len(self._tasks) <= handshakes_max:
                 _ = self._tasks.spawn(self._redeem_ticket(connection, address[0]), name="admit")
             else:
                 handshake.REFUSED.add(1)

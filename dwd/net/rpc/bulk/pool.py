@@ -1,21 +1,48 @@
-"""Keeps one process's streams of data to other nodes, and to the processes of their devices."""
+"""Keeps one process's streams of data to other nodes, and to the processes of their devices.
+
+A node's shared streams end in its daemon. If the node runs a process for each device, a device also gets direct
+streams, each on a bulk socket to that process. A request takes the shared stream while the direct one is not open.
+
+Invariants:
+* No request waits for a direct stream to open, and one that is refused does not affect the others.
+* Only shared streams use gRPC, so the number of gRPC streams does not grow with the number of devices.
+* Direct streams to a node open one at a time, so a restarted node gets no burst of handshakes.
+"""
 
 from __future__ import annotations
 
+import asyncio
+from collections import defaultdict
 from collections.abc import Callable
+from contextlib import nullcontext
 from functools import partial
-from typing import Generic
+from typing import Generic, TypeAlias
 
 import grpc
 import structlog
 
+from dwd.base import backoff
+from dwd.base.errors import DwError
 from dwd.base.ids import NodeId
 from dwd.net.rpc.bulk.dialer import BulkDialer
+from dwd.net.rpc.bulk.fallbacks import Cause, count_fallback
+from dwd.net.rpc.bulk.tickets import LANES_MAX
 from dwd.net.rpc.channels import ChannelKind, Channels
 from dwd.net.rpc.exchange.carrier import Opened
 from dwd.net.rpc.exchange.links import AskerT, Links
 from dwd.runtime.files import Buffer
-from dwd.runtime.tasks import Tasks
+from dwd.runtime.tasks import TASKS_MAX, Tasks
+
+IDLE_SECONDS = 300.0
+"""A direct stream closes when it has carried no request for this long, or at most twice as long."""
+RETRY_SECONDS_MIN, RETRY_SECONDS_MAX = 1.0, 60.0
+"""The bounds of the pause between attempts to open a direct stream. Each pause doubles."""
+TASKS_A_STREAM = 3
+SHARED = 0
+"""Stands in for the device of a shared stream."""
+
+_Key: TypeAlias = tuple[NodeId, int, int]
+"""The node, device and number of a direct stream."""
 
 _log = structlog.get_logger("dwd.rpc")
 
@@ -37,16 +64,27 @@ class StreamPool(Generic[AskerT]):
     ) -> None:
         self._channels, self._dialer, self._make = channels, dialer, make
         self._lane, self._otherwise = lane, otherwise
-        self._tasks = Tasks("rpc.bulk.pool", _log_failure)
+        self._tasks = Tasks("rpc.bulk.pool", _log_failure, limit=TASKS_MAX + TASKS_A_STREAM * LANES_MAX)
         self._links: dict[int, Links[AskerT]] = {}
-        """The streams by device. Key 0 holds the shared streams."""
+        """The streams by device."""
+        self._opening: set[_Key] = set()
+        self._turns: defaultdict[NodeId, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._used: set[_Key] = set()
+        """The direct streams that were asked for since the last sweep for idle ones."""
+        self._sweeping: asyncio.Task[None] | None = None
 
     def to(self, node: NodeId, device: int, number: int) -> AskerT:
         """Returns the stream with this number that leads to the device. Raises NotFound for an unknown node."""
-        part = device if node in self._dialer.has_parts else 0
-        if part not in self._links:
-            self._links[part] = Links(self._channels, ChannelKind.BULK, self._tasks, partial(self._open, part))
-        return self._links[part].to(node, number)
+        if node in self._dialer.has_parts:
+            links = self._get_links(device)
+            if self._dialer.is_local(node):
+                return links.to(node, number)
+            self._used.add(key := (node, device, number))
+            if (direct := links.find(node, number)) is not None:
+                return direct
+            if key not in self._opening and not self._dialer.is_off:
+                self._start_opening(key)
+        return self._get_links(SHARED).to(node, number)
 
     def list_streams(self) -> list[tuple[NodeId, AskerT]]:
         """Returns the current streams with their nodes."""
@@ -58,6 +96,53 @@ class StreamPool(Generic[AskerT]):
         for links in list(self._links.values()):
             await links.close()
         await self._dialer.close()
+
+    def _get_links(self, device: int) -> Links[AskerT]:
+        if device not in self._links:
+            self._links[device] = Links(self._channels, ChannelKind.BULK, self._tasks, partial(self._open, device))
+        return self._links[device]
+
+    def _start_opening(self, key: _Key) -> None:
+        opening = self._tasks.spawn(self._open_while_wanted(key), name="open")
+        self._opening.add(key)
+        opening.add_done_callback(lambda _: self._opening.discard(key))
+        if self._sweeping is None or self._sweeping.done():
+            self._sweeping = self._tasks.spawn(self._close_idle_streams(), name="sweep")
+
+    async def _open_while_wanted(self, key: _Key) -> None:
+        """Tries to open a direct stream until that succeeds, or no request asks for it any more."""
+        node, pause = key[0], RETRY_SECONDS_MIN
+        while True:
+            try:
+                if (cause := await self._open_direct(*key)) is None:
+                    return
+            except DwError:  # the node or the device is down, which the requests on the shared stream report
+                cause = None
+            with nullcontext() if cause is None else count_fallback(node, cause):
+                await asyncio.sleep(pause)
+            if key not in self._used or node not in self._dialer.has_parts:
+                return
+            pause = backoff.double_pause(pause, RETRY_SECONDS_MIN, RETRY_SECONDS_MAX)
+
+    async def _open_direct(self, node: NodeId, device: int, number: int) -> Cause | None:
+        """Opens a direct stream, or returns why it gets no socket. Raises the error of the gRPC call."""
+        async with self._turns[node]:
+            channel = self._channels.to(node, ChannelKind.BULK)
+            opened = await self._dialer.open_socket(node, lane=self._lane, part=device)
+        if isinstance(opened, Cause):
+            return opened
+        stream = self._make(lambda: opened, partial(self._channels.moved, node, ChannelKind.BULK, channel))
+        self._get_links(device).add(node, number, stream, channel)
+        return None
+
+    async def _close_idle_streams(self) -> None:
+        """Runs until no direct stream is left."""
+        known: set[_Key] = set()
+        while known or self._used or self._opening:
+            await asyncio.sleep(IDLE_SECONDS)
+            for node, device, number in known - self._used:
+                self._links[device].retire(node, number)
+            known, self._used = self._used | self._opening, set()
 
     def _open(self, part: int, node: NodeId, channel: grpc.aio.Channel) -> AskerT:
         def connect() -> Opened[Buffer]:

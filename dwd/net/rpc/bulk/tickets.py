@@ -17,9 +17,16 @@ from contextlib import contextmanager
 from enum import StrEnum
 
 from dwd.base.errors import Busy, PermissionDenied
+from dwd.base.units import KIB
 
-LANES_MIN, LANES_MAX = 128, 1_024
-"""The bounds of `get_bulk_socket_limit`. Each bulk socket has a descriptor, and buffers of at most 600 KiB."""
+LANES_MIN, LANES_MAX = 128, 8_192
+"""The bounds of `get_bulk_socket_limit`."""
+SERVED_A_PROCESS = 1_536
+"""The bulk sockets that a node serves by default for its daemon and for each device process, if descriptors allow."""
+SOCKET_BYTES = 600 * KIB
+"""The memory budget of each end of a bulk socket, for its buffers."""
+CALL_BYTES = 64 * KIB
+"""The memory budget of each end of the gRPC call that stays open with a bulk socket."""
 TICKET_BYTES = 32
 TICKET_SECONDS = 5.0
 """How long a ticket is valid."""
@@ -32,7 +39,7 @@ SHOWN = struct.Struct(f">I{TICKET_BYTES}s")
 
 
 def get_bulk_socket_limit(descriptors: int = 0) -> int:
-    """Returns how many bulk sockets a process may open. It may serve the same number.
+    """Returns how many bulk sockets a process may open.
 
     `descriptors` is the file descriptor limit, by default the current one.
     """
@@ -60,11 +67,21 @@ class Tickets:
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._issued: dict[bytes, tuple[str, asyncio.Future[socket.socket]]] = {}
+        self._unredeemed: set[bytes] = set()
+
+    @property
+    def issued(self) -> int:
+        """The number of tickets that await redemption or are in use."""
+        return len(self._issued)
+
+    @property
+    def unredeemed(self) -> int:
+        return len(self._unredeemed)
 
     @property
     def has_unredeemed(self) -> bool:
         """Whether any issued ticket has not yet been used to open a connection."""
-        return any(not redeemed.done() for _, redeemed in self._issued.values())
+        return bool(self._unredeemed)
 
     @contextmanager
     def issue(self, host: str) -> Iterator[tuple[bytes, asyncio.Future[socket.socket]]]:
@@ -77,10 +94,12 @@ class Tickets:
         ticket = secrets.token_bytes(TICKET_BYTES)
         redeemed: asyncio.Future[socket.socket] = asyncio.get_running_loop().create_future()
         self._issued[ticket] = host, redeemed
+        self._unredeemed.add(ticket)
         try:
             yield ticket, redeemed
         finally:
             del self._issued[ticket]
+            self._unredeemed.discard(ticket)
             if redeemed.done() and not redeemed.cancelled():
                 redeemed.result().close()
 
@@ -91,4 +110,5 @@ class Tickets:
             raise PermissionDenied(
                 "bulk.bad_ticket", "the ticket is unknown, already used, expired, or for another host"
             )
+        self._unredeemed.remove(ticket)
         redeemed.set_result(connection)

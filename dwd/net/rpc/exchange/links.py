@@ -47,21 +47,37 @@ class Links(Generic[AskerT]):
         If the node's address or this node's certificate changed, a new stream opens. The old one ends after its last
         response.
         """
+        if (client := self.find(node, number)) is not None:
+            return client
+        link = self._links.get((node, number))
+        channel = self._channels.to(node, self._lane)
+        if link is not None:
+            if link[0].ended and link[1] is channel:
+                self._channels.suspect(node)
+            self._reopened.add(node)
+        client = self._make(node, channel)
+        self.add(node, number, client, channel)
+        return client
+
+    def find(self, node: NodeId, number: int) -> AskerT | None:
+        """Returns the stream if it is open and its route is current. The caller is expected to send a request on it."""
         if self._poll_timer is None:
             self._poll_timer = asyncio.get_running_loop().call_later(LOOK_SECONDS, self._report_unresponsive)
         link = self._links.get((node, number))
         if link is not None and link[0].state is State.OPEN and not self._channels.moved(node, self._lane, link[1]):
             return link[0]
-        channel = self._channels.to(node, self._lane)
-        if link is not None:
-            if link[0].ended and link[1] is channel:
-                self._channels.suspect(node)
-            link[0].retire()
-            self._reopened.add(node)
-        client = self._make(node, channel)
+        return None
+
+    def add(self, node: NodeId, number: int, client: AskerT, channel: grpc.aio.Channel) -> None:
+        """Runs a stream that was opened through `channel`, and retires the one that it replaces."""
+        self.retire(node, number)
         self._links[node, number] = client, channel
         _ = self._tasks.spawn(client.run(self._tasks), name=f"stream {node:016x}")
-        return client
+
+    def retire(self, node: NodeId, number: int) -> None:
+        """Forgets the stream, if there is one. It ends after its last response."""
+        if (link := self._links.pop((node, number), None)) is not None:
+            link[0].retire()
 
     def list_streams(self) -> list[tuple[NodeId, AskerT]]:
         """Returns the current streams with their nodes."""

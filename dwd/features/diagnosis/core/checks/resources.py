@@ -11,7 +11,7 @@ from dwd.features.diagnosis.core.facts import Facts, Source
 
 NEARLY_ALL = 0.9
 SWAPPED_BYTES_MAX = 32 * MIB
-DESCRIPTORS_USUAL = 65_536
+DESCRIPTORS_USUAL = 131_072
 """The file descriptor limit that deploy/systemd/dwd.service sets."""
 
 
