@@ -101,6 +101,7 @@ class Examiner:
             descriptors_needed=installation.descriptors_needed,
             gateway_workers=installation.gateway_workers,
             device_processes=installation.device_processes,
+            bulk_sockets_max=installation.bulk_sockets_max,
             loopback=installation.loopback,
             disks=(replace(disks[0], holds_log=True), *disks[1:]),
             listeners=tuple(listeners),

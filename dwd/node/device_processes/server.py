@@ -70,7 +70,8 @@ class DeviceServer:
         metrics.gauges[:] = [  # the others describe a daemon
             (gauge, readings if "device" in gauge.labels else [(value, (*key, own)) for value, key in readings])
             for gauge, readings in metrics.gauges
-            if "device" in gauge.labels or gauge.name.startswith(("dwd.process.descriptors.", "dwd.process.memory"))
+            if "device" in gauge.labels
+            or gauge.name.startswith(("dwd.process.descriptors.", "dwd.process.memory", "dwd.rpc.bulk."))
         ]
         return Report(
             status=self._build_status(),

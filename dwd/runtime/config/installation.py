@@ -24,3 +24,4 @@ class Installation:
     fallbacks: Callable[[], tuple[str, ...]] = tuple
     """Returns the slower fallbacks that this process uses because the platform lacks a fast path. It may block."""
     shard_processes: int = 0
+    bulk_sockets_max: int = 0

@@ -23,7 +23,7 @@ from dwd.features.diagnosis.core.facts import (
     SingleLoss,
     Worker,
 )
-from dwd.features.diagnosis.core.machine import Disk, Machine, Process
+from dwd.features.diagnosis.core.machine import BulkFallback, Disk, Machine, Process
 from dwd.features.sql.core.frames import Protection
 from dwd.features.upgrade.doctor import Upgrade
 from dwd.meta.copy_status import CopyStatus
@@ -77,6 +77,12 @@ def second(part: str, of: Facts = SOUND, /, **changes: Any) -> Facts:
     """Changes what belongs to n2."""
     first, own, *others = getattr(of, part)
     return replace(of, **{part: (first, replace(own, **changes), *others)})
+
+
+def without_bulk_socket(cause: str, **receiver: Any) -> Facts:
+    """Three streams from n2 to n1 have fallen back."""
+    facts = second("machines", bulk_fallbacks=(BulkFallback(peer="n1", cause=cause, streams=3),))
+    return replace(facts, machines=(replace(facts.machines[0], **receiver), *facts.machines[1:]))
 
 
 def process(**changes: Any) -> Facts:
@@ -207,6 +213,13 @@ FIRING = [
     ("file-system", "warning", "nfs4", disk(file_system="nfs4")),
     ("file-system", "advice", "overlay", on_loopback(disk(file_system="overlay"))),
     ("shared-disk", "warning", "sda contains /a, /b", second("machines", disks=(DISK, replace(DISK, path="/b")))),
+    ("bulk-fallback", "warning", "n1: no bulk socket for 3 streams from n2: its bulk", without_bulk_socket("port")),
+    ("bulk-fallback", "warning", "[rpc] bulk has another value", without_bulk_socket("mode")),
+    ("bulk-fallback", "warning", "cannot be reached directly", without_bulk_socket("route")),
+    ("bulk-fallback", "warning", "n2: no bulk socket for 3 streams to n1", without_bulk_socket("own-limit")),
+    ("bulk-fallback", "warning", "its limit of 1,536", without_bulk_socket("peer-limit", bulk_sockets_max=1_536)),
+    ("bulk-fallback", "warning", "its release serves at most 1,024", without_bulk_socket("peer-limit")),
+    ("bulk-fallback", "warning", "from n2: unheard-of", without_bulk_socket("unheard-of")),
     ("fast-path", "advice", "RWF_NOWAIT: unavailable on n2:/a, so reads", disk(fallbacks=("RWF_NOWAIT",))),
     ("fast-path", "advice", "ISA-L: unavailable on n2, so erasure", second("machines", fallbacks=("ISA-L",))),
     ("fast-path", "advice", "io_uring: unavailable on n2", second("machines", fallbacks=("io_uring",))),

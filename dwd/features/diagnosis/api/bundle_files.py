@@ -18,9 +18,11 @@ from dwd.base.units import MIB
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.api.links import choose_peers_to_probe, diagnosis_stub_for, name_of, ping
 from dwd.features.diagnosis.core.checks.nodes import SETTINGS
+from dwd.features.diagnosis.core.machine import BulkFallback
 from dwd.features.diagnosis.installation import LOOK_SECONDS, examiner
 from dwd.features.diagnosis.points import MACHINE_FACTS
 from dwd.meta.core.control.rows import NodeRow
+from dwd.net.rpc.bulk.fallbacks import read_fallbacks
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import ChannelKind
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
@@ -53,8 +55,10 @@ async def fetch_bundle_file(context: FeatureContext, node: NodeId, name: str) ->
 
 async def _dump_machine(context: FeatureContext) -> bytes:
     peers = choose_peers_to_probe(context, CALLED_MAX)
-    machine, errors = await asyncio.gather(
-        examiner(context).examine(context.clock), asyncio.gather(*(_ping_and_get_error(context, row) for row in peers))
+    machine, errors, bulk_fallbacks = await asyncio.gather(
+        examiner(context).examine(context.clock),
+        asyncio.gather(*(_ping_and_get_error(context, row) for row in peers)),
+        _list_bulk_fallbacks(context),
     )
     settings = {name: row.value for row in context.settings() if (name := f"{row.section}.{row.key}") in SETTINGS}
     unreached = {row.name: error for row, error in zip(peers, errors, strict=True) if error}
@@ -64,7 +68,17 @@ async def _dump_machine(context: FeatureContext) -> bytes:
     }
     for add in await MACHINE_FACTS.load_active(context):
         machine = add(context, machine)
-    return to_json(replace(machine, settings=settings, unreached=unreached, detours=detours))
+    return to_json(
+        replace(machine, settings=settings, unreached=unreached, detours=detours, bulk_fallbacks=bulk_fallbacks)
+    )
+
+
+async def _list_bulk_fallbacks(context: FeatureContext) -> tuple[BulkFallback, ...]:
+    await increments.gather_process_metrics()
+    return tuple(
+        BulkFallback(peer=name_of(context, node), cause=cause, streams=streams)
+        for (node, cause), streams in sorted(read_fallbacks().items())
+    )
 
 
 async def _ping_and_get_error(context: FeatureContext, row: NodeRow) -> str:

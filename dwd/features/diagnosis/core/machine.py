@@ -53,6 +53,15 @@ class Process:
 
 
 @frozen
+class BulkFallback:
+    """Streams of object data to `peer` that lack a bulk socket. `cause` is a `dwd.net.rpc.bulk.fallbacks.Cause`."""
+
+    peer: str
+    cause: str
+    streams: int
+
+
+@frozen
 class Machine:
     """One node's report about itself."""
 
@@ -77,3 +86,6 @@ class Machine:
     fallbacks: tuple[str, ...] = ()
     missing_sql_protections: tuple[str, ...] = ()
     """The sandbox protections that the node's last SQL worker lacked. This is empty until the first query."""
+    bulk_fallbacks: tuple[BulkFallback, ...] = ()
+    bulk_sockets_max: int = 0
+    """The most bulk sockets that the node serves. It is 0 if they are off, or if the node's release is 1.3."""

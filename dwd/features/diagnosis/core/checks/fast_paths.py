@@ -1,4 +1,4 @@
-"""Reports where a daemon uses a slower fallback because Python, a library, the kernel or a disk lacks a feature."""
+"""Reports where a daemon uses a slower fallback, because it lacks a feature of its platform or a bulk socket."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 
 from dwd.base.machine import Fallback
-from dwd.base.units import join_first_few
-from dwd.features.diagnosis.core.check import DoctorFinding, advice, check
+from dwd.base.units import counted, join_first_few
+from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
 from dwd.features.diagnosis.core.machine import Machine
 
@@ -63,4 +63,41 @@ def _list_fallbacks(machine: Machine) -> Iterator[tuple[str, str]]:
                 yield name, f"{machine.node}:{disk.path}"
 
 
-CHECKS = (fast_path,)
+@check(
+    "bulk-fallback",
+    "Object data between nodes has fallen back to gRPC",
+    "That data takes more CPU time, and passes through the receiving daemon, which can use only one core.",
+    Source.MACHINES,
+)
+def bulk_fallback(facts: Facts) -> Iterator[DoctorFinding]:
+    streams: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
+    for machine in facts.machines:
+        for fallback in machine.bulk_fallbacks:
+            if fallback.cause == "own-limit":
+                streams[machine.node, fallback.cause][fallback.peer] = fallback.streams
+            else:
+                streams[fallback.peer, fallback.cause][machine.node] = fallback.streams
+    for (node, cause), by_other_node in streams.items():
+        direction = "to" if cause == "own-limit" else "from"
+        traffic = f"{counted(sum(by_other_node.values()), 'stream')} {direction} {join_first_few(list(by_other_node))}"
+        reason, command = _explain_bulk_fallback(facts, node, cause)
+        yield warning(node, f"no bulk socket for {traffic}: {reason}", command)
+
+
+def _explain_bulk_fallback(facts: Facts, node: str, cause: str) -> tuple[str, str]:
+    """Returns a description of the cause, which lies with `node`, and the command to suggest."""
+    machine = next((machine for machine in facts.machines if machine.node == node), None)
+    limit = f" of {machine.bulk_sockets_max:,}" if machine else ""
+    if cause == "peer-limit" and machine is not None and not machine.bulk_sockets_max:
+        return "its release serves at most 1,024", f"dwctl upgrade status # upgrade {node}"
+    show = f"dwctl config show {node}"
+    return {
+        "port": ("its bulk port cannot be reached", f"{show} # set [rpc] bulk_port, and open it in the firewall"),
+        "mode": ("[rpc] bulk has another value there", f"{show} # give [rpc] bulk the same value on all nodes"),
+        "route": ("it cannot be reached directly", "dwctl node links"),
+        "own-limit": ("it has opened as many as it may", f"systemctl edit dwd # on {node}: double LimitNOFILE"),
+        "peer-limit": (f"it has reached its limit{limit}", f"{show} # raise [rpc] bulk_sockets_max, and restart it"),
+    }.get(cause, (cause, _UNKNOWN_FALLBACK[1]))
+
+
+CHECKS = (fast_path, bulk_fallback)
