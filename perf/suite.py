@@ -33,6 +33,7 @@ QUICK = {
     "healing": "--gib 0.5 --shards 1 --objects 5_000",
     "small_objects": "--objects 2_000",
     "catch_up": "--mib 70 --seconds 45",
+    "sockets": "--puts 400",
     "overload": "--seconds 3",
     "growth": "--volumes 2_000 --rounds 1 --seconds 5",
     "slow_device": "--seconds 3 --rounds 1",
