@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import signal
 import socket
 import sys
 import time
@@ -151,6 +152,9 @@ def measure_tree(tree: Path | None, options: argparse.Namespace) -> dict[str, Co
         if "seeding" in options.only:
             with open_region(tree, hard_disks=options.hard_disks) as (new, new_address):
                 costs["seeding a region"] = measure_seeding(store, new, (address, new_address), options.objects)
+    print(
+        f"{tree or 'this tree'}:", ", ".join(f"{job} {cost.cpu_ms:.3f} ms" for job, cost in costs.items()), flush=True
+    )
     return costs
 
 
@@ -164,6 +168,7 @@ def main() -> None:
     parser.add_argument("--against", type=Path, help="a checkout of release 1.3.0, to compare the processor time with")
     options = parser.parse_args()
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))  # so that the daemons are stopped
     if options.hard_disks:
         enter_namespace_or_skip()
     ours, other = measure_tree(options.tree, options), measure_tree(options.against, options) if options.against else {}
