@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from dwctl.output import Output
 from dwd.base.frozen import frozen
 from dwd.base.step_titles import step_title
-from dwd.base.units import format_bytes
+from dwd.base.units import format_bytes, format_time_left
 
 if TYPE_CHECKING:
     from rich.progress import Progress
@@ -76,12 +76,19 @@ class Bar:
     @staticmethod
     def progress(sink: Output) -> Progress:
         from rich import progress as parts
+        from rich.text import Text
+
+        class TimeRemaining(parts.TimeRemainingColumn):
+            """Extrapolates from the bar, unless the job gives its own estimate."""
+
+            def render(self, task: parts.Task) -> Text:
+                return Text() if task.fields.get("has_estimate") else super().render(task)
 
         return parts.Progress(
             parts.TextColumn("{task.fields[step]}", markup=False),
             parts.BarColumn(),
             parts.TextColumn("{task.fields[counts]}", markup=False),
-            parts.TimeRemainingColumn(compact=True),
+            TimeRemaining(compact=True),
             parts.TextColumn("{task.fields[blocker]}", markup=False, style="yellow"),
             console=sink.create_stderr_console(),
             transient=True,
@@ -100,6 +107,7 @@ class Bar:
             step=f"{job.job}  {format_job_step(job)}",
             counts=format_job_counts(job) + rate,
             blocker=describe_blocker(seen),
+            has_estimate=bool(job.eta_seconds),
         )
 
 
@@ -120,7 +128,8 @@ def format_job_counts(job: jobs_pb2.JobInfo) -> str:
     if not job.total:
         return ""
     done = format_bytes(job.done) if job.unit == BYTES else f"{job.done:,}"
-    return f"{done} of {format_amount(job.total, job.unit)}"
+    left = f", about {format_time_left(job.eta_seconds)} left" if job.eta_seconds else ""
+    return f"{done} of {format_amount(job.total, job.unit)}{left}"
 
 
 def describe_blocker(seen: Seen) -> str:

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import layout_pb2
 
 from dwctl.tables import Column, Table, format_utc, table
-from dwd.base.units import counted, format_bytes
+from dwd.base.units import counted, format_bytes, format_time_left
 
 LEVELS = ("zones", "racks", "nodes", "devices")
 _STEP = "· "
@@ -89,6 +89,8 @@ def format_plan_summary(plan: layout_pb2.LayoutPlan) -> Iterator[str]:
         f"moves {format_bytes(plan.moved_bytes)} of {format_bytes(plan.stored_bytes)} ({share:.1f} %), "
         f"{plan.moved_slots} slots; the minimum is {format_bytes(plan.least_bytes)}"
     )
+    if plan.estimated_seconds:
+        yield f"this takes about {format_time_left(plan.estimated_seconds)}, or longer beside busy clients"
 
 
 def format_plan_notes(plan: layout_pb2.LayoutPlan) -> Iterator[str]:

@@ -47,6 +47,8 @@ def add_storage(context: FeatureContext, reply: Any) -> None:
     storage.key_disks.extend(encode_disk_sets(lookup.find(context.paths.identity)))
     storage.keyring_version = context.keyring().active_version
     storage.metadata_copies.extend(map(hex_id, context.get(CopyStatus).list_current_devices()))
+    schedules = {hex_id(device): state.schedule for device, (state, _) in context.scrub.states().items()}
     for device in reply.devices:
+        device.rotating = (schedule := schedules.get(device.id)) is not None and schedule.is_rotating
         if device.file_system_id and device.state not in {"hung", "failed"}:
             device.disks.extend(encode_disk_sets(lookup.find(Path(device.path), device.file_system_id)))

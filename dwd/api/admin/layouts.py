@@ -21,6 +21,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import LayoutEpoch
 from dwd.base.policy import Policy
 from dwd.base.units import counted
+from dwd.blocks.healing.core.repair_time import (
+    estimate_move_seconds,
+)
 from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice, decode_layout, encode_layout
 from dwd.blocks.placement.core.members import AddedNode, WhatIf
@@ -33,6 +36,7 @@ from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT, DEFAULT_PROFILE
 from dwd.blocks.placement.stored import make_empty_usage, read_profile_usage
 from dwd.blocks.placement.topology import layout_devices
 from dwd.cluster.decommission.core.goals import describe_lost_goals
+from dwd.cluster.decommission.core.hardware import describe_hardware, list_unreadable_devices
 from dwd.cluster.decommission.gather import policies_in_use
 from dwd.meta.core.control.commands import ApplyLayout, StageLayout
 from dwd.meta.core.control.queries import GetTopology, Topology
@@ -58,6 +62,7 @@ class Planned:
     data_bytes: Mapping[Profile, int]
     loads: tuple[Load, ...] = ()
     added: tuple[AddedNode, ...] = ()
+    estimated_seconds: float = 0.0
 
 
 async def plan(context: AdminContext, what_if: WhatIf) -> Planned:
@@ -228,7 +233,17 @@ async def _assess_change(context: AdminContext, before: Layout | None, after: La
         refusals=refusals,
         data_bytes=data_bytes,
         loads=loads,
+        estimated_seconds=await _estimate_seconds(context, movement, after, loads),
     )
+
+
+async def _estimate_seconds(context: AdminContext, movement: Movement, after: Layout, loads: tuple[Load, ...]) -> float:
+    if not any(load.data_bytes for load in loads):
+        return 0.0
+    spaces = await context.survival.assessor.survey.fleet.spaces()
+    hardware = describe_hardware(context.meta.view.topology(), spaces, after.devices)
+    dead = list_unreadable_devices(context.topology.devices().values())
+    return estimate_move_seconds(movement, loads, hardware, dead=dead)
 
 
 def _compute_risks(movement: Movement) -> tuple[tuple[str, ...], tuple[str, ...]]:

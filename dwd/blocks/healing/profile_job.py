@@ -16,23 +16,29 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
+from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, GroupId
-from dwd.base.limits import BLOCK_BYTES
+from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing import convert_option
+from dwd.blocks.healing.core.repair_time import (
+    REENCODE_SPEED,
+    ROWS_PER_SECOND,
+    describe_move_time,
+)
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.core.conversion import is_auto
-from dwd.blocks.placement.core.profiles import parse_scheme
+from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choose_for_layout, layout_domains
@@ -55,6 +61,8 @@ BLOCK_SECONDS = 60.0
 SCAN_ROWS = 256
 """The number of block metadata rows per page. A node that takes over the job may scan this many rows again."""
 AT_ONCE = 2
+SCANS = 3
+"""A conversion usually scans the rows three times: to convert, to find nothing left, and to verify."""
 """How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 PASSES_MAX = 16
 UNREADABLE_SHOWN = 5
@@ -123,7 +131,7 @@ class ProfileKind:
         afterwards = (after.meanwhile or after.profile).losses_survived
         if holdings and not convert:
             afterwards = min(afterwards, now)
-        estimates = [await self._describe_usage(row.name, total)] if convert else []
+        estimates = [await self._describe_usage(row.name, total, holdings, after.profile)] if convert else []
         if (tolerated := count_tolerated_failures(holdings, self._topology)) is not None and tolerated < now:
             estimates.append(f"until they are repaired, some blocks tolerate {counted(tolerated, 'more failure')}")
         return JobPlan(
@@ -326,12 +334,19 @@ class ProfileKind:
             ).holdings
         return [held for held in holdings if not is_remote_tier(held.profile)]
 
-    async def _describe_usage(self, bucket: str, rows: int) -> str:
+    async def _describe_usage(self, bucket: str, rows: int, holdings: Sequence[Holding], wanted: Profile) -> str:
+        """Describes the bucket's data, and the time to scan `rows` and to re-encode the blocks."""
         objects = stored = 0
         async for held in iter_bucket_usage(self._meta, [bucket], deadline=self._new_deadline()):
             objects, stored = objects + held.objects, stored + held.stored
         to_scan = counted(rows, "block row", commas=True)
-        return f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
+        usage = f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
+        small = scheme_for(wanted, 0).scheme
+        large_max = stored // SMALL_BLOCK_BYTES  # small blocks that are already replicas stay as they are
+        outdated = (held for held in holdings if held.profile != wanted.scheme)
+        blocks = sum(min(held.blocks, large_max) if held.profile == small else held.blocks for held in outdated)
+        seconds = REENCODE_SPEED.estimate_seconds(Work(objects=blocks, bytes=stored)) + SCANS * rows / ROWS_PER_SECOND
+        return f"{usage}; {describe_move_time(seconds)}" if blocks else usage
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

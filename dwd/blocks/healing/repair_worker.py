@@ -53,7 +53,9 @@ TURN_SECONDS = 2.0
 The batches keep running after the call returns, so a slow target device does not block other devices.
 """
 RATE_SECONDS = 10.0
-"""The window over which the repair rate is averaged."""
+"""How long after the last repair the rate counts as zero."""
+RATE_STEPS = 60
+"""The seconds with repairs over which the rate is averaged. They span several pauses and many batches."""
 RECENT_MAX = 4_096
 AWAY = "devices are unavailable or full"
 
@@ -85,13 +87,24 @@ class Healed:
     untold: Counter[tuple[Cause, GroupId]] = field(default_factory=Counter)
     """The fully repaired blocks that are not yet reported in the cluster's event history, by cause and shard."""
 
+    progress: deque[tuple[float, int, int]] = field(default_factory=lambda: deque(maxlen=RATE_STEPS))
+    """For each second of the present run of repairs: when it began, and the bytes and blocks written in it."""
+
+    def record(self, now: float, written_bytes: int) -> None:
+        """Counts a repaired block toward the rate."""
+        if self.recent and now - self.recent[-1][0] > RATE_SECONDS:
+            self.progress.clear()
+        self.recent.append((now, written_bytes))
+        is_same_second = self.progress and now - self.progress[-1][0] < 1
+        began, size, blocks = self.progress.pop() if is_same_second else (now, 0, 0)
+        self.progress.append((began, size + written_bytes, blocks + 1))
+
     def rate(self, now: float) -> tuple[float, float]:
-        """Returns the recent repair rate as (bytes per second, blocks per second)."""
-        samples = [(ended_at, size) for ended_at, size in self.recent if now - ended_at <= RATE_SECONDS]
-        if not samples:
+        """Returns the rate of the present run of repairs as (bytes per second, blocks per second), or zeros."""
+        if not self.progress or now - self.recent[-1][0] > RATE_SECONDS:
             return 0.0, 0.0
-        span = RATE_SECONDS if len(self.recent) < RECENT_MAX else max(1.0, now - samples[0][0])
-        return sum(size for _, size in samples) / span, len(samples) / span
+        span = max(1.0, now - self.progress[0][0])
+        return sum(step[1] for step in self.progress) / span, sum(step[2] for step in self.progress) / span
 
 
 class RepairWorker:
@@ -246,7 +259,7 @@ class RepairWorker:
         else:
             _ = self._queue.parked.pop(item.block, None)
         if result.written or result.decoded:  # else somebody had healed it already
-            self.healed.recent.append((self._clock.monotonic(), result.written_bytes))
+            self.healed.record(self._clock.monotonic(), result.written_bytes)
             self.healed.blocks += result.outcome is Outcome.WHOLE
             self.healed.untold[item.cause, item.group] += result.outcome is Outcome.WHOLE
             self._log_repair(item, result, began, RepairState.DONE, result.outcome.value, 0)

@@ -64,6 +64,7 @@ async def read_profile_usage(meta: MetaClient, layout: Layout, *, deadline: floa
     policies = {row.name: policy_of(row, settings) for row in meta.view.buckets()}
     async for held in iter_bucket_usage(meta, policies, deadline=deadline):
         sizes[held.bucket] += held.stored
+    block_totals, fragment_totals = Counter[Load](), Counter[Load]()
     empty = {policy: make_empty_usage(policy, layout, settings) for policy in set(policies.values())}
     for bucket, policy in policies.items():
         own = replace(empty[policy], is_kept=not AUTO_CONVERT.effective_value(settings, bucket=bucket))
@@ -72,7 +73,13 @@ async def read_profile_usage(meta: MetaClient, layout: Layout, *, deadline: floa
             is_own = scheme in {own.profile.scheme, scheme_for(own.profile, 0).scheme}
             load = own if is_own else replace(own, profile=parse_scheme(scheme))
             totals[load] += -(-sizes[bucket] * blocks // counts.total())
-    return tuple(replace(load, data_bytes=size) for load, size in totals.items())
+            if bucket in schemes:
+                block_totals[load] += blocks
+                fragment_totals[load] += blocks * parse_scheme(scheme).fragments
+    return tuple(
+        replace(load, data_bytes=size, blocks=block_totals[load], fragments=fragment_totals[load])
+        for load, size in totals.items()
+    )
 
 
 async def read_bytes_by_profile(meta: MetaClient, layout: Layout, *, deadline: float) -> dict[Profile, int]:

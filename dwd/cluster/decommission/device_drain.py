@@ -14,9 +14,13 @@ from dataclasses import replace
 from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.estimates import Work
 from dwd.base.ids import DeviceId, LayoutEpoch
 from dwd.base.policy import Goal
 from dwd.base.units import counted, format_bytes
+from dwd.blocks.healing.core.repair_time import (
+    REPAIR_SPEED,
+)
 from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, encode_layout
@@ -46,6 +50,7 @@ from dwd.meta.core.control.nodes import FINAL_STATES
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import DeviceRow
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+from dwd.meta.jobs.time_left import TimeLeft
 
 
 class DeviceDrainKind:
@@ -68,13 +73,14 @@ class DeviceDrainKind:
         if not targets:
             raise SafetyRefused("device.no_other", "no other device accepts data", hint="add a device or a node first")
         warnings, conversions = await self._check_survival_goals(row.device, force=force), tuple[str, ...]()
-        needed_bytes, present = held.bytes, self._survey.layout()
+        needed_bytes, present, duration = held.bytes, self._survey.layout(), tuple[str, ...]()
         if present is not None and held.blocks:
-            after = await self._plan_layout_without(present, row.device)
+            after = await plan_layout_without_device(self._survey, present, row.device)
             loads = await self._survey.predict_loads(present, after)
             if len(after.devices) == 1:  # repair waits for another device instead of keeping a single copy
                 loads = tuple(replace(load, converted=None) for load in loads)
             movement, conversions = Movement(present, after, loads), describe_conversions(loads)
+            duration = await self._survey.describe_duration(movement, loads)
             stuck = _warn_of_too_few_devices(loads, len(after.devices))
             warnings += stuck
             warnings += (
@@ -100,6 +106,7 @@ class DeviceDrainKind:
             estimates=(
                 f"it stores {format_bytes(held.bytes)} in fragments of {counted(held.blocks, 'block', commas=True)}",
                 *conversions,
+                *duration,
             ),
             total=held.bytes,
             unit="bytes",
@@ -128,20 +135,13 @@ class DeviceDrainKind:
         goals = {policy: bucket for policy, bucket in survey.policies().items() if policy.goal is not Goal.NONE}
         if present is None or not goals:
             return ()
-        after = await self._plan_layout_without(present, device)
+        after = await plan_layout_without_device(self._survey, present, device)
         lost = await survey.aside(
             partial(tuple, describe_lost_goals(goals, survey.meta.view.topology(), present, after))
         )
         if lost and not force:
             raise SafetyRefused("device.breaks_goal", "; ".join(lost), hint="add a device first, or pass --force")
         return lost
-
-    async def _plan_layout_without(self, present: Layout, device: DeviceId) -> Layout:
-        members = [view for view in self._survey.topology.devices().values() if view.device != device]
-        wanted = sorted(layout_devices(members), key=lambda member: member.device)
-        return await self._survey.aside(
-            partial(plan_layout, wanted, epoch=LayoutEpoch(present.epoch + 1), previous=present)
-        )
 
     async def run(self, job: RunningJob) -> None:
         """Runs the current step: marks the device as draining, or waits until it is empty."""
@@ -168,7 +168,7 @@ class DeviceDrainKind:
             return
         if all(placed.device != device for placed in present.devices):
             return
-        layout = await self._plan_layout_without(present, device)
+        layout = await plan_layout_without_device(self._survey, present, device)
         try:
             await job.control(ApplyLayout(epoch=layout.epoch, layout=encode_layout(layout)))
         except Conflict as error:
@@ -177,7 +177,7 @@ class DeviceDrainKind:
 
     async def _wait_until_empty(self, job: RunningJob, device: DeviceId, name: str) -> None:
         clock, total = self._survey.clock, job.plan.total
-        least, moved_at = None, clock.monotonic()
+        least, moved_at, time_left = None, clock.monotonic(), TimeLeft(REPAIR_SPEED)
         while True:
             before = clock.monotonic()
             await self._require_draining(device, name)
@@ -196,7 +196,8 @@ class DeviceDrainKind:
             if not placed and now - moved_at >= STALL_SECONDS:
                 targets = [view for view in self._survey.topology.devices().values() if _can_receive_from(view, device)]
                 blocker = describe_repair_blocker(len(targets))
-            await job.report(done=total - left.bytes, total=total, blocker=blocker)
+            cursor = time_left.build_cursor(Work(objects=left.blocks, bytes=left.bytes), now)
+            await job.report(done=total - left.bytes, total=total, blocker=blocker, cursor=cursor)
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
     def _is_in_layout(self, device: DeviceId) -> bool:
@@ -257,6 +258,12 @@ class DeviceUndrainKind:
     async def cancelled(self, job: RunningJob) -> None:
         """Does nothing on cancellation, because an undrain leaves no partial work to undo."""
         del job
+
+
+async def plan_layout_without_device(survey: Survey, present: Layout, device: DeviceId) -> Layout:
+    members = [view for view in survey.topology.devices().values() if view.device != device]
+    wanted = sorted(layout_devices(members), key=lambda member: member.device)
+    return await survey.aside(partial(plan_layout, wanted, epoch=LayoutEpoch(present.epoch + 1), previous=present))
 
 
 async def count_remaining_data(survey: Survey, device: DeviceId) -> Remaining:

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable
 from dwd.base.ids import DeviceId
 from dwd.base.units import format_bytes
-from dwd.cluster.decommission.device_drain import count_remaining_data, read_device_row
+from dwd.blocks.placement.core.movement import Movement
+from dwd.cluster.decommission.device_drain import count_remaining_data, plan_layout_without_device, read_device_row
 from dwd.cluster.decommission.device_facts import (
     decode_device,
     encode_device_details,
@@ -58,8 +59,22 @@ class DeviceRetireKind:
                 f"{name} leaves the cluster; its directory can be reused only as a new device, after it is emptied",
             ),
             warnings=warnings,
+            estimates=await self._describe_rebuild_time(row.device) if refusal is not None else (),
             details=encode_device_details(row, name, forced=refusal is not None),
         )
+
+    async def _describe_rebuild_time(self, device: DeviceId) -> tuple[str, ...]:
+        survey, present = self._survey, self._survey.layout()
+        others = (view for view in survey.topology.devices().values() if view.device != device)
+        if present is None or not any(view.is_placeable for view in others):
+            return ()
+        try:
+            after = await plan_layout_without_device(survey, present, device)
+            loads = await survey.predict_loads(present, after)
+            lines = await survey.describe_duration(Movement(present, after, loads), loads, lost=(device,))
+        except DwError:  # a missing estimate must not keep a failing device in the cluster
+            return ()
+        return tuple(f"the rebuild follows in the background; {line}" for line in lines)
 
     async def _find_refusal(self, row: DeviceRow, name: str) -> SafetyRefused | None:
         """Returns the error that forbids retiring the device, or None.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import Protocol, TypeVar
 
@@ -11,16 +11,21 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, NodeId
 from dwd.base.policy import Goal, Policy
+from dwd.blocks.healing.core.repair_time import (
+    describe_move_time,
+    estimate_move_seconds,
+)
 from dwd.blocks.healing.drain_progress import Remaining, count_remaining_blocks
 from dwd.blocks.pins.messages import AskPins
 from dwd.blocks.placement.core.layout import Layout
-from dwd.blocks.placement.core.movement import Load
+from dwd.blocks.placement.core.movement import Load, Movement
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import predict_drain_conversions
 from dwd.blocks.placement.stored import read_profile_usage
 from dwd.blocks.placement.topology import Topology
 from dwd.cluster.decommission.core.departure import Departure, Forecast, plan_departure
 from dwd.cluster.decommission.core.facts import Facts, GroupFacts, Space
+from dwd.cluster.decommission.core.hardware import describe_hardware, list_unreadable_devices
 from dwd.cluster.decommission.core.node_reports import NodeReports
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import NodeRow
@@ -146,6 +151,15 @@ class Survey:
         The result also says which data must be converted to another profile to fit the layout `after`.
         """
         return predict_drain_conversions(await self._read_profile_usage(present), after)
+
+    async def describe_duration(
+        self, movement: Movement, loads: Sequence[Load], *, lost: Collection[DeviceId] = ()
+    ) -> tuple[str, ...]:
+        """Returns a plan's line about the time for `movement`, if anything moves. `lost` devices cannot be read."""
+        hardware = describe_hardware(self.meta.view.topology(), await self.fleet.spaces())
+        dead = list_unreadable_devices(self.topology.devices().values()).union(lost)
+        seconds = await self.aside(partial(estimate_move_seconds, movement, loads, hardware, dead=dead))
+        return (describe_move_time(seconds),) if seconds else ()
 
     async def _read_profile_usage(self, layout: Layout) -> tuple[Load, ...]:
         """Reads how much data is stored with each redundancy profile. Omits profiles that store no data."""

@@ -12,8 +12,12 @@ from collections.abc import Sequence
 from functools import partial
 
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.estimates import Work
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, DeviceId, NodeId
 from dwd.base.units import counted, join_first_few
+from dwd.blocks.healing.core.repair_time import (
+    REPAIR_SPEED,
+)
 from dwd.blocks.placement.core.layout import Layout, encode_layout
 from dwd.blocks.placement.core.profiles import COPIES_MAX
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
@@ -27,6 +31,7 @@ from dwd.meta.core.control.commands import ApplyLayout, SetNodeStanding
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 from dwd.meta.jobs.kinds import RunningJob
+from dwd.meta.jobs.time_left import TimeLeft
 from dwd.raft.core.types import MemberRole
 
 POLL_SECONDS = 1.0
@@ -149,7 +154,7 @@ class Mover:
 
         With `forced`, the wait also ends when progress stops, so blocks may be left.
         """
-        least, moved_at = None, self._clock.monotonic()
+        least, moved_at, time_left = None, self._clock.monotonic(), TimeLeft(REPAIR_SPEED)
         while True:
             before = self._clock.monotonic()
             left = await self._survey.remaining(node)
@@ -166,7 +171,8 @@ class Mover:
                 return left.blocks
             stalled = now - moved_at >= STALL_SECONDS
             blocker = await self._describe_data_blocker(node, name) if stalled or not left.blocks else ""
-            await job.report(done=total - left.bytes, total=total, blocker=blocker)
+            cursor = time_left.build_cursor(Work(objects=left.blocks, bytes=left.bytes), now)
+            await job.report(done=total - left.bytes, total=total, blocker=blocker, cursor=cursor)
             await job.wait(max(POLL_SECONDS, POLL_SHARE * (now - before)))
 
     def _is_in_layout(self, node: NodeId) -> bool:

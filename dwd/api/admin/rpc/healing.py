@@ -20,10 +20,14 @@ from dwd.api.admin.rpc.redundancy import count_bucket_redundancy, encode_redunda
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.errors import InvalidArgument, NotFound
+from dwd.base.estimates import Work
 from dwd.base.ids import BlockId, DeviceId, GroupId, hex_id
 from dwd.base.units import counted
 from dwd.blocks.healing.core.heal_settings import EXPOSURE_MINUTES, PACE
 from dwd.blocks.healing.core.needs import Cause, Urgency
+from dwd.blocks.healing.core.repair_time import (
+    REPAIR_SPEED,
+)
 from dwd.blocks.healing.heal_queue import DeferredRepair
 from dwd.blocks.healing.repair_log import LIMIT_MAX, Entry, RepairFilter, RepairState
 from dwd.blocks.placement.stored import count_single_copy_buckets
@@ -286,7 +290,9 @@ def _clear_totals(total: pb.HealStatusReply) -> None:
 def _estimate_remaining_seconds(total: pb.HealStatusReply) -> float:
     if not total.todo_bytes:
         return 0.0
-    return total.todo_bytes / total.rate_bytes if total.rate_bytes else -1.0
+    speed = REPAIR_SPEED.calibrate(Work(objects=total.rate_blocks, bytes=total.rate_bytes), seconds=1)
+    todo = Work(objects=sum(summary.blocks for summary in total.classes), bytes=total.todo_bytes)
+    return speed.estimate_seconds(todo) if speed is not None else -1.0
 
 
 def _add_alarms(context: AdminContext, total: pb.HealStatusReply) -> None:

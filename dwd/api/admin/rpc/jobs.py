@@ -20,8 +20,9 @@ from dwd.api.admin.why.find import explain
 from dwd.api.plugins.registry import JOBS
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id, job_name, parse_job_name, stamp_ms
-from dwd.meta.core.control.job_rows import JobRow, JobWish
+from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.queries import NEWEST
+from dwd.meta.jobs.time_left import read_seconds_left
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import jobs_pb2 as pb
@@ -152,6 +153,7 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         updated_unix_ms=stamp_ms(row.updated),
         lines=row.plan.lines,
         estimates=row.plan.estimates,
+        eta_seconds=read_seconds_left(row.cursor) if row.state is JobState.RUNNING else None,
         warnings=row.plan.warnings,
         plan_hash=row.plan_hash,
         over=row.is_finished,

@@ -152,6 +152,7 @@ def _describe_plan(context: AdminContext, planned: layouts.Planned) -> pb.Layout
         least_bytes=movement.least_bytes,
         stored_bytes=movement.stored_bytes,
         moved_slots=movement.moved_slots,
+        estimated_seconds=planned.estimated_seconds,
         warnings=planned.warnings,
         refusals=planned.refusals,
     )

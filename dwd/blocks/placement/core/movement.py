@@ -17,6 +17,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator, Sequence
+from dataclasses import field
 from functools import cached_property
 
 from dwd.base.frozen import frozen
@@ -42,6 +43,9 @@ class Load:
     """Whether automatic re-encoding is off. Blocks are then re-encoded only if the layout has too few devices."""
     converted: Profile | None = None
     """The profile to which the change of layout converts the blocks, if any."""
+    blocks: int = field(default=0, compare=False)
+    fragments: int = field(default=0, compare=False)
+    """How many blocks and fragments hold those bytes. Both are 0 if unknown."""
 
 
 @frozen

@@ -17,6 +17,10 @@ from dataclasses import replace
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, LayoutEpoch, NodeId, hex_id
 from dwd.base.units import counted, format_bytes
+from dwd.blocks.healing.core.repair_time import (
+    describe_move_time,
+    estimate_move_seconds,
+)
 from dwd.blocks.placement.core import risk
 from dwd.blocks.placement.core.layout import Layout, LayoutDevice
 from dwd.blocks.placement.core.movement import Movement, Survival
@@ -26,6 +30,7 @@ from dwd.blocks.placement.topology import DeviceHealth, layout_devices
 from dwd.cluster.decommission.core import quorum
 from dwd.cluster.decommission.core.facts import Facts, group_label
 from dwd.cluster.decommission.core.goals import describe_broken_goals
+from dwd.cluster.decommission.core.hardware import describe_hardware, list_unreadable_devices
 from dwd.cluster.decommission.core.quorum import GroupChange
 from dwd.meta.core.control.rows import Liveness, NodeRow, NodeStanding
 
@@ -101,10 +106,11 @@ def plan_departure(
     ]
     if facts.held_blocks and after is None:
         refusals.append("no other device accepts data")
+    duration = _describe_duration(facts, movement, node.node, dead=dead) if movement is not None else ()
     outlook = [forecast(facts, node.node, after)] if forecast and after else []
     return Departure(
         lines=tuple(_describe_plan(facts, node, changes, before, survivals, dead=dead, successor=successor)),
-        estimates=(*_describe_estimates(facts, arrivals, dead=dead), *outlook),
+        estimates=(*_describe_estimates(facts, arrivals, dead=dead), *duration, *outlook),
         warnings=tuple(_list_warnings(facts, node, before, survivals, dead=dead, successor=successor)),
         refusals=tuple(refusals),
         shortages=tuple(_describe_shortages(facts, arrivals)),
@@ -314,6 +320,14 @@ def _describe_plan(
                 f"{survival.profile.name}: node failures tolerated: {now} now, {meanwhile} while data moves, "
                 f"{survival.after.nodes} after"
             )
+
+
+def _describe_duration(facts: Facts, movement: Movement, node: NodeId, *, dead: bool) -> tuple[str, ...]:
+    unreadable = list_unreadable_devices(facts.devices) | {view.device for view in facts.devices_of(node) if dead}
+    seconds = estimate_move_seconds(
+        movement, facts.loads, describe_hardware(facts.topology, facts.spaces), dead=unreadable
+    )
+    return (describe_move_time(seconds),) if facts.held_blocks and seconds else ()
 
 
 def _describe_estimates(facts: Facts, arrivals: tuple[Arrival, ...], *, dead: bool) -> Iterator[str]:

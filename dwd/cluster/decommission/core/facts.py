@@ -64,6 +64,7 @@ class Space:
     used: int = 0
     reserve: int = 0
     disks: tuple[DiskSet, ...] = ()
+    is_rotating: bool = False
 
     @property
     def room(self) -> int:

@@ -70,6 +70,7 @@ def decode_spaces(replies: Iterable[pb.NodeStatusReply], *, only_readable: bool)
             used=device.used_bytes,
             reserve=device.reserve_bytes if device.state == "active" else device.free_bytes,
             disks=_decode_disk_sets(device.disks),
+            is_rotating=device.rotating,
         )
         for reply in replies
         for device in reply.devices

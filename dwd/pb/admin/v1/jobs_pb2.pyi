@@ -284,6 +284,7 @@ class JobInfo(_message.Message):
     OVER_FIELD_NUMBER: _builtins.int
     NOW_UNIX_MS_FIELD_NUMBER: _builtins.int
     ESTIMATES_FIELD_NUMBER: _builtins.int
+    ETA_SECONDS_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     kind: _builtins.str
     state: _builtins.str
@@ -309,6 +310,8 @@ class JobInfo(_message.Message):
     over: _builtins.bool
     now_unix_ms: _builtins.int
     """The current time on the responding node."""
+    eta_seconds: _builtins.float
+    """The time that the current step still needs at its measured speed. Absent if the job gives no estimate."""
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]: ...
     @_builtins.property
@@ -351,12 +354,15 @@ class JobInfo(_message.Message):
         over: _builtins.bool = ...,
         now_unix_ms: _builtins.int = ...,
         estimates: _abc.Iterable[_builtins.str] | None = ...,
+        eta_seconds: _builtins.float | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_eta_seconds", b"_eta_seconds", "eta_seconds", b"eta_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "asked_by", b"asked_by", "attempts", b"attempts", "blocker", b"blocker", "created_unix_ms", b"created_unix_ms", "done", b"done", "epoch", b"epoch", "error", b"error", "error_code", b"error_code", "estimates", b"estimates", "job", b"job", "kind", b"kind", "lines", b"lines", "now_unix_ms", b"now_unix_ms", "over", b"over", "plan_hash", b"plan_hash", "result", b"result", "runner", b"runner", "runner_name", b"runner_name", "state", b"state", "step", b"step", "step_name", b"step_name", "steps", b"steps", "total", b"total", "unit", b"unit", "updated_unix_ms", b"updated_unix_ms", "warnings", b"warnings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_eta_seconds", b"_eta_seconds", "arguments", b"arguments", "asked_by", b"asked_by", "attempts", b"attempts", "blocker", b"blocker", "created_unix_ms", b"created_unix_ms", "done", b"done", "epoch", b"epoch", "error", b"error", "error_code", b"error_code", "estimates", b"estimates", "eta_seconds", b"eta_seconds", "job", b"job", "kind", b"kind", "lines", b"lines", "now_unix_ms", b"now_unix_ms", "over", b"over", "plan_hash", b"plan_hash", "result", b"result", "runner", b"runner", "runner_name", b"runner_name", "state", b"state", "step", b"step", "step_name", b"step_name", "steps", b"steps", "total", b"total", "unit", b"unit", "updated_unix_ms", b"updated_unix_ms", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__eta_seconds: _TypeAlias = _typing.Literal["eta_seconds"]  # noqa: Y015
+    _WhichOneofArgType__eta_seconds: _TypeAlias = _typing.Literal["_eta_seconds", b"_eta_seconds"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__eta_seconds) -> _WhichOneofReturnType__eta_seconds | None: ...
 
 Global___JobInfo: _TypeAlias = JobInfo  # noqa: Y015
 

@@ -331,6 +331,7 @@ class LayoutPlan(_message.Message):
     WARNINGS_FIELD_NUMBER: _builtins.int
     REFUSALS_FIELD_NUMBER: _builtins.int
     APPLIED_FIELD_NUMBER: _builtins.int
+    ESTIMATED_SECONDS_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     """The epoch of the new layout."""
     from_epoch: _builtins.int
@@ -349,6 +350,8 @@ class LayoutPlan(_message.Message):
     """The bytes stored on all devices."""
     moved_slots: _builtins.int
     applied: _builtins.bool
+    estimated_seconds: _builtins.float
+    """How long the data takes to move if clients leave the devices idle."""
     @_builtins.property
     def devices(self) -> _containers.RepeatedCompositeFieldContainer[Global___LayoutDeviceMovement]:
         """The data movement for each device, sorted by ID."""
@@ -379,10 +382,11 @@ class LayoutPlan(_message.Message):
         warnings: _abc.Iterable[_builtins.str] | None = ...,
         refusals: _abc.Iterable[_builtins.str] | None = ...,
         applied: _builtins.bool = ...,
+        estimated_seconds: _builtins.float = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied", b"applied", "changes", b"changes", "devices", b"devices", "epoch", b"epoch", "from_epoch", b"from_epoch", "hash", b"hash", "least_bytes", b"least_bytes", "moved_bytes", b"moved_bytes", "moved_slots", b"moved_slots", "partitions", b"partitions", "refusals", b"refusals", "stored_bytes", b"stored_bytes", "survivals", b"survivals", "warnings", b"warnings", "what_if", b"what_if"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["applied", b"applied", "changes", b"changes", "devices", b"devices", "epoch", b"epoch", "estimated_seconds", b"estimated_seconds", "from_epoch", b"from_epoch", "hash", b"hash", "least_bytes", b"least_bytes", "moved_bytes", b"moved_bytes", "moved_slots", b"moved_slots", "partitions", b"partitions", "refusals", b"refusals", "stored_bytes", b"stored_bytes", "survivals", b"survivals", "warnings", b"warnings", "what_if", b"what_if"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
