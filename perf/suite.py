@@ -34,6 +34,7 @@ QUICK = {
     "small_objects": "--objects 2_000",
     "catch_up": "--mib 70 --seconds 45",
     "sockets": "--puts 400",
+    "pacing": "--mib 1024 --seconds 10",
     "overload": "--seconds 3",
     "growth": "--volumes 2_000 --rounds 1 --seconds 5",
     "slow_device": "--seconds 3 --rounds 1",

@@ -1,0 +1,185 @@
+"""A rebuild on modelled hard disks, idle and beside light reads and three PUTs a second.
+
+One node stores three replicas on four disks, and one disk is retired with its data. This happens in two equal stores,
+once without clients and once with them. The clients first run without a rebuild, for their usual latency. They read a
+few objects again and again, or with --cold, any object. Rates count from the first rebuilt fragment to the last.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+import os
+import re
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+
+from rich.console import Console
+from rich.table import Table
+
+from perf.harness.aims import KIB, MIB, judged
+from perf.harness.full_store import BUCKET, FullStore, open_full_store
+from perf.harness.hard_disks import enter_namespace_or_skip
+from perf.harness.s3_load import hash_key
+
+DISKS = 4
+SHARES = {16 * KIB: 0.02, 256 * KIB: 0.28, 4 * MIB: 0.7}
+"""The share of the stored bytes for each object size."""
+READ_SIZE, HOT_OBJECTS, PUT_BYTES = 256 * KIB, 8, 32 * KIB
+READS_PER_SECOND, PUTS_PER_SECOND = 20, 3
+POLL_SECONDS, QUIET_SECONDS, WARM_SECONDS, REBUILD_SECONDS_MAX = 0.5, 4.0, 2.0, 1800
+UNIT_SECONDS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600}
+
+Latencies = dict[str, list[float]]
+Requests = list[tuple[str, float, float]]
+"""The verb, the start and the latency of each request."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rebuild:
+    bytes_per_second: float
+    seconds: float
+    """From the command until the last fragment."""
+    planned_seconds: float | None
+    usual: Latencies
+    meanwhile: Latencies
+
+
+@contextmanager
+def run_clients(store: FullStore, *, cold: bool) -> Iterator[Requests]:
+    """Sends requests at fixed times, however long earlier ones take. The list grows until the context ends."""
+    client, body, stop = store.cluster.client(), os.urandom(PUT_BYTES), threading.Event()
+    requests: Requests = []
+    readable = store.counts[READ_SIZE] if cold else HOT_OBJECTS
+
+    def read(number: int) -> object:
+        return client.get_object(Bucket=BUCKET, Key=hash_key(str(READ_SIZE), number * 7919 % readable))["Body"].read()
+
+    def write(number: int) -> object:
+        return client.put_object(Bucket=BUCKET, Key=f"new/{number}", Body=body)
+
+    def measure(verb: str, request: Callable[[int], object], number: int) -> None:
+        began = time.monotonic()
+        request(number)
+        requests.append((verb, began, time.monotonic() - began))
+
+    def send(verb: str, request: Callable[[int], object], per_second: int) -> None:
+        numbers, sent = itertools.count(), []
+        while not stop.wait(1 / per_second):
+            sent.append(pool.submit(measure, verb, request, next(numbers)))
+        for future in sent:
+            future.result()
+
+    with ThreadPoolExecutor(32) as pool:
+        senders = [pool.submit(send, "GET", read, READS_PER_SECOND), pool.submit(send, "PUT", write, PUTS_PER_SECOND)]
+        try:
+            yield requests
+        finally:
+            stop.set()
+            for sender in senders:
+                sender.result()
+
+
+def select(requests: Requests, since: float, until: float) -> Latencies:
+    chosen = [(verb, seconds) for verb, began, seconds in requests if since <= began <= until]
+    return {wanted: [seconds for verb, seconds in chosen if verb == wanted] for wanted in ("GET", "PUT")}
+
+
+def read_planned_seconds(plan: object) -> float | None:
+    """Returns the time that a plan names. Release 1.3 names none."""
+    if (match := re.search(r"takes about ([^,]+),", str(plan))) is None:
+        return None
+    return sum(float(number) * UNIT_SECONDS[unit] for number, unit in re.findall(r"([\d.]+) (\w+)", match[1]))
+
+
+def watch_rebuild(store: FullStore) -> list[tuple[float, float]]:
+    """Waits until the rebuild has ended. Returns each time at which more bytes had been written, with their total."""
+    deadline, readings = time.monotonic() + REBUILD_SECONDS_MAX, list[tuple[float, float]]()
+    while time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
+        written = store.sum_metric("dwd_blocks_repair_written")
+        if written > (readings[-1][1] if readings else 0):
+            readings.append((time.monotonic(), written))
+        elif len(readings) > 1 and time.monotonic() - readings[-1][0] > QUIET_SECONDS:
+            status = store.dwctl("heal", "status", check=False)
+            if status.get("degraded") == status.get("todo_bytes") == 0:
+                return readings
+    sys.exit("the rebuild did not end")
+
+
+def measure_rebuild(options: argparse.Namespace, *, has_clients: bool) -> Rebuild:
+    with open_full_store(nodes=1, devices=DISKS, profile="replica-3", hard_disks=True, tree=options.tree) as store:
+        store.seed({size: int(share * options.mib * MIB / size) for size, share in SHARES.items()})
+        store.start()
+        store.dwctl("wait", "cluster=healthy", "--timeout", "300s")
+        retire = ("device", "retire", store.dwctl("device", "list")["devices"][-1]["id"], "--force")
+        planned_seconds = read_planned_seconds(store.dwctl(*retire, "--dry-run"))
+        with run_clients(store, cold=options.cold) if has_clients else nullcontext(Requests()) as requests:
+            warm_at = time.monotonic() + WARM_SECONDS
+            time.sleep(WARM_SECONDS + options.seconds if has_clients else 0)
+            usual_until = time.monotonic()
+            store.dwctl(*retire, "--yes", "--no-wait")
+            retired_at, readings = time.monotonic(), watch_rebuild(store)
+        (began, first), (ended, last) = readings[0], readings[-1]
+        return Rebuild(
+            bytes_per_second=(last - first) / (ended - began),
+            seconds=ended - retired_at,
+            planned_seconds=planned_seconds,
+            usual=select(requests, warm_at, usual_until),
+            meanwhile=select(requests, began, ended),
+        )
+
+
+def compute_p99(latencies: Latencies, *verbs: str) -> float:
+    ordered = sorted(seconds for verb in verbs for seconds in latencies[verb])
+    return ordered[int(0.99 * (len(ordered) - 1))]
+
+
+def build_rows(idle: Rebuild, loaded: Rebuild) -> list[tuple[str, str, str, str]]:
+    rates = (loaded.bytes_per_second, idle.bytes_per_second)
+    rows = [
+        (
+            "rebuild in MB/s, beside clients and idle",
+            *(f"{r / 1e6:.0f}" for r in rates),
+            judged(rates[0] / rates[1], least=0.6),
+        )
+    ]
+    for name, verbs, most in (
+        ("all requests", ("GET", "PUT"), 2.0),
+        ("GETs", ("GET",), None),
+        ("PUTs", ("PUT",), None),
+    ):
+        during, usual = compute_p99(loaded.meanwhile, *verbs), compute_p99(loaded.usual, *verbs)
+        figures = (f"{during * 1e3:.0f}", f"{usual * 1e3:.0f}", judged(during / usual, most=most))
+        rows.append((f"p99 of {name} in ms, with and without the rebuild", *figures))
+    if (planned := idle.planned_seconds) is not None:
+        ratio = planned / idle.seconds
+        verdict = judged(ratio, most=2.0) if ratio > 1 else judged(ratio, least=0.5)
+        rows.append(("idle rebuild in seconds, planned and real", f"{planned:.0f}", f"{idle.seconds:.0f}", verdict))
+    return rows
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--mib", type=int, default=4096, help="the size of all objects together")
+    parser.add_argument("--seconds", type=float, default=30.0, help="how long clients run before the rebuild")
+    parser.add_argument("--cold", action="store_true", help="read from the disks instead of the page cache")
+    parser.add_argument("--tree", type=Path, help="measure the code of this checkout")
+    options = parser.parse_args()
+    enter_namespace_or_skip()
+    rows = build_rows(measure_rebuild(options, has_clients=False), measure_rebuild(options, has_clients=True))
+    table = Table("", "", "", "ratio", title="A rebuild on four modelled hard disks; (aim), ! missed")
+    for row in rows:
+        table.add_row(*row)
+    Console(width=110).print(table)
+    sys.exit(any(row[-1].endswith("!") for row in rows))
+
+
+if __name__ == "__main__":
+    main()
