@@ -112,7 +112,7 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "repo": "The repository, for scenarios that restore.",
         "policy": "The backup policy, for scenarios that restore.",
         "at": "For `point-in-time`: the time to restore.",
-        "node": "For `node-loss`: a real node to drain.",
+        "node": "For `node-loss`: a real node to drain. For `array-rebuild`: the node to sample.",
         "region": "For `region-failover`: a real region whose clients move.",
         "rto": "Maximum recovery time, such as `15m`.",
         "rpo": "Maximum window of lost writes.",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -16,6 +17,7 @@ from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import Cluster, until
 
 pytestmark = pytest.mark.campaign
+BODY = os.urandom(300_000)
 Make = Callable[..., Cluster]
 
 
@@ -34,7 +36,7 @@ def report(cluster: Cluster, job: str, result: str = "passed") -> dict[str, Any]
 
 
 def store(cluster: Cluster, folder: Path, *options: str) -> None:
-    (folder / "body").write_bytes(b"x" * 300_000)
+    (folder / "body").write_bytes(BODY)
     cluster.dwctl("bucket", "create", "things", *options).good()
     cluster.dwctl("object", "put", "things", "one", str(folder / "body")).good()
 
@@ -105,3 +107,24 @@ def test_real_region_gets_its_clients_back_also_when_the_drill_is_stopped(tmp_pa
         until("all is undone", lambda: us.dwctl("drill", "stop", "--all").good())
         regions = us.dwctl("region", "health").json["regions"]
         assert {(one["state"], one["clients_go_to"]) for one in regions} == {("active", "")}
+
+
+def test_rebuild_drill_projects_the_time_until_a_sample_cannot_be_decoded(make_cluster: Make, tmp_path: Path) -> None:
+    cluster = make_cluster(3)
+    words = ("drill", "run", "array-rebuild", "--dry-run")
+    until("the refusal", lambda: "stores no blocks" in cluster.dwctl(*words).err)
+    store(cluster, tmp_path, "--profile", "replica-3")
+    passed = report(cluster, start(cluster, "array-rebuild"))
+    assert passed["live"]
+    assert passed["rto"]["seconds"] > 0
+    assert "onto a replacement" in passed["rto"]["basis"]
+    assert "takes about" in cluster.dwctl("node", "drain", "n3", "--force", "--dry-run", json_out=False).good().out
+    assert not cluster.dwctl("heal", "list").good().json["repairs"]
+    for volume in cluster.root.glob("n[12]/data/devices/*/volumes/*"):
+        if (offset := volume.read_bytes().find(BODY[1_000:1_032])) >= 0:
+            with volume.open("r+b") as stream:
+                stream.seek(offset)
+                stream.write(bytes(32))
+    failed = report(cluster, start(cluster, "array-rebuild", "--node", "n3"), "failed")
+    assert "things/one" in failed["failures"][0]
+    assert failed["rto"]["seconds"] is None

@@ -53,7 +53,12 @@ class Switch(StrEnum):
 class Conditions:
     """The options that set a drill's target, recovery objectives and timeout."""
 
-    node: Annotated[str, typer.Option(help="node-loss: drain this REAL node instead of killing a scratch node.")] = ""
+    node: Annotated[
+        str,
+        typer.Option(
+            help="node-loss: drain this REAL node instead of killing a scratch node. array-rebuild: the node to sample."
+        ),
+    ] = ""
     region: Annotated[
         str, typer.Option(help="region-failover: move the clients of this REAL region here and back.")
     ] = ""

@@ -29,6 +29,9 @@ NODE_BYTES_PER_SECOND = 1e9
 """What a node transfers over a network of 10 Gbit/s."""
 REPAIR_SPEED = Speed(objects_per_second=FRAGMENTS_PER_SECOND, bytes_per_second=100e6)
 """The speed of a small cluster, in fragments and bytes written. Calibrate it before use."""
+SEEK_SECONDS = 0.008
+DECODE_SPEED = Speed(objects_per_second=5_000, bytes_per_second=500e6)
+"""The speed at which one process receives and decodes fragments."""
 REENCODE_SPEED = Speed(objects_per_second=100, bytes_per_second=60e6)
 """The speed at which one node re-encodes blocks."""
 
@@ -54,6 +57,15 @@ class Hardware:
             node = self.nodes.get(device, device)
             by_node[node] = by_node.get(node, 0) + max(read_bytes, written_bytes)
         return max(*seconds, max(by_node.values(), default=0) / NODE_BYTES_PER_SECOND)
+
+    def estimate_scattered_read_seconds(self, reads: Sequence[tuple[DeviceId, int]]) -> float:
+        """Returns the time in which one node reads and decodes fragments that each need a seek."""
+        sizes = Counter[DeviceId]()
+        for device, size in reads:
+            sizes[device] += size
+        seeks = Counter(device for device, _ in reads if device in self.rotating)
+        decoding = DECODE_SPEED.estimate_seconds(Work(objects=len(reads), bytes=sizes.total()))
+        return max(seeks.values(), default=0) * SEEK_SECONDS + self.estimate_transfer_seconds(sizes, {}) + decoding
 
     def estimate_repair_seconds(
         self, *, rows: float, fragments: float, read: Mapping[DeviceId, float], written: Mapping[DeviceId, float]

@@ -35,6 +35,11 @@ SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
     "node-loss": ScenarioInfo(
         does="restores full redundancy without one node", rto="1h", timeout="4h", takes=("node",)
     ),
+    "array-rebuild": ScenarioInfo(
+        does="decodes a sample of a real node's data without it, and projects the rebuild time",
+        rto="24h",
+        takes=("node",),
+    ),
     "corruption": ScenarioInfo(does="corrupts bytes, then checks that they are detected and repaired", rto="15m"),
     "key-loss": ScenarioInfo(
         does="restores using only the escrow key", rto="4h", rpo="25h", timeout="12h", takes=_FROM
@@ -61,8 +66,8 @@ class DrillSpec:
 
     @property
     def live(self) -> bool:
-        """Whether the drill acts on the real cluster, which it does only if a node or region is specified."""
-        return bool(self.node or self.region)
+        """Whether the drill acts on the real cluster. Most scenarios do so only if a node or region is specified."""
+        return bool(self.node or self.region) or self.scenario == "array-rebuild"
 
 
 def scenario_info(scenario: str) -> ScenarioInfo:
