@@ -105,7 +105,7 @@ class Bar:
             completed=total if job.state == "done" else done,
             total=total,
             step=f"{job.job}  {format_job_step(job)}",
-            counts=format_job_counts(job) + rate,
+            counts=format_job_progress(job) + rate,
             blocker=describe_blocker(seen),
             has_estimate=bool(job.eta_seconds),
         )
@@ -113,7 +113,7 @@ class Bar:
 
 def format_job_line(seen: Seen) -> str:
     """Renders the job in one line."""
-    parts = [seen.job.job, format_job_step(seen.job), format_job_counts(seen.job), describe_blocker(seen)]
+    parts = [seen.job.job, format_job_step(seen.job), format_job_progress(seen.job), describe_blocker(seen)]
     return "  ".join(part for part in parts if part)
 
 
@@ -128,8 +128,13 @@ def format_job_counts(job: jobs_pb2.JobInfo) -> str:
     if not job.total:
         return ""
     done = format_bytes(job.done) if job.unit == BYTES else f"{job.done:,}"
-    left = f", about {format_time_left(job.eta_seconds)} left" if job.eta_seconds else ""
-    return f"{done} of {format_amount(job.total, job.unit)}{left}"
+    return f"{done} of {format_amount(job.total, job.unit)}"
+
+
+def format_job_progress(job: jobs_pb2.JobInfo) -> str:
+    """Renders the counts, and the remaining time if the job estimates it."""
+    left = f", about {format_time_left(job.eta_seconds)} left" if job.eta_seconds and not job.over else ""
+    return format_job_counts(job) + left
 
 
 def describe_blocker(seen: Seen) -> str:

@@ -10,7 +10,7 @@ from dwctl.jobs import ForcibleJobFlags, follow_job, print_job_result, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, table
-from dwctl.views.job_display import format_job_counts, format_job_step
+from dwctl.views.job_display import format_job_counts, format_job_progress, format_job_step
 from dwd.base.errors import InvalidArgument
 from dwd.base.step_titles import step_title
 from dwd.base.units import format_duration
@@ -99,7 +99,7 @@ def format_job_details(job: jobs_pb2.JobInfo) -> list[str]:
     lines.append(f"state     {job.state}")
     lines.append("steps     " + ", ".join(format_step_title(job, index) for index in range(len(job.steps))))
     facts = (
-        ("progress", format_job_counts(job)),
+        ("progress", format_job_progress(job)),
         ("waits for", job.blocker),
         ("result", job.result),
         ("error", f"{job.error} ({job.error_code})" if job.error else ""),

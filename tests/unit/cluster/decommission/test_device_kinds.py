@@ -17,6 +17,7 @@ from dwd.meta.core.control.commands import ApplyLayout, AskJob, SetDeviceDrainin
 from dwd.meta.core.control.job_rows import JobState, JobWish
 from dwd.meta.core.control.rows import DeviceState
 from dwd.meta.jobs.kinds import JobKind
+from dwd.meta.jobs.time_left import read_seconds_left
 from tests.support.fakes.job_cluster import JobCluster
 from tests.support.fakes.virtual_time import run_mortally
 from tests.unit.cluster.decommission.device_world import (
@@ -322,5 +323,20 @@ def test_scrubs_of_the_same_device_take_turns_when_two_are_asked_for() -> None:
             assert (await cluster.over(job, seconds=60)).state is JobState.DONE
         passes = [order for device, order, _ in world.begun if device == device_on(4)]
         assert passes == [f"job-{first}", f"job-{second}"], "neither began anew because of the other"
+
+    on_cluster(body)
+
+
+def test_drain_reports_the_time_that_it_still_needs() -> None:
+    async def body(cluster: JobCluster, world: DeviceWorld) -> None:
+        world.stuck = True
+        node = max(range(1, NODES + 1), key=world.held_by)
+        job, held = await start(cluster, "device.drain", force=True, device=named(node)), world.held_by(node)
+        await until(cluster, job, "block repair")
+        assert read_seconds_left(cluster.job(job).cursor) is None
+        world.move(1)
+        await asyncio.sleep(10)
+        assert world.held_by(node) == held - 1
+        assert read_seconds_left(cluster.job(job).cursor) == pytest.approx(10 * (held - 1), abs=5)
 
     on_cluster(body)
