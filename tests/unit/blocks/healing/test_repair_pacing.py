@@ -9,7 +9,7 @@ import pytest
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
 from dwd.blocks.devices.pacing import CEILING_BYTES, URGENT_SHARE
-from dwd.runtime.pacing import PAUSE_PERIOD_SECONDS, ROUTINE_PAUSE_PERIODS, WINDOW_SECONDS
+from dwd.runtime.pacing import PAUSE_PERIOD_SECONDS, PAUSE_SECONDS, ROUTINE_PAUSE_PERIODS, WINDOW_SECONDS
 from tests.support.meta.virtual_time import virtually
 from tests.unit.blocks.healing.disk_model import IDLE_RATE, PIECE_BYTES, Model
 
@@ -23,6 +23,11 @@ async def start_repair_beside(model, start_clients):
     _, undisturbed = await model.measure(30)
     model.start_loops(model.repair, QUEUED * len(model.disks))
     return undisturbed
+
+
+async def wait_until_after_a_pause(model):
+    """Waits for the moment from which a change of load goes unmeasured the longest."""
+    await asyncio.sleep(-model.clock.unix_ms() / 1000 % PAUSE_PERIOD_SECONDS + PAUSE_SECONDS + 1)
 
 
 def overload(model):
@@ -60,13 +65,12 @@ async def test_slow_syncs_beside_cached_reads_do_not_slow_repair(has_baseline):
 async def test_slow_writes_do_not_hide_that_repair_slows_reads():
     model = Model()
 
-    undisturbed = await start_repair_beside(model, lambda: model.start_clients(model.read, 30))
-
     async def write(disk):
         disk.pacer.record_client_write(0.3)
 
     model.start_clients(write, 5)
-    await asyncio.sleep(PAUSE_PERIOD_SECONDS + 5)
+    undisturbed = await start_repair_beside(model, lambda: model.start_clients(model.read, 30))
+    await asyncio.sleep(10)
     assert (await model.measure(60))[1] < 2.2 * undisturbed
 
 
@@ -95,7 +99,7 @@ async def test_repair_and_clients_share_a_saturated_disk():
 async def test_repair_resumes_when_clients_became_slower_by_themselves():
     model = Model()
     await start_repair_beside(model, lambda: model.start_clients(model.write, 10))
-    await asyncio.sleep(10)
+    await wait_until_after_a_pause(model)
     model.sync_seconds *= 5
     await asyncio.sleep(PAUSE_PERIOD_SECONDS + 5)
     assert (await model.measure(60))[0] > 0.85
