@@ -68,6 +68,7 @@ class DevicePacer:
             TokenBucket(clock, rate=pacing.ceiling, burst=BLOCK_BYTES) for _ in range(3)
         )
         self._queue = ByteBudget(clock, QUEUE_BYTES, name="repair requests on a busy device")
+        self._repair_asked_at = -math.inf
         self._locks = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     @property
@@ -91,6 +92,10 @@ class DevicePacer:
 
     async def admit(self, size: int, *, urgent: bool) -> None:
         """Waits until repair may transfer `size` bytes. Callers queue in order, so large requests do not starve."""
+        self._repair_asked_at = self._clock.monotonic()
+        await self._wait_for_tokens(size, urgent=urgent)
+
+    async def _wait_for_tokens(self, size: int, *, urgent: bool) -> None:
         async with self._locks[urgent]:
             while pause := self._take(size, urgent=urgent):  # noqa: ASYNC110 - waits for time
                 await asyncio.sleep(min(pause, LOOK_SECONDS))
@@ -102,14 +107,15 @@ class DevicePacer:
         return self._queue.hold(max(size, SEEK_BYTES), deadline=deadline)
 
     async def admit_scrub(self, size: int) -> None:
-        """Waits until a scrub may read `size` bytes. It shares the rate of repair, but not the floor."""
+        """Waits until a scrub may read `size` bytes. It gives way to clients, and to the rebuild of a lost device."""
         while self._pacing.fixed is None:
             self._auto.adjust()
-            self._scrub.set_rate(rate=self._auto.tolerated_rate, burst=BLOCK_BYTES)
+            is_rebuilding = self._get_floor() and self._clock.monotonic() - self._repair_asked_at < WINDOW_SECONDS
+            self._scrub.set_rate(rate=FLOOR_BYTES if is_rebuilding else self._auto.tolerated_rate, burst=BLOCK_BYTES)
             if not (pause := self._scrub.take(size)):
                 break
             await asyncio.sleep(min(pause, LOOK_SECONDS))
-        await self.admit(size, urgent=False)
+        await self._wait_for_tokens(size, urgent=False)
 
     def _take(self, size: int, *, urgent: bool) -> float:
         """Tries to admit `size` bytes. Returns 0.0 on success, or else the seconds to wait before retrying."""

@@ -211,3 +211,17 @@ async def test_small_fragment_waits_its_turn_when_a_large_one_came_first():
     await asyncio.sleep(0.5)
     assert not any(task.done() for task in waiting)
     await asyncio.gather(*waiting)
+
+
+@virtually
+async def test_scrub_gives_way_to_the_rebuild_of_a_lost_device():
+    model, scrubbed = Model(), []
+    model.pacing.get_floors = lambda: {DeviceId(0): 1.0}
+
+    async def scrub(disk):
+        scrubbed.append(await model.scrub(disk))
+
+    model.start_loops(model.repair, 1)
+    model.start_loops(scrub, 1)
+    await asyncio.sleep(20)
+    assert 0 < len(scrubbed) * PIECE_BYTES < 0.05 * model.done_bytes
