@@ -8,8 +8,17 @@ from dwd.base.ids import DeviceId, NodeId
 from dwd.base.units import DAY_SECONDS, TIB
 from dwd.blocks.healing.rebuild_deadline import RECOUNT_SECONDS, REFRESH_SECONDS, RebuildDeadline
 from dwd.meta.core.control.commands import AddDevice, SetSetting
-from tests.unit.cluster.decommission.device_world import device_on
-from tests.unit.cluster.decommission.test_device_kinds import on_cluster
+from tests.support.fakes.job_cluster import JobCluster
+from tests.support.fakes.virtual_time import run_mortally
+from tests.unit.cluster.decommission.device_world import device_on, kinds, world_of
+
+
+def on_cluster(test, nodes=4):
+    async def main():
+        cluster = JobCluster(kinds, nodes=nodes)
+        await test(cluster, world_of(cluster))
+
+    run_mortally(main())
 
 
 def watch_first_node(cluster, world):
