@@ -360,7 +360,8 @@ class Repairer:
         if work.refused or work.unread or work.crowded:
             return self._plan_placement(work)
         key = (work.target, *work.places.items())
-        if (plan := plans.get(key)) is None and (plan := self._plan_placement(work)).final == work.target:
+        plan = plans.get(key) or self._plan_placement(work)
+        if plan.final == work.target:
             plans[key] = plan
         return plan
 

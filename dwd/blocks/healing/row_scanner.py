@@ -47,8 +47,8 @@ NO_SPACE_DEFERRED_MAX = 1_000
 
 At the limit, the scan stops queuing blocks that need only a conversion to another redundancy scheme.
 """
-EXPOSED_AT_ONCE = 128
-"""The exposed blocks that a scan queues as it meets them, even if it postpones the others."""
+QUEUED_AT_ONCE = 32
+"""The repairs of each urgency that a scan queues before it postpones any. A few then need no refill."""
 SKIPPED_PAGES_MAX = 16
 """How many pages of IDs one step of a scan in ID order may pass over to find a page of rows that need something."""
 LAST_PLACEMENT = 0xFFFF
@@ -105,6 +105,7 @@ class Walk:
     seeks_unmarked_work: bool = True
     """False if a pass in ID order may skip the repairs of unmarked rows, because a count of all rows finds them."""
     met_conversion: bool = False
+    offered: Counter[Urgency] = field(default_factory=Counter)
 
     def __post_init__(self) -> None:
         self.always_down = self.ever_down = self.world.down
@@ -286,6 +287,7 @@ class RowScanner:
                 target=choose_rebuild_target(row, homes) if homes else None,
             )
             walk.met_unmarked_work |= not row.lacks_target_redundancy
+            walk.offered[item.urgency] += 1
             if _should_postpone(item, walk):
                 self.queue.postpone(item)
             else:
@@ -317,6 +319,6 @@ def _needs_row(needs: BlockNeeds, walk: Walk) -> bool:
 
 
 def _should_postpone(item: Item, walk: Walk) -> bool:
-    if not walk.postpones or (item.urgency is Urgency.EXPOSED and len(walk.counting.exposed) <= EXPOSED_AT_ONCE):
+    if not walk.postpones or walk.offered[item.urgency] <= QUEUED_AT_ONCE:
         return False
     return item.owned.stored.lacks_target_redundancy or not walk.is_in_id_order  # a refill may read only marked rows

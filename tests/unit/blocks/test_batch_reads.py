@@ -108,7 +108,9 @@ async def test_device_refuses_a_batch_beyond_its_limits(tmp_path):
                 await remote.get_many(2, device.id, wanted, deadline=cluster.soon, purpose=Purpose.REPAIR)
 
 
-async def test_neighboring_batches_read_no_page_twice(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_recent", [True, False])
+async def test_neighboring_batches_share_a_page_only_if_it_is_recent(tmp_path, monkeypatch, is_recent):
+    monkeypatch.setattr("dwd.blocks.devices.volumes.volumes.PAGE_KEPT_SECONDS", 3_600.0 * is_recent)
     async with MemoryCluster(tmp_path, nodes=1) as cluster:
         device, contents = cluster.device(cluster.devices_of(1)[0]), [os.urandom(100_001) for _ in range(3)]
         coded = [
@@ -125,4 +127,4 @@ async def test_neighboring_batches_read_no_page_twice(tmp_path, monkeypatch):
         spans = [
             (offset, offset + len(buffer)) for _, (buffer,), offset in (call.args for call in reads.call_args_list)
         ]
-        assert [end for _, end in spans[:2]] == [start for start, _ in spans[1:]]
+        assert ([end for _, end in spans[:2]] == [start for start, _ in spans[1:]]) == is_recent

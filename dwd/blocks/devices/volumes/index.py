@@ -250,7 +250,7 @@ class FragmentIndex:
     def flush(self, changes: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
         """Applies `changes`, and stores the checkpoint in the same transaction as the last change."""
         changes = sorted(changes, key=lambda change: change[0].block)  # so each page of the table is visited once
-        pieces = [changes[start : start + FLUSH_ROWS_MAX] for start in range(0, len(changes), FLUSH_ROWS_MAX)] or [()]
+        pieces = [changes[start : start + FLUSH_ROWS_MAX] for start in range(0, len(changes), FLUSH_ROWS_MAX)] or [[]]
         for number, piece in enumerate(pieces, 1):
             self._load_pages([key for key, place in piece if place is None])
             with self._lock_database():

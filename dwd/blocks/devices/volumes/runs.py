@@ -38,6 +38,10 @@ class ForwardReader:
         self._last_page = (-1, -1, b"")
         """The volume, the offset and the content of the page in which the last read ended."""
 
+    def forget(self) -> None:
+        """Drops the kept page. Call it now and then, so that an old page cannot hide damage from a verification."""
+        self._last_page = (-1, -1, b"")
+
     def read(self, segment: int, offset: int, length: int) -> Buffer:
         """Implements `ReadVolume`."""
         with self._open_files.open_for_read(segment) as file:

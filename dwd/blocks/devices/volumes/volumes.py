@@ -56,6 +56,7 @@ SEEK_GAP_BYTES = MIB
 """The largest gap that `read_many` reads through. A hard disk passes over it in less time than a seek takes."""
 UNWANTED_BYTES_MAX = 4 * MIB
 """The most bytes that one call to `read_many` reads from all gaps together."""
+PAGE_KEPT_SECONDS = 5.0
 MOVES_MAX = 3
 """The maximum number of times that a read is retried because compaction moved the fragment during the read."""
 
@@ -105,7 +106,7 @@ class Volumes:
         """The written length of each volume that grew since the last flush."""
         self._listing: tuple[int, frozenset[int]] | None = None
         self.open_files = OpenFiles(files, self.policy.path)
-        self._runs = ForwardReader(self.open_files)
+        self._runs, self._forget_page_at = ForwardReader(self.open_files), 0.0
 
     async def open(self, name: str, on_fatal: Callable[[DwError], None]) -> Recovered:
         """Runs recovery and then starts to accept appends.
@@ -330,6 +331,10 @@ class Volumes:
         The result is None for a fragment that cannot be returned. `read` follows a move, or raises the reason.
         """
         places = [self._overlay.get(key, _NOT_IN_OVERLAY) for key, _ in wanted]
+        loop = asyncio.get_running_loop()
+        if loop.time() >= self._forget_page_at:
+            self._runs.forget()
+            self._forget_page_at = loop.time() + PAGE_KEPT_SECONDS
         return await self.run(lambda: self._read_many(wanted, places))
 
     def _read_many(

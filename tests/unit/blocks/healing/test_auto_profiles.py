@@ -245,6 +245,7 @@ async def test_drain_keeps_all_copies_when_the_replacement_disk_turns_read_only(
 async def test_blocks_are_converted_when_the_count_leaves_them_to_the_refill(site, monkeypatch):
     monkeypatch.setattr("dwd.blocks.healing.walker.SMALL_SHARD_ROWS", 0)
     monkeypatch.setattr("dwd.blocks.healing.walker.PAGE", 1)
+    monkeypatch.setattr("dwd.blocks.healing.row_scanner.QUEUED_AT_ONCE", 0)
     monkeypatch.setattr(NobodyAsked, "find_doubtful", None, raising=False)
     for _ in range(3):
         await site.put("replica-2")

@@ -117,7 +117,7 @@ def small_pages(monkeypatch):
         monkeypatch.setattr(walker, name, value)
     monkeypatch.setattr(heal_queue, "QUEUE_MAX", 96)
     monkeypatch.setattr(heal_queue, "BATCH_BYTES", 8)
-    monkeypatch.setattr(row_scanner, "EXPOSED_AT_ONCE", 2)
+    monkeypatch.setattr(row_scanner, "QUEUED_AT_ONCE", 2)
 
 
 @pytest.mark.parametrize("seek_rows_min", [0, 1_000])
