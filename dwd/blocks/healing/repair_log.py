@@ -140,7 +140,7 @@ class RepairLog:
                 some = list(run)
                 if not is_done:
                     some = list({entry.block: entry for entry in some}.values())
-                outdated = "state = 'parked'" if is_done else "state <> 'done'"
+                outdated = f"state = '{RepairState.PARKED.value}'" if is_done else "state <> 'done'"
                 self._db.executemany(
                     f"DELETE FROM repairs INDEXED BY repairs_block WHERE block = ? AND {outdated}",
                     [(entry.block,) for entry in some],
