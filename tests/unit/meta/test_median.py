@@ -13,7 +13,8 @@ OBJECTS = 20_000
 
 
 @pytest.mark.parametrize("name", [lambda n: b"%08d" % n, lambda n: hashlib.sha256(b"%d" % n).hexdigest().encode()])
-def test_median_of_a_large_shard_is_estimated_from_a_sample(monkeypatch, name):
+@pytest.mark.parametrize("rewritten", [0, 200])
+def test_median_of_a_large_shard_is_estimated_from_a_sample(monkeypatch, name, rewritten):
     monkeypatch.setattr(read, "EXACT_MEDIAN_OBJECTS_MAX", 1_000)
     monkeypatch.setattr(read.bounds, "require_trimmed", lambda reader: None)
     keys, connection, steps = [name(number) for number in range(OBJECTS)], apsw.Connection(":memory:"), []
@@ -22,8 +23,9 @@ def test_median_of_a_large_shard_is_estimated_from_a_sample(monkeypatch, name):
         "CREATE INDEX objects_changed ON objects (changed); CREATE TABLE buckets (objects)"
     )
     connection.execute("INSERT INTO buckets VALUES (?)", (OBJECTS,))
-    connection.executemany("INSERT INTO objects VALUES ('b', ?, ?)", zip(keys, range(OBJECTS), strict=True))
+    indexes = [*range(OBJECTS - rewritten), *(OBJECTS + 3 * OBJECTS * n // rewritten for n in range(rewritten))]
+    connection.executemany("INSERT INTO objects VALUES ('b', ?, ?)", zip(keys, indexes, strict=True))
     connection.set_progress_handler(lambda: bool(steps.append(1)), 1)
     median = read.answer(SqliteTx(connection), FindMedian())
     assert 0.35 < sum(b"b\0" + key < median.key for key in keys) / OBJECTS < 0.65
-    assert len(steps) < OBJECTS / 2
+    assert len(steps) < OBJECTS  # a scan takes several steps for each row

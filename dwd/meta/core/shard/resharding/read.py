@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
+from itertools import accumulate
 from typing import assert_never
 
 from dwd.base.errors import InvalidArgument
@@ -14,7 +16,11 @@ from dwd.meta.core.tx import Reader
 EXACT_MEDIAN_OBJECTS_MAX = 200_000
 """The most objects that are scanned for the median. A longer scan could exceed the query's deadline on a hard disk."""
 MEDIAN_SAMPLES = 127
-_SAMPLE = "SELECT bucket, key FROM objects WHERE changed >= ? ORDER BY changed LIMIT 1"
+_SAMPLE = (
+    "SELECT bucket, key, changed FROM objects INDEXED BY objects_changed"
+    " WHERE changed >= ? AND changed < ? ORDER BY changed LIMIT ?"
+)
+DENSITY_ROWS = 16
 _MIDDLE = "SELECT bucket, key FROM objects ORDER BY bucket, key LIMIT 1 OFFSET ?"
 _UNUSED = "SELECT name, bucket, key FROM foreign_names WHERE refs = 0 AND name > ? ORDER BY name LIMIT ?"
 
@@ -65,21 +71,27 @@ def _find_median(reader: Reader) -> commands.MedianAnswer:
     bounds.require_trimmed(reader)
     ((objects,),) = reader.rows("SELECT coalesce(sum(objects), 0) FROM buckets")
     if objects > EXACT_MEDIAN_OBJECTS_MAX and len(sample := _sample_keys(reader)) > MEDIAN_SAMPLES // 4:
-        return commands.MedianAnswer(keys=objects, key=sample[len(sample) // 2])
-    ((keys,),) = reader.rows("SELECT count(*) FROM objects")
-    middle = reader.row(_MIDDLE, (keys // 2,)) if keys > 1 else None
-    return commands.MedianAnswer(keys=keys, key=b"" if middle is None else middle[0].encode() + b"\0" + middle[1])
+        keys = sorted(sample)
+        totals = list(accumulate(sample[key] for key in keys))
+        return commands.MedianAnswer(keys=objects, key=keys[bisect_left(totals, totals[-1] / 2)])
+    ((count,),) = reader.rows("SELECT count(*) FROM objects")
+    middle = reader.row(_MIDDLE, (count // 2,)) if count > 1 else None
+    return commands.MedianAnswer(keys=count, key=b"" if middle is None else middle[0].encode() + b"\0" + middle[1])
 
 
-def _sample_keys(reader: Reader) -> list[bytes]:
-    """Returns distinct keys that were written at evenly spaced log indexes, in key order."""
+def _sample_keys(reader: Reader) -> dict[bytes, float]:
+    """Returns a key from each of MEDIAN_SAMPLES equal spans of log indexes, and about how many rows the span has."""
     ((first, last),) = reader.rows("SELECT (SELECT min(changed) FROM objects), (SELECT max(changed) FROM objects)")
+    sample: dict[bytes, float] = {}
     if first is None:
-        return []
-    indexes = (first + (last - first) * step // MEDIAN_SAMPLES for step in range(MEDIAN_SAMPLES))
-    return sorted(
-        {bucket.encode() + b"\0" + key for index in indexes for bucket, key in reader.rows(_SAMPLE, (index,))}
-    )
+        return sample
+    span = (last - first) // MEDIAN_SAMPLES + 1
+    for start in range(first, last + 1, span):
+        if rows := list(reader.rows(_SAMPLE, (start, start + span, DENSITY_ROWS))):
+            bucket, key, _ = rows[0]
+            covered = span if len(rows) < DENSITY_ROWS else rows[-1][2] - start + 1
+            sample[bucket.encode() + b"\0" + key] = len(rows) * span / covered
+    return sample
 
 
 def _list_foreign_blocks(reader: Reader, query: commands.ListForeignBlocks) -> commands.ForeignBlocksAnswer:
