@@ -11,6 +11,7 @@ from dwd.cluster.sharding.core.facts import Leadership, Report
 from dwd.cluster.sharding.core.rules import WINDOW
 from dwd.cluster.sharding.core.windows import Windows
 from dwd.meta.client import MetaClient
+from dwd.meta.core.shard.changelog.recorder import ROW_BYTES
 from dwd.meta.core.shard.rows import ShardCounts
 from dwd.meta.core.tx import Reader, has_table
 from dwd.meta.local import Consensus
@@ -18,6 +19,7 @@ from dwd.meta.store.databases import Databases
 from dwd.meta.store.meter import Meter
 from dwd.runtime.worker import Progress
 
+HISTORY_ROWS_SAMPLED = 5_000
 SHORTEST_REST_SECONDS = 0.05
 
 
@@ -126,5 +128,17 @@ def _measure_database(reader: Reader) -> int:
         "SELECT (page_count - freelist_count) * page_size"
         " FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
     )
-    held = reader.row("SELECT coalesce(sum(bytes_held), 0) FROM holds") if has_table(reader, "holds") else None
-    return max(0, int(used) - (int(held[0]) if held else 0))
+    return max(0, int(used) - _estimate_history_bytes(reader))
+
+
+def _estimate_history_bytes(reader: Reader) -> int:
+    """Estimates how much of the database the backups' holds take. Their own figure includes data in blocks."""
+    if not has_table(reader, "holds"):
+        return 0
+    ((held,),) = reader.rows("SELECT coalesce(sum(bytes_held), 0) FROM holds")
+    ((rows, weight, stored),) = reader.rows(
+        "SELECT count(*), total(weight), total(iif(bucket IS NULL AND inline_id IS NULL, ?, weight))"
+        " FROM (SELECT weight, bucket, inline_id FROM history LIMIT ?)",
+        (ROW_BYTES, HISTORY_ROWS_SAMPLED),
+    )
+    return int(stored if rows < HISTORY_ROWS_SAMPLED else held * stored / weight)
