@@ -34,6 +34,8 @@ SHARES = {16 * KIB: 0.02, 256 * KIB: 0.28, 4 * MIB: 0.7}
 READ_SIZE, HOT_OBJECTS, PUT_BYTES = 256 * KIB, 8, 32 * KIB
 READS_PER_SECOND, PUTS_PER_SECOND = 20, 3
 POLL_SECONDS, QUIET_SECONDS, WARM_SECONDS, REBUILD_SECONDS_MAX = 0.5, 4.0, 2.0, 1800
+DONE_SHARE, SLOWER_MAX = 0.95, 4
+"""The two stores differ a little. A rebuild that takes SLOWER_MAX times as long has missed the aim."""
 UNIT_SECONDS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600}
 
 Latencies = dict[str, list[float]]
@@ -44,6 +46,7 @@ Requests = list[tuple[str, float, float]]
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rebuild:
     bytes_per_second: float
+    written_bytes: float
     seconds: float
     """From the command until the last fragment."""
     planned_seconds: float | None
@@ -113,7 +116,21 @@ def watch_rebuild(store: FullStore) -> list[tuple[float, float]]:
     sys.exit("the rebuild did not end")
 
 
-def measure_rebuild(options: argparse.Namespace, *, has_clients: bool) -> Rebuild:
+def watch_beside_clients(store: FullStore, idle: Rebuild) -> list[tuple[float, float]]:
+    """Like `watch_rebuild`, but until the bytes of the idle rebuild are written, or it is clearly too slow."""
+    deadline, readings = time.monotonic() + SLOWER_MAX * idle.seconds, list[tuple[float, float]]()
+    while time.monotonic() < deadline and (len(readings) < 2 or readings[-1][1] < DONE_SHARE * idle.written_bytes):
+        time.sleep(POLL_SECONDS)
+        if written := store.sum_metric("dwd_blocks_repair_written"):
+            readings.append((time.monotonic(), written))
+    if len(readings) < 2:
+        sys.exit("the rebuild beside clients did not begin")
+    return readings
+
+
+def measure_rebuild(options: argparse.Namespace, idle: Rebuild | None = None) -> Rebuild:
+    """Measures a rebuild without clients, or with them if `idle` is the result without them."""
+    has_clients = idle is not None
     with open_full_store(nodes=1, devices=DISKS, profile="replica-3", hard_disks=True, tree=options.tree) as store:
         store.seed({size: int(share * options.mib * MIB / size) for size, share in SHARES.items()})
         store.start()
@@ -125,10 +142,11 @@ def measure_rebuild(options: argparse.Namespace, *, has_clients: bool) -> Rebuil
             time.sleep(WARM_SECONDS + options.seconds if has_clients else 0)
             usual_until = time.monotonic()
             store.dwctl(*retire, "--yes", "--no-wait")
-            retired_at, readings = time.monotonic(), watch_rebuild(store)
+            retired_at, readings = time.monotonic(), watch_beside_clients(store, idle) if idle else watch_rebuild(store)
         (began, first), (ended, last) = readings[0], readings[-1]
         return Rebuild(
             bytes_per_second=(last - first) / (ended - began),
+            written_bytes=last,
             seconds=ended - retired_at,
             planned_seconds=planned_seconds,
             usual=select(requests, warm_at, usual_until),
@@ -173,7 +191,9 @@ def main() -> None:
     parser.add_argument("--tree", type=Path, help="measure the code of this checkout")
     options = parser.parse_args()
     enter_namespace_or_skip()
-    rows = build_rows(measure_rebuild(options, has_clients=False), measure_rebuild(options, has_clients=True))
+    idle = measure_rebuild(options)
+    print(f"idle: {idle.written_bytes / MIB:.0f} MiB in {idle.seconds:.0f} s", flush=True)
+    rows = build_rows(idle, measure_rebuild(options, idle))
     table = Table("", "", "", "ratio", title="A rebuild on four modelled hard disks; (aim), ! missed")
     for row in rows:
         table.add_row(*row)
