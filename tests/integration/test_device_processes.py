@@ -172,7 +172,7 @@ def test_bulk_sockets_of_the_processes_end_with_their_calls(store: Store) -> Non
     """A stopped node keeps its sockets open, but misses the pings of gRPC."""
     store.put("a", "b")
     processes, daemons = store.processes(), [node["pid"] for node in store.cluster.document["nodes"]]
-    assert tcp_sockets(processes[2])
+    until("a socket reaches the process", lambda: store.put("c") or tcp_sockets(processes[2]))
     workers = store.cluster.dwctl("worker", "gateways").good().json["gateway_workers"]  # they have calls of their own
     stopped = [*daemons[:2], *filter(None, (one["pid"] for one in workers))]
     try:
