@@ -244,7 +244,8 @@ class AdaptivePacer:
 
         The caller should then keep few requests in progress, so that a client request never waits behind many.
         """
-        return self.floor < self._tolerated_rate < math.inf
+        has_slowed = self.floor < self._tolerated_rate < math.inf
+        return has_slowed and self._measure_rate(self.clock.monotonic()) >= self.floor
 
     @property
     def rate(self) -> float:
