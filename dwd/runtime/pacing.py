@@ -303,7 +303,7 @@ class AdaptivePacer:
     def _measure_rate(self, now: float) -> float:
         """Returns the rate of the recent work, or infinity if there was too little to tell."""
         since, units = next((look for look in self._work if now - look[0] <= WINDOW_SECONDS), (now, self._units))
-        return (self._units - units) / (now - since) if self._units > units else math.inf
+        return (self._units - units) / (now - since) if self._units > units and now > since else math.inf
 
     def _begin_pause_if_due(self, now: float) -> None:
         period, offset = divmod(self.clock.unix_ms() / 1000, PAUSE_PERIOD_SECONDS)
