@@ -159,7 +159,7 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
             (backlog.bucket, peer)
             for backlog in all_backlogs
             for peer in peers
-            if backlog.parked and backlog.region == peer.number
+            if backlog.region == peer.number  # the count of a long backlog may lack its dead letters
         ]
 
     async def _compare_next_batch(self, request: pb.CompareRegionsRequest, *, mend: bool) -> pb.CompareRegionsReply:
