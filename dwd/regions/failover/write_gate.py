@@ -157,8 +157,13 @@ class WriteGate:
         federation = await self.apply_config(request.charter, asker)
         towards = [federation.charter.region_by_number(number) for number in request.towards]
         mark = request.mark or await self._read_high_watermark(deadline)
+        is_recorded = federation.find_unassessed_failover() is not None  # as the failover's loss, for good
         all_backlogs = await read_backlogs(
-            self._meta, bucket=request.bucket, without_parked=request.without_parked, deadline=deadline
+            self._meta,
+            bucket=request.bucket,
+            without_parked=request.without_parked,
+            exact=is_recorded,
+            deadline=deadline,
         )
         pending = [
             entry for entry in all_backlogs if entry.region in request.towards and (not mark or entry.oldest <= mark)

@@ -8,6 +8,7 @@ from functools import partial
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId, stamp_ms
 from dwd.base.regions import Federation
+from dwd.base.replication import RpoGuard
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetUsage
@@ -45,18 +46,18 @@ def lag_of(found: Sequence[Backlog], now_unix_ms: int) -> Lag:
 
 
 async def read_backlogs(
-    meta: MetaClient, *, bucket: str = "", without_parked: bool = False, deadline: float
+    meta: MetaClient, *, bucket: str = "", without_parked: bool = False, exact: bool = False, deadline: float
 ) -> tuple[Backlog, ...]:
     """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
 
-    An empty result proves that every write before the call has been replicated. The figures of a backlog of
-    millions may be too high. Raises as `MetaClient` does.
+    An empty result proves that every write before the call has been replicated. The figures of a long backlog
+    may be too high, unless `exact` is set or the bucket has an RPO guard. Raises as `MetaClient` does.
     """
     await meta.refresh_view(deadline=deadline)
     per_shard: list[Backlog] = []
     for group in meta.holders(bucket) if bucket else meta.shards():
         per_shard += await read_shard_backlogs(
-            meta, group, bucket=bucket, without_parked=without_parked, deadline=deadline
+            meta, group, bucket=bucket, without_parked=without_parked, exact=exact, deadline=deadline
         )
     return sum_backlogs(per_shard)
 
@@ -70,7 +71,13 @@ def sum_backlogs(found: Iterable[Backlog]) -> tuple[Backlog, ...]:
 
 
 async def read_shard_backlogs(
-    meta: MetaClient, group: GroupId, *, bucket: str = "", without_parked: bool = False, deadline: float
+    meta: MetaClient,
+    group: GroupId,
+    *,
+    bucket: str = "",
+    without_parked: bool = False,
+    exact: bool = False,
+    deadline: float,
 ) -> list[Backlog]:
     """Returns each region's backlogs in one shard."""
     federation = meta.view.federation()
@@ -79,7 +86,9 @@ async def read_shard_backlogs(
     shares = await shard_config.read_replication_states(meta, group, bucket=bucket, deadline=deadline)
     behind = sum(not _is_delivered(share, feed) for share in shares.values() for feed in share.feeds)
     seconds = COUNT_SECONDS / max(1, behind * len(meta.holders(bucket) if bucket else meta.shards()))
-    count = partial(_count_feeds, meta, group, without_parked=without_parked, seconds=seconds, deadline=deadline)
+    count = partial(
+        _count_feeds, meta, group, without_parked=without_parked, seconds=None if exact else seconds, deadline=deadline
+    )
     per_bucket: list[Backlog] = []
     for row in (meta.view.bucket(bucket),) if bucket else meta.view.buckets():
         if row is not None and group in meta.holders(row.name):
@@ -121,10 +130,18 @@ async def _read_bucket_backlogs(
 
 
 async def _count_feeds(
-    meta: MetaClient, group: GroupId, share: Share, *, without_parked: bool, seconds: float, deadline: float
+    meta: MetaClient, group: GroupId, share: Share, *, without_parked: bool, seconds: float | None, deadline: float
 ) -> Sequence[Backlog]:
-    """Returns the backlogs of the regions that the shard replicates the bucket to, spending `seconds` on each."""
-    if meta.version(CONTROL_GROUP) < BATCHES_VERSION and not all(_is_delivered(share, feed) for feed in share.feeds):
+    """Returns the backlogs of the regions that the shard replicates the bucket to, spending `seconds` on each.
+
+    The count is exact without `seconds`. So is that of a bucket with an RPO guard, which keeps its backlog short, and
+    would refuse writes because of an estimate.
+    """
+    settings = shard_config.try_get_replication(meta.view, share.bucket)
+    is_guarded = settings is not None and settings.rpo_guard is not RpoGuard.OFF
+    if seconds is None or is_guarded or meta.version(CONTROL_GROUP) < BATCHES_VERSION:
+        if all(_is_delivered(share, feed) for feed in share.feeds):
+            return ()
         query = GetBacklogs(bucket=share.bucket, without_parked=without_parked)
         return (await meta.read_group(group, query, deadline=deadline)).backlogs
     backlogs = []

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from dwd.base.replication import Replication, RpoGuard
 from dwd.meta import backlog_counter
 from dwd.meta.core.shard.replication.commands import AdvanceFeed, SettleDebts
 from dwd.meta.core.shard.replication.queries import CountBacklog, FeedPage, GetBacklogs
@@ -116,4 +117,15 @@ async def test_the_lag_cache_keeps_counting_a_shard_that_does_not_change(eu):
 async def test_nodes_of_an_earlier_release_are_not_asked_for_pages(eu, monkeypatch):
     monkeypatch.setattr(eu.meta, "version", lambda _: 20)
     monkeypatch.setattr(eu.meta.backlogs, "_read", None)
+    assert await read(eu) == await read_exactly(eu)
+
+
+async def test_an_exact_count_is_no_estimate(eu):
+    assert await read(eu) != await read_exactly(eu)
+    assert await read(eu, exact=True) == await read_exactly(eu)
+
+
+async def test_the_rpo_guard_never_sees_an_estimate(eu, monkeypatch):
+    guarded = Replication(rpo_seconds=60, rpo_guard=RpoGuard.REFUSE)
+    monkeypatch.setattr(lag.shard_config, "try_get_replication", lambda *_: guarded)
     assert await read(eu) == await read_exactly(eu)
