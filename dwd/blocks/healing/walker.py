@@ -18,11 +18,13 @@ cluster-wide state in the control Raft group wakes the worker.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
+from dwd.base.errors import DwError, InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
@@ -258,18 +260,23 @@ class Walker:
             return Progress.BUSY if await self._advance_scans(world) else Progress.IDLE
 
     async def _advance_scans(self, world: ClusterState) -> bool:
-        busy = False
+        """Advances every shard. A shard's error does not stop the others, and is raised once they have no work."""
+        busy, errors = False, list[DwError]()
         for shard in self._shards.values():
-            if self._inventory is not None:
-                await self._inventory.refresh(shard.group)
-            if shard.counted is None and shard.count is None:
-                await self._learn_devices_in_use(shard)
-                world = self._read_cluster_state()
-            await self._sample_returned_devices(shard, world)
-            for step in (self._advance_count, self._advance_marked_scan, self._advance_presence_scan):
-                busy |= await step(shard, world)
-            shard.marked_rows = (await self._read_counts(shard)).not_fully_redundant
-        return await self._advance_refills(world) or busy
+            with _collect_error(errors):
+                if self._inventory is not None:
+                    await self._inventory.refresh(shard.group)
+                if shard.counted is None and shard.count is None:
+                    await self._learn_devices_in_use(shard)
+                    world = self._read_cluster_state()
+                await self._sample_returned_devices(shard, world)
+                for step in (self._advance_count, self._advance_marked_scan, self._advance_presence_scan):
+                    busy |= await step(shard, world)
+                shard.marked_rows = (await self._read_counts(shard)).not_fully_redundant
+        busy |= await self._advance_refills(world, errors)
+        if errors and not busy:
+            raise errors[0]
+        return busy
 
     async def _sample_returned_devices(self, shard: ShardScans, world: ClusterState) -> None:
         """Checks a sample on the devices that came up. If one lacks fragments, the check of all rows starts again."""
@@ -371,19 +378,25 @@ class Walker:
         shard.marked_rest_until = now + (REST_SHARE * (now - walk.began) if walk.after else 0.0)
         return False
 
-    async def _advance_refills(self, world: ClusterState) -> bool:
+    async def _advance_refills(self, world: ClusterState, errors: list[DwError]) -> bool:
         """Scans up to PAGE rows for each refill, always in the most urgent one with the lowest position."""
         for shard in self._shards.values():
-            await self._begin_refill_if_due(shard, world)
+            with _collect_error(errors):
+                await self._begin_refill_if_due(shard, world)
         refills = {shard.group: shard.refill for shard in self._shards.values() if shard.refill is not None}
         limit, busy = min(PAGE, max(REFILL_PAGE_MIN, QUEUE_LOW // (2 * len(refills) or 1))), False
         for _ in range(len(refills) * PAGE // limit):
             walk = min(refills.values(), key=_rank_refill, default=None)
             if walk is None or self._is_paused(walk):
                 break
-            walk.world, busy = world, True
-            if not await self._scanner.scan_page(walk, limit):
-                self._shards[refills.pop(walk.group).group].refill = None
+            walk.world = world
+            del refills[walk.group]  # after an error, it waits for the next call
+            with _collect_error(errors):
+                if await self._scanner.scan_page(walk, limit):
+                    refills[walk.group] = walk
+                else:
+                    self._shards[walk.group].refill = None
+                busy = True
         return busy
 
     def _is_paused(self, refill: Walk) -> bool:
@@ -498,6 +511,16 @@ class Walker:
         if up - self._seen[0] or world.epoch != self._seen[1]:
             _ = self._queue.retry_deferred()
         self._seen = (up, world.epoch)
+
+
+@contextmanager
+def _collect_error(errors: list[DwError]) -> Iterator[None]:
+    try:
+        yield
+    except InvariantViolation:
+        raise
+    except DwError as error:
+        errors.append(error)
 
 
 def _rank_refill(walk: Walk) -> tuple[int, bytes]:

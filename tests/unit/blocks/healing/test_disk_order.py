@@ -9,6 +9,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.base.blocks import StoredBlock, get_placement_bits
+from dwd.base.errors import Unavailable
 from dwd.base.ids import BlockId, GroupId
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.healing import heal_queue, rebuild_batches, row_scanner, walker
@@ -249,3 +250,17 @@ async def test_batches_shrink_when_the_pace_is_slow():
         target.gate.set()
         assert await target.serve(range(16)) == 16
         assert (len(target.batches[0]), len(target.batches[-1])) == (4, 1)
+
+
+@pytest.mark.parametrize("failing", [1, 3])
+async def test_failing_shard_does_not_stop_the_repair_of_the_others(monkeypatch, failing):
+    monkeypatch.setattr(walker, "SMALL_SHARD_ROWS", 0)
+    monkeypatch.setattr(walker, "PAGE", 16)
+    site = Site(3)
+    await site.walk()
+    site.catalogue.shards[failing].counts = AsyncMock(side_effect=Unavailable("test.down", "the shard is down"))
+    site.cluster.set_health(4, DeviceHealth.LOST)
+    with pytest.raises(Unavailable):
+        await site.walk()
+    others = [block for block in site.list_blocks_on(4) if 1 + block[-1] % 3 != failing]
+    assert len(site.queue) >= len(others) > 100
