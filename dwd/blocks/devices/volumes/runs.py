@@ -18,6 +18,8 @@ from dwd.runtime.os_files import OsFile
 GAP_BYTES_MAX = 64 * KIB
 """The most unwanted bytes between two fragments of a run, by default."""
 RUN_BYTES_MAX = 8 * MIB
+KEPT_FACTOR_MAX = 1.5
+"""Fragments are copied out of a run that is this much longer than they are, because a view keeps all of it."""
 DIRECT_RUN_BYTES_MIN = max(64 * KIB, 2 * PAGESIZE)
 
 ReadVolume = Callable[[int, int, int], Buffer]
@@ -92,4 +94,7 @@ def _read_run(read: ReadVolume, run: Sequence[Place]) -> list[memoryview | Stora
         content = memoryview(read(run[0].segment, start, run[-1].offset + run[-1].bytes - start))
     except StorageFailed as error:
         return [error] * len(run)
-    return [content[place.offset - start : place.offset - start + place.bytes] for place in run]
+    views = [content[place.offset - start : place.offset - start + place.bytes] for place in run]
+    if len(content) > KEPT_FACTOR_MAX * sum(map(len, views)):
+        return [memoryview(bytes(view)) for view in views]
+    return [*views]

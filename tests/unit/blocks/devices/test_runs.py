@@ -28,3 +28,9 @@ def test_bad_sector_costs_only_the_fragment_that_it_touches():
     results = dict(read_in_runs(read, [Place(1, offset, 10, 40) for offset in (100, 50, 0)]))
     assert (results[0], results[2]) == (volume[100:150], volume[:50])
     assert isinstance(results[1], StorageFailed)
+
+
+def test_sparse_fragments_do_not_keep_their_gaps_in_memory():
+    places = [Place(1, number * 50_000, 10, 90) for number in range(4)]
+    views = [view for _, view in read_in_runs(lambda _volume, _offset, length: bytes(length), places)]
+    assert [len(view.obj) for view in views] == [100] * 4
