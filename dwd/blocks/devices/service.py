@@ -251,7 +251,8 @@ class LocalFragments:
     ) -> list[HeldFragment]:
         size = sum(held.length for held in fragments)
         async with self.background.hold(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
-            results = await device.get_many([(held.key, held.length) for held in fragments])
+            wanted = [(held.key, held.length) for held in fragments]
+            results = await device.get_many(wanted) if len(wanted) > 1 else [None]
             return [
                 await verify_fragment(held, bind_new_keywords(device.get, cache=False))
                 if fetched is None
