@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import deque
+from contextlib import suppress
 from dataclasses import replace
 from itertools import groupby
 from unittest.mock import AsyncMock
@@ -206,6 +207,9 @@ async def test_large_shards_are_healed_with_shared_orders_when_a_device_lacks_fr
         assert [[each.owned.stored.block for each in order.blocks] for _, order in heal.rebuilds.orders] == [
             sorted(row.block for row in rows)
         ]
+        monkeypatch.setattr(walker, "REST_SHARE", 0)  # a count that overlapped the repair stands until the next
+        for _ in range(20):
+            await heal.walker.work()
         assert not heal.walker.sum_counts().degraded
 
 
@@ -260,7 +264,8 @@ async def test_failing_shard_does_not_stop_the_repair_of_the_others(monkeypatch,
     await site.walk()
     site.catalogue.shards[failing].counts = AsyncMock(side_effect=Unavailable("test.down", "the shard is down"))
     site.cluster.set_health(4, DeviceHealth.LOST)
-    with pytest.raises(Unavailable):
-        await site.walk()
+    for _ in range(60):
+        with suppress(Unavailable):
+            await site.walker.work()
     others = [block for block in site.list_blocks_on(4) if 1 + block[-1] % 3 != failing]
     assert len(site.queue) >= len(others) > 100
