@@ -397,6 +397,7 @@ class LeadsTwo:
         return SimpleNamespace(
             replica=ReplicaId(int(SERVER)),
             quarantined=None,
+            is_sending_snapshot=False,
             members=members,
             configuration=Configuration(members=tuple(m.member for m in members)),
         )
