@@ -112,7 +112,7 @@ def test_witnesses_count_toward_a_quorum_that_includes_a_data_voter(roles: str, 
             Mock(member=member, match=1, state="replicate", last_contact_seconds=0, caught_up=True, in_sync=False)
         )
     ones = dict.fromkeys(("replica", "leader", "leader_node", "term", "commit", "applied", "last", "log_bytes"), 1)
-    absent = dict.fromkeys(("quarantined", "alarm", "hibernating", "failed", "tail_doubt", "hibernating"))
+    absent = dict.fromkeys(("quarantined", "alarm", "hibernating", "failed", "tail_doubt", "snapshot"))
     info = group_info(
         Mock(group=SHARD, role=Role.LEADER, members=members, configuration=Mock(outgoing=()), **ones, **absent)
     )
