@@ -69,6 +69,7 @@ def measure(store: Store, disks: Sequence[HardDisk], restart_cold: Callable[[], 
 
 def measure_dwd(tree: Path | None, seconds: float) -> Cells:
     with open_full_store(nodes=1, devices=DISKS, hard_disks=True, tree=tree, environment={}) as store:
+        store.keep_scrubs_away()
 
         def restart_cold() -> Store:
             store.stop()

@@ -67,12 +67,6 @@ def list_data_folders(store: FullStore) -> list[Path]:
     return [DevFolder(root=store.folder).data(name) for name in store.cluster.names]
 
 
-def keep_scrubs_away(store: FullStore) -> None:
-    """Closes the window for scrubs. Release 1.3 has none, but spreads a scrub of so little data over a week."""
-    hour = (time.gmtime().tm_hour + 23) % 24
-    store.dwctl("settings", "set", "scrub.window", f"{hour:02}:00-{hour:02}:01", "--yes", check=False)
-
-
 def count_repairs(store: FullStore) -> int:
     """Returns the number of entries that the repair logs have had. Reading the files costs the daemons nothing."""
     total = 0
@@ -106,7 +100,7 @@ def wait_until_healed(store: FullStore, repairs_before: int) -> tuple[int, float
 
 def measure_hard_disks(tree: Path | None, gib: float, shards: int) -> Row:
     with open_full_store(nodes=1, devices=6, shards=shards, hard_disks=True, tree=tree) as store:
-        keep_scrubs_away(store)
+        store.keep_scrubs_away()
         store.seed({size: max(1, round(count * gib)) for size, count in MIX_PER_GIB.items()})
         for entry in store.disks[-1].path.iterdir():
             shutil.rmtree(entry) if entry.is_dir() else entry.unlink()
@@ -168,7 +162,7 @@ def measure_small(tree: Path | None, objects: int, *, size: int, nodes: int) -> 
     ) as store:
         devices = [device["id"] for device in list_devices(store)]
         start_seconds = 1.5 * (time.monotonic() - began)
-        keep_scrubs_away(store)
+        store.keep_scrubs_away()
         store.seed({size: objects})
         seconds = {
             "presence check": measure_presence(store, start_seconds) / objects,

@@ -132,6 +132,7 @@ def measure_rebuild(options: argparse.Namespace, idle: Rebuild | None = None) ->
     """Measures a rebuild without clients, or with them if `idle` is the result without them."""
     has_clients = idle is not None
     with open_full_store(nodes=1, devices=DISKS, profile="replica-3", hard_disks=True, tree=options.tree) as store:
+        store.keep_scrubs_away()  # or a first scrub would raise the usual latency
         store.seed({size: int(share * options.mib * MIB / size) for size, share in SHARES.items()})
         store.start()
         store.dwctl("wait", "cluster=healthy", "--timeout", "300s")

@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -76,6 +77,11 @@ class FullStore:
         return self.cluster.ask(
             bucket=BUCKET, verb=verb, size=size, seconds=seconds, concurrency=concurrency, hashed=True, **fields
         )
+
+    def keep_scrubs_away(self) -> None:
+        """Closes the window for scrubs. Release 1.3 has none, but spreads a scrub of so little data over a week."""
+        hour = (time.gmtime().tm_hour + 23) % 24
+        self.dwctl("settings", "set", "scrub.window", f"{hour:02}:00-{hour:02}:01", "--yes", check=False)
 
     def read_disk_work(self) -> DiskWork:
         return sum_work(self.disks)

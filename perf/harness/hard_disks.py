@@ -19,7 +19,7 @@ from pathlib import Path
 SOURCE = Path(__file__).with_name("hard_disk_model.c")
 PROGRAMS = ("cc", "pkg-config", "mkfs.xfs", "losetup", "unshare")
 IMAGE_BYTES = 64 << 30
-"""The size of a disk. Its image is a sparse file."""
+"""The size of a disk. Its image is a sparse file in memory."""
 BYTES_PER_SECOND = 200e6
 QUEUE_SETTINGS = {"rotational": "1", "read_ahead_kb": "128"}
 """What Linux reports for a SATA disk."""
@@ -99,7 +99,11 @@ def mount_hard_disks(paths: Sequence[Path]) -> Iterator[list[HardDisk]]:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dwd-hard-disks-")))
         flags = _run("pkg-config", "--cflags", "--libs", "fuse3").split()
         _run("cc", "-O2", SOURCE, "-o", scratch / "model", *flags, "-lm")
-        yield [_mount(stack, scratch / "model", scratch / str(number), path) for number, path in enumerate(paths)]
+        images = scratch / "images"  # in memory, or writing them back would stall the syncs on this machine's disk
+        images.mkdir()
+        _run("mount", "-t", "tmpfs", "-o", "size=75%", "images", images)
+        stack.callback(_run, "umount", "--lazy", images)
+        yield [_mount(stack, scratch / "model", images / str(number), path) for number, path in enumerate(paths)]
 
 
 def _mount(stack: ExitStack, program: Path, folder: Path, path: Path) -> HardDisk:
