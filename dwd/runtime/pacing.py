@@ -53,8 +53,6 @@ ROUTINE_PAUSE_PERIODS = 4
 """While no client is slow, the work pauses in one of this many periods, to notice a baseline that has fallen."""
 CALM_WEIGHT = 0.5
 """The weight of a new measurement that lowers a baseline. A higher measurement replaces the baseline."""
-UNCHANGED_FACTOR = 1.5
-"""Requests that are slower than the baseline by less than this factor were not slowed by background work."""
 
 
 class TokenBucket:
@@ -132,9 +130,15 @@ class LatencySignal:
 
     Kinds with different latencies, such as cached reads and synced writes, need a signal each. A latency below
     `acceptable_seconds` is never too slow. `delay_seconds` is how long the measured value takes to show a change.
+
+    `piece_seconds` is how long one piece of work takes where requests are that slow anyway, as on a hard disk. A
+    request may wait for one piece, because a lower rate would not shorten that wait.
     """
 
-    def __init__(self, pacer: AdaptivePacer, *, acceptable_seconds: float, delay_seconds: float) -> None:
+    def __init__(
+        self, pacer: AdaptivePacer, *, acceptable_seconds: float, delay_seconds: float, piece_seconds: float = 0.0
+    ) -> None:
+        self._piece_seconds = piece_seconds
         self._pacer, self._acceptable_seconds, self._delay_seconds = pacer, acceptable_seconds, delay_seconds
         self.baseline_seconds: float | None = None
         """The p99 latency without background work, once it is known."""
@@ -182,16 +186,20 @@ class LatencySignal:
     def update_baseline(self) -> bool:
         """Updates the baseline from the samples taken without background work.
 
-        Returns False if the requests that reduced the rate were clearly slower than that baseline.
+        Returns False if the requests that reduced the rate exceed the new limit too. Without such samples, this kind of
+        request has stopped, and is no reason to stay slow.
         """
-        if self._undisturbed:
+        has_samples = bool(self._undisturbed)
+        if has_samples:
             ordered = sorted(self._undisturbed)
             p99, before = ordered[round((1 - SLOW_SHARE_MAX) * (len(ordered) - 1))], self.baseline_seconds or 0.0
             if p99 >= before or len(ordered) >= SAMPLES_MIN:
                 self.baseline_seconds = max(p99, before + CALM_WEIGHT * (p99 - before))
                 self.limit_seconds = max(self._acceptable_seconds, SLOWER_FACTOR * self.baseline_seconds)
+                if self.has_raised_limit:
+                    self.limit_seconds = max(self.limit_seconds, self.baseline_seconds + self._piece_seconds)
                 self._undisturbed.clear()
-        is_unaffected = not self._blamed or median(self._blamed) <= UNCHANGED_FACTOR * (self.baseline_seconds or 0.0)
+        is_unaffected = not (has_samples and self._blamed) or median(self._blamed) <= self.limit_seconds
         self._blamed.clear()
         return is_unaffected
 
@@ -227,9 +235,13 @@ class AdaptivePacer:
         self._paused_until: float | None = None
         self._paused_period = -1
 
-    def add_signal(self, *, acceptable_seconds: float, delay_seconds: float = 0.0) -> LatencySignal:
+    def add_signal(
+        self, *, acceptable_seconds: float, delay_seconds: float = 0.0, piece_seconds: float = 0.0
+    ) -> LatencySignal:
         """Returns a new signal, in which the caller records the latencies of one kind of request."""
-        signal = LatencySignal(self, acceptable_seconds=acceptable_seconds, delay_seconds=delay_seconds)
+        signal = LatencySignal(
+            self, acceptable_seconds=acceptable_seconds, delay_seconds=delay_seconds, piece_seconds=piece_seconds
+        )
         self._signals.append(signal)
         return signal
 
@@ -240,12 +252,16 @@ class AdaptivePacer:
 
     @property
     def is_giving_way(self) -> bool:
-        """Whether the work has slowed the present clients, and has no deadline that forbids giving way to them.
+        """Whether the present clients are slow enough to notice the work, and no deadline forbids giving way to them.
 
         The caller should then keep few requests in progress, so that a client request never waits behind many.
         """
-        has_slowed = self.floor < self._tolerated_rate < math.inf
-        return has_slowed and self._measure_rate(self.clock.monotonic()) >= self.floor
+        now = self.clock.monotonic()
+        has_slow_clients = any(signal.has_raised_limit or signal.has_slowed_work for signal in self._signals)
+        is_wanted = self._tolerated_rate < math.inf or (
+            has_slow_clients and now - self.client_seen_at <= WINDOW_SECONDS
+        )
+        return is_wanted and self.floor < self._tolerated_rate and self._measure_rate(now) >= self.floor
 
     @property
     def rate(self) -> float:
@@ -294,8 +310,11 @@ class AdaptivePacer:
         if not any(slow_counts) and self._tolerated_rate < self.ceiling:
             self._tolerated_rate *= 1 + GROWTH * min(elapsed, WINDOW_SECONDS) / LOOK_SECONDS
         elif max(slow_counts, default=0) >= SLOW_SAMPLES_MIN:
-            # A limit far above the actual rate would take many steps to have an effect.
-            self._tolerated_rate = max(self._minimum, SHRINK * min(self.tolerated_rate, self._measure_rate(now)))
+            # Without a baseline, slow requests only call for a pause that measures one.
+            counted = zip(self._signals, slow_counts, strict=True)
+            if any(count >= SLOW_SAMPLES_MIN and signal.baseline_seconds is not None for signal, count in counted):
+                # A limit far above the actual rate would take many steps to have an effect.
+                self._tolerated_rate = max(self._minimum, SHRINK * min(self.tolerated_rate, self._measure_rate(now)))
             self.slowed_at = now
             for signal, count in zip(self._signals, slow_counts, strict=True):
                 signal.restart_count(now, blame=count >= SLOW_SAMPLES_MIN)

@@ -39,6 +39,8 @@ LAG_SECONDS = 0.1
 """The event loop lag that is always acceptable, unless clients read from the page cache."""
 LAG_DELAY_SECONDS = 1.5
 """How long the measured lag takes to show a change."""
+PIECE_SECONDS = 0.045
+"""How long a hard disk takes to seek, write a batch of repair and sync it. A client's write may wait that long."""
 QUEUE_BYTES = MIB
 """The most bytes of repair in progress on a device while repair gives way. A larger request runs alone."""
 SEEK_BYTES = QUEUE_BYTES // 4
@@ -60,7 +62,7 @@ class DevicePacer:
         self._clock, self._pacing, self._get_floor = clock, pacing, get_floor
         self._auto = auto = AdaptivePacer(clock, minimum=FLOOR_BYTES, ceiling=pacing.ceiling, burst=BLOCK_BYTES)
         self._reads = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN)
-        self._writes = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN)
+        self._writes = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN, piece_seconds=PIECE_SECONDS)
         self._cached_reads = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN, delay_seconds=LAG_DELAY_SECONDS)
         self._lag = auto.add_signal(acceptable_seconds=LAG_SECONDS, delay_seconds=LAG_DELAY_SECONDS)
         self._lag_sampled_at = {self._cached_reads: -math.inf, self._lag: -math.inf}

@@ -250,7 +250,11 @@ class LocalFragments:
         self, device: Device, fragments: Sequence[HeldFragment], deadline: float
     ) -> list[HeldFragment]:
         size = sum(held.length for held in fragments)
-        async with self.background.hold(size, deadline=deadline, line=device.id), self._enforce_deadline(deadline):
+        async with (
+            self.pacing.get_pacer(device.id).limit_queue(size, urgent=False, deadline=deadline),
+            self.background.hold(size, deadline=deadline, line=device.id),
+            self._enforce_deadline(deadline),
+        ):
             wanted = [(held.key, held.length) for held in fragments]
             results = await device.get_many(wanted) if len(wanted) > 1 else [None]
             return [

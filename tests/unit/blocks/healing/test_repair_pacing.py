@@ -62,6 +62,15 @@ async def test_slow_syncs_beside_cached_reads_do_not_slow_repair(has_baseline):
 
 
 @virtually
+async def test_repair_keeps_its_rate_until_it_knows_how_slow_writes_are_without_it():
+    model = Model()
+    model.start_loops(model.repair, QUEUED)
+    await wait_until_after_a_pause(model)
+    model.start_clients(model.write, 3)
+    assert (await model.measure(20))[0] > 0.8
+
+
+@virtually
 async def test_slow_writes_do_not_hide_that_repair_slows_reads():
     model = Model()
 
