@@ -39,8 +39,8 @@ LAG_SECONDS = 0.1
 """The event loop lag that is always acceptable, unless clients read from the page cache."""
 LAG_DELAY_SECONDS = 1.5
 """How long the measured lag takes to show a change."""
-PIECE_SECONDS = 0.045
-"""How long a hard disk takes to seek, write a batch of repair and sync it. A client's write may wait that long."""
+PIECE_SECONDS = 2 * 0.045
+"""How long a client's write may wait on a hard disk: for a batch of repair before its data, and one before its sync."""
 QUEUE_BYTES = MIB
 """The most bytes of repair in progress on a device while repair gives way. A larger request runs alone."""
 SEEK_BYTES = QUEUE_BYTES // 4
