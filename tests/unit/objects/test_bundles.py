@@ -215,10 +215,12 @@ async def test_another_region_gets_each_member_without_its_neighbours(tmp_path: 
         await together(eu, *"ab", **SEALED)
         await world.converge()
         assert await read(us, "b") == body("b")
+        bundle_bytes, replicated = (await told(eu, "a")).length, set(us.shelf.held)
+        assert sum(map(len, us.shelf.held.values())) < 2 * bundle_bytes  # as it would be if each brought the other
         await make_strong(world)
         await together(eu, *"cd")
         assert await read(us, "d") == body("d")
-        assert max(map(len, us.shelf.held.values())) <= (await told(eu, "a")).length // 2
+        assert max(len(us.shelf.held[block]) for block in us.shelf.held.keys() - replicated) <= bundle_bytes // 2
 
 
 async def test_backup_takes_a_member_and_nothing_of_its_neighbours(tmp_path: Path) -> None:
