@@ -68,7 +68,8 @@ def sum_parts(parts: tuple[Backlog, ...], *, without_parked: bool = False) -> Ba
 
 
 def _count(reader: Reader, query: CountBacklog) -> BacklogPage:
-    bucket, region, own = query.bucket, query.region, bounds.own_rows_sql(reader)
+    bucket, region = query.bucket, query.region
+    own = bounds.own_rows_sql(reader)
     feed = reader.row("SELECT cursor, sifted FROM feeds WHERE bucket = ? AND region = ?", (bucket, region))
     if feed is None:
         return BacklogPage(parts=(), position=CountPosition(cursor=0, changed=0, is_queue_counted=True), more=False)
