@@ -13,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -29,6 +30,7 @@ from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, R
 from dwd.base.units import counted, join_first_few
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.shard_map import Resharding
+from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -57,6 +59,7 @@ RECORD_SECONDS = 60.0
 RECORD_PAUSE_SECONDS = 0.5
 RESHARDING_SECONDS = 120.0
 """How long a recovery waits for the new shards of a split or merge that the quorum loss interrupted."""
+STRANDED = "closed for a split or merge that no survivor recorded; only a lost node or a backup can bring it back"
 ROUNDS_MAX = 3
 """The most rounds of a search for nodes. Each round may reveal more nodes, which the next round contacts."""
 PLACES_MAX = 64
@@ -134,13 +137,16 @@ async def apply_recovery(
     if context.meta.view.topology().shard_map.reshardings:
         yield pb.RecoveryProgress(step="waiting for the new shards of a split or merge")
     unfinished = await _wait_for_reshardings(context, order)
-    unrecovered = await _list_unrecovered_shards(context, unfinished)
+    stranded = await _list_stranded_shards(context, order)
+    unrecovered = sorted({*await _list_unrecovered_shards(context, unfinished), *stranded})
+    warnings = [*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished)]
+    warnings += (f"shard {shard} {STRANDED}" for shard in stranded)
     yield pb.RecoveryProgress(
         step="partly recovered" if unrecovered else "recovered",
         finished=True,
         epoch=order.epoch,
         groups=[installation.group for installation in order.installations],
-        warnings=[*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished)],
+        warnings=warnings,
         unrecovered=unrecovered,
         fenced=sorted(names[node] for node in order.plan.gone if node in names),
     )
@@ -338,6 +344,18 @@ async def _list_unrecovered_shards(context: AdminContext, unfinished: Sequence[R
     closed = {parent for change in unfinished for parent in change.parents}
     serving = set(await _list_live_groups(context)) - closed
     return sorted(span.group for span in topology.shard_map.ranges if span.group not in serving)
+
+
+async def _list_stranded_shards(context: AdminContext, order: RecoveryOrder) -> list[GroupId]:
+    """Returns the recovered shards that have closed for a split or merge which the recovered control group lacks."""
+    closed = []
+    for span in context.meta.view.topology().shard_map.ranges:
+        if order.find_installation(span.group):
+            with suppress(DwError):  # `_list_unrecovered_shards` reports a shard without a leader
+                standing = await context.meta.read_group(span.group, GetShardStanding(), deadline=context.deadline())
+                closed += [span.group] if standing.closed_for else []
+    shard_map = (await context.meta.read(GetTopology(), deadline=context.deadline())).shard_map
+    return [shard for shard in closed if shard_map.find_key_range(shard) and not shard_map.resharding_of(shard)]
 
 
 def _describe_unfinished(change: Resharding) -> str:
