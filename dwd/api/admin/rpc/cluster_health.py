@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 
 from dwd.api.admin.why.explanation import RECOVER
 from dwd.base.ids import AUDIT_GROUP, group_kind
 from dwd.base.units import counted, format_time
+from dwd.cluster.decommission.rpc.node_reports import is_far_behind
 from dwd.pb.admin.v1 import admin_pb2 as pb
 
 
@@ -25,6 +27,7 @@ def assess_health(reply: pb.ClusterStatusReply) -> None:
         *_list_node_problems(reply),
         *leaderless,
         *_list_group_problems(reply),
+        *_list_lagging_nodes(reply),
         *_list_device_problems(reply),
         *_list_block_problems(reply),
     ]
@@ -102,6 +105,22 @@ def _list_group_problems(reply: pb.ClusterStatusReply) -> Iterator[str]:
                 yield f"group {group.group}: the replica on node {member.node} {why}"
         if group.alarm:
             yield f"group {group.group}: {group.alarm}"
+
+
+def _list_lagging_nodes(reply: pb.ClusterStatusReply) -> Iterator[str]:
+    """Yields the running nodes on which a voter, or the mirror of an only voter, is too far behind to stand in.
+
+    Other learners do not count, because their groups have all their voters while a replica moves.
+    """
+    behind = Counter[str]()
+    for group in (group for group in reply.groups if any(member.state == "leader" for member in group.members)):
+        voters = [member for member in group.members if member.role != "learner"]
+        needed = group.members if len(voters) == 1 else voters
+        followers = (member for member in needed if member.state not in {"missing", "failed", "quarantined"})
+        behind.update(member.node for member in followers if is_far_behind(member, group.commit_index))
+    for node in reply.nodes:
+        if node.state == "up" and behind[node.id]:
+            yield f"node {node.name or node.id} is still catching up with {counted(behind[node.id], 'group')}"
 
 
 def _list_audit_log_problems(reply: pb.ClusterStatusReply, *, led: bool) -> Iterator[str]:

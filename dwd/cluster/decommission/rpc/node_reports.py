@@ -161,11 +161,17 @@ def find_lagging(
         node, lacking = NodeId(parse_hex_id(member.node)), commit_index - member.match_index
         if member.state == "leader":
             continue
-        if is_unverified or member.state == "snapshot" or lacking > FAR_BEHIND_ENTRIES:
+        if is_unverified or is_far_behind(member, commit_index):
             far_behind.add(node)
         elif has_alarm or not (member.in_sync if voters == 1 else member.caught_up or lacking <= 0):
             lagging.add(node)
     return frozenset(lagging | far_behind), frozenset(far_behind)
+
+
+def is_far_behind(member: pb.MemberInfo | consensus_pb2.RaftMember, commit_index: int) -> bool:
+    """Returns whether a member, as its leader reports it, needs a snapshot or many log entries."""
+    lacking = commit_index - member.match_index
+    return member.state == "snapshot" or (member.state != "leader" and lacking > FAR_BEHIND_ENTRIES)
 
 
 def _is_sound(own: pb.GroupInfo, replica: str) -> bool:

@@ -55,7 +55,7 @@ def reply(**changes: Any) -> pb.ClusterStatusReply:
         ({"device": "retired"}, "healthy", [], True),
         ({"degraded": 3}, "degraded", ["3 blocks are not fully redundant"], False),
         ({"layout_epoch": 0}, "unavailable", ["no layout: no device has been added"], False),
-        ({"member": "snapshot"}, "healthy", [], True),
+        ({"member": "snapshot"}, "degraded", ["node n2 is still catching up with 2 groups"], True),
     ],
 )
 def test_health_is_named_with_its_reasons(
@@ -63,6 +63,26 @@ def test_health_is_named_with_its_reasons(
 ) -> None:
     made = reply(**changes)
     assert (made.health, list(made.reasons), made.redundancy.fully_redundant) == (health, reasons, redundant)
+
+
+@pytest.mark.parametrize(
+    ("roles", "state", "match_index", "health"),
+    [
+        (("voter", "voter"), "replicate", 49_000, "healthy"),
+        (("voter", "voter"), "replicate", 20_000, "degraded"),
+        (("learner",), "snapshot", 0, "degraded"),
+        (("learner", "voter", "voter"), "snapshot", 0, "healthy"),
+    ],
+)
+def test_lagging_voter_or_mirror_degrades_but_a_moving_replica_does_not(roles, state, match_index, health):
+    made = pb.ClusterStatusReply(layout_epoch=1, nodes=[pb.NodeInfo(id=str(n), state="up") for n in range(4)])
+    group = made.groups.add(group=1, leader="0", commit_index=50_000)
+    group.members.add(node="0", role="voter", state="leader")
+    group.members.add(node="1", role=roles[0], state=state, match_index=match_index)
+    for number, role in enumerate(roles[1:], 2):
+        group.members.add(node=str(number), role=role, state="replicate", match_index=50_000)
+    cluster_health.assess_health(made)
+    assert made.health == health
 
 
 def test_cluster_is_only_degraded_without_its_audit_trail() -> None:
