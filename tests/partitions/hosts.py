@@ -128,3 +128,15 @@ def _running(command, **streams) -> Iterator[subprocess.Popen]:
             yield made
         finally:
             made.kill()
+
+
+def start_and_join(hosts: list[Host]) -> Host:
+    """Starts a cluster on the first host, joins the others to it, and returns the first."""
+    first, *others = hosts
+    first.init()
+    first.start()
+    until("the first node serves", first.ready, seconds=120)
+    for host in others:
+        host.join(first)
+        host.start()
+    return first

@@ -13,7 +13,7 @@ from tests.history.clients import BUCKET, S3, Client, Keys
 from tests.history.record import History, Outcome, is_acknowledged
 from tests.history.verdict import judge
 from tests.history.world import CLOCK
-from tests.partitions.hosts import Host, sent_by
+from tests.partitions.hosts import Host, sent_by, start_and_join
 from tests.partitions.results import Result
 from tests.support import child_processes
 from tests.support.daemons.harness import until
@@ -80,13 +80,7 @@ def play(root: Path, only: list[str], seconds: float) -> Iterator[Result]:
 
 def _cluster(root: Path, stack: ExitStack) -> list[Host]:
     hosts = [Host(root, f"n{at}", f"10.77.0.{at}", stack) for at in range(1, 6)]
-    first, *others = hosts
-    first.init()
-    first.start()
-    until("the first node serves", first.ready, seconds=120)
-    for host in others:
-        host.join(first)
-        host.start()
+    first = start_and_join(hosts)
 
     def settled():
         status = first.dwctl("cluster", "status").good().json

@@ -10,7 +10,7 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.partitions.hosts import Host, make_bridge, sent_by
+from tests.partitions.hosts import Host, make_bridge, sent_by, start_and_join
 from tests.support.daemons.clients import SIZES, client_at, content
 from tests.support.daemons.harness import until
 
@@ -18,13 +18,7 @@ BUCKET = "twins"
 
 
 def start_cluster(hosts: list[Host]) -> None:
-    first, *others = hosts
-    first.init()
-    first.start()
-    until("the first node serves", first.ready, seconds=120)
-    for host in others:
-        host.join(first)
-        host.start()
+    first = start_and_join(hosts)
 
     def has_three_voters():
         status = first.dwctl("cluster", "status").good().json
