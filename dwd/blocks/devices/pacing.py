@@ -8,7 +8,7 @@ with a baseline each. While a lost device is being rebuilt, repair has a floor t
 (`dwd.blocks.healing.core.rebuild_floor`). Scrubs have no such floor.
 
 A lower rate makes it rarer that a client waits behind repair, but not shorter. While repair gives way, it therefore
-also keeps the disk's queue short.
+also keeps the disk's queue short, and begins no request between the data and the sync of a client's write.
 
 Urgent repairs, for blocks that one more loss would make unreadable, have their own token bucket. They never pause, and
 feedback never slows them below URGENT_SHARE of CEILING_BYTES, because data loss is worse than latency.
@@ -18,8 +18,8 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Callable, Mapping
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
@@ -39,8 +39,8 @@ LAG_SECONDS = 0.1
 """The event loop lag that is always acceptable, unless clients read from the page cache."""
 LAG_DELAY_SECONDS = 1.5
 """How long the measured lag takes to show a change."""
-PIECE_SECONDS = 2 * 0.045
-"""How long a client's write may wait on a hard disk: for a batch of repair before its data, and one before its sync."""
+PIECE_SECONDS = 0.045
+"""How long a client's write may wait on a hard disk, for the batch of repair that is in progress."""
 QUEUE_BYTES = MIB
 """The most bytes of repair in progress on a device while repair gives way. A larger request runs alone."""
 SEEK_BYTES = QUEUE_BYTES // 4
@@ -70,6 +70,7 @@ class DevicePacer:
             TokenBucket(clock, rate=pacing.ceiling, burst=BLOCK_BYTES) for _ in range(3)
         )
         self._queue = ByteBudget(clock, QUEUE_BYTES, name="repair requests on a busy device")
+        self._client_writes, self._has_no_client_write = 0, asyncio.Event()
         self._repair_asked_at = -math.inf
         self._locks = {False: asyncio.Lock(), True: asyncio.Lock()}
 
@@ -83,8 +84,16 @@ class DevicePacer:
         self._reads.record(seconds)
         self._sample_lag(self._lag)
 
+    def begin_client_write(self) -> None:
+        """Records that a client's write is in progress, until `record_client_write`."""
+        self._client_writes += 1
+        self._has_no_client_write.clear()
+
     def record_client_write(self, seconds: float) -> None:
         """Records the latency of a client's write, including its sync."""
+        self._client_writes = max(self._client_writes - 1, 0)
+        if not self._client_writes:
+            self._has_no_client_write.set()
         self._writes.record(seconds)
         self._sample_lag(self._lag)
 
@@ -106,7 +115,17 @@ class DevicePacer:
         """Keeps the disk's queue short while repair gives way. Hold it during an admitted transfer. Raises Busy."""
         if urgent or self._pacing.fixed is not None or not self._auto.is_giving_way:
             return nullcontext()
-        return self._queue.hold(max(size, SEEK_BYTES), deadline=deadline)
+        return self._follow_client_writes(size, deadline)
+
+    @asynccontextmanager
+    async def _follow_client_writes(self, size: int, deadline: float) -> AsyncIterator[None]:
+        """Takes a place in the short queue, and waits for the clients' writes, at most as long as one may take."""
+        async with self._queue.hold(max(size, SEEK_BYTES), deadline=deadline):
+            if self._client_writes:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(self._writes.limit_seconds, 2 * PIECE_SECONDS)):
+                        await self._has_no_client_write.wait()
+            yield
 
     async def admit_scrub(self, size: int) -> None:
         """Waits until a scrub may read `size` bytes. It gives way to clients, and to the rebuild of a lost device."""

@@ -300,6 +300,8 @@ class LocalFragments:
                 yield
             return
         began = self.clock.monotonic()
+        if is_write:
+            pacer.begin_client_write()
         try:
             yield
         finally:

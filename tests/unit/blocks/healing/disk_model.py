@@ -73,6 +73,13 @@ class Model:
         async with self._timed(disk.pacer.record_client_write):
             await asyncio.sleep(self.sync_seconds * self.rng.lognormvariate(0, 0.25))
 
+    async def write_and_sync(self, disk):
+        """A write that needs the head twice."""
+        disk.pacer.begin_client_write()
+        async with self._timed(disk.pacer.record_client_write):
+            await disk.transfer(32_000)
+            await disk.transfer(0)
+
     async def repair(self, disk, *, urgent=False):
         await disk.pacer.admit(PIECE_BYTES, urgent=urgent)
         async with disk.pacer.limit_queue(PIECE_BYTES, urgent=urgent, deadline=self.clock.monotonic() + 600):

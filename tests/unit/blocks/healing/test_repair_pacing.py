@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import pairwise
 
 import pytest
 
@@ -92,6 +93,27 @@ async def test_cold_reads_take_about_twice_as_long_at_most(reads_per_second, sha
     share, p99 = await model.measure(90)
     assert share > share_min
     assert p99 < 2.2 * undisturbed
+
+
+@virtually
+async def test_repair_begins_no_request_between_the_data_and_the_sync_of_a_write():
+    model, starts = Model(), []
+    await start_repair_beside(model, lambda: model.start_clients(model.write_and_sync, 3))
+    await asyncio.sleep(10)
+    disk = model.disks[0]
+    transfer = disk.transfer
+    disk.transfer = lambda size: starts.append(size) or transfer(size)
+    share, _ = await model.measure(60)
+    after_data = [second for first, second in pairwise(starts) if 0 < first < PIECE_BYTES]
+    assert after_data.count(PIECE_BYTES) < 0.05 * len(after_data)
+    assert share > 0.6
+
+
+@virtually
+async def test_repair_goes_on_beside_writes_that_never_pause():
+    model = Model()
+    await start_repair_beside(model, lambda: model.start_loops(model.write_and_sync, 2))
+    assert (await model.measure(60))[0] > 0.1
 
 
 @virtually
