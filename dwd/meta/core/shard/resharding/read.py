@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from collections import deque
 from itertools import accumulate
 from typing import assert_never
+from zlib import crc32
 
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.shard import read_objects
@@ -18,9 +20,11 @@ EXACT_MEDIAN_OBJECTS_MAX = 200_000
 MEDIAN_SAMPLES = 127
 _SAMPLE = (
     "SELECT bucket, key, changed FROM objects INDEXED BY objects_changed"
-    " WHERE changed >= ? AND changed < ? ORDER BY changed LIMIT ?"
+    " WHERE changed >= ? AND changed < ? ORDER BY changed LIMIT 1 OFFSET ?"
 )
+_COUNT = "SELECT count(*) FROM objects INDEXED BY objects_changed WHERE changed >= ? AND changed < ?"
 DENSITY_ROWS = 16
+SPANS_MAX = 8 * MEDIAN_SAMPLES
 _MIDDLE = "SELECT bucket, key FROM objects ORDER BY bucket, key LIMIT 1 OFFSET ?"
 _UNUSED = "SELECT name, bucket, key FROM foreign_names WHERE refs = 0 AND name > ? ORDER BY name LIMIT ?"
 
@@ -70,7 +74,7 @@ def _read_status(reader: Reader) -> commands.ShardStanding:
 def _find_median(reader: Reader) -> commands.MedianAnswer:
     bounds.require_trimmed(reader)
     ((objects,),) = reader.rows("SELECT coalesce(sum(objects), 0) FROM buckets")
-    if objects > EXACT_MEDIAN_OBJECTS_MAX and len(sample := _sample_keys(reader)) > MEDIAN_SAMPLES // 4:
+    if objects > EXACT_MEDIAN_OBJECTS_MAX and len(sample := _sample_keys(reader, objects)) > MEDIAN_SAMPLES // 4:
         keys = sorted(sample)
         totals = list(accumulate(sample[key] for key in keys))
         return commands.MedianAnswer(keys=objects, key=keys[bisect_left(totals, totals[-1] / 2)])
@@ -79,19 +83,39 @@ def _find_median(reader: Reader) -> commands.MedianAnswer:
     return commands.MedianAnswer(keys=count, key=b"" if middle is None else middle[0].encode() + b"\0" + middle[1])
 
 
-def _sample_keys(reader: Reader) -> dict[bytes, float]:
-    """Returns a key from each of MEDIAN_SAMPLES equal spans of log indexes, and about how many rows the span has."""
+def _sample_keys(reader: Reader, objects: int) -> dict[bytes, float]:
+    """Returns keys from spans of log indexes, each with about how many rows its span has.
+
+    A span that seems to have many rows is halved, because they may all lie at its start. The result is empty if the
+    spans do not add up to about `objects`, or one log entry outweighs many spans.
+    """
     ((first, last),) = reader.rows("SELECT (SELECT min(changed) FROM objects), (SELECT max(changed) FROM objects)")
-    sample: dict[bytes, float] = {}
     if first is None:
-        return sample
-    span = (last - first) // MEDIAN_SAMPLES + 1
-    for start in range(first, last + 1, span):
-        if rows := list(reader.rows(_SAMPLE, (start, start + span, DENSITY_ROWS))):
-            bucket, key, _ = rows[0]
-            covered = span if len(rows) < DENSITY_ROWS else rows[-1][2] - start + 1
-            sample[bucket.encode() + b"\0" + key] = len(rows) * span / covered
-    return sample
+        return {}
+    width = (last - first) // MEDIAN_SAMPLES + 1
+    spans = deque((start, start + width) for start in range(first, last + 1, width))
+    sample: dict[bytes, float] = {}
+    for _ in range(SPANS_MAX):
+        if not spans:
+            break
+        start, end = spans.popleft()
+        key, rows = _estimate_span(reader, start, end)
+        if rows > 4 * objects / MEDIAN_SAMPLES and end - start > 1:
+            spans.extend(((start, (start + end) // 2), ((start + end) // 2, end)))
+        elif rows:
+            sample[key] = rows
+    is_plausible = abs(sum(sample.values()) - objects) < objects / 4 and max(sample.values()) < objects / 10
+    return sample if is_plausible and not spans else {}
+
+
+def _estimate_span(reader: Reader, start: int, end: int) -> tuple[bytes, float]:
+    """Returns a key that changed early in a span of log indexes, and about how many rows changed in the span."""
+    last = reader.row(_SAMPLE, (start, end, DENSITY_ROWS - 1))
+    read_end = end if last is None else last[2] + 1
+    ((count,),) = reader.rows(_COUNT, (start, read_end))
+    # The rows of one log entry are sorted by key, so the first of them is no fair sample.
+    row = reader.row(_SAMPLE, (start, read_end, crc32(b"%d" % start) % count)) if count else None
+    return (b"", 0.0) if row is None else (row[0].encode() + b"\0" + row[1], count * (end - start) / (read_end - start))
 
 
 def _list_foreign_blocks(reader: Reader, query: commands.ListForeignBlocks) -> commands.ForeignBlocksAnswer:
