@@ -128,7 +128,9 @@ def _measure_database(reader: Reader) -> int:
         "SELECT (page_count - freelist_count) * page_size"
         " FROM pragma_page_count, pragma_freelist_count, pragma_page_size"
     )
-    return max(0, int(used) - _estimate_history_bytes(reader))
+    ((objects, inline),) = reader.rows("SELECT total(objects), total(max(bytes - packed, 0)) FROM buckets")
+    live = int(objects * ROW_BYTES + inline)  # one large deleted object makes the estimate of the history far too high
+    return min(int(used), max(live, int(used) - _estimate_history_bytes(reader)))
 
 
 def _estimate_history_bytes(reader: Reader) -> int:
