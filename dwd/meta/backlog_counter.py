@@ -99,6 +99,7 @@ class BacklogCounter:
                 history.rests_until = now + REST_FACTOR * (now - began)
         if fresh.more and (estimate := await self._estimate(group, share, history, extend, without_parked, deadline)):
             self.estimates += 1
+            estimate = replace(estimate, oldest=max(estimate.oldest, await _bound_oldest(share, feed, extend, rows)))
             return _cover(estimate, sum_parts(fresh.parts, without_parked=without_parked))
         if fresh.more:
             fresh = await self._extend_until(fresh, extend, COUNTED_ROWS_MAX, math.inf)
@@ -149,6 +150,15 @@ class BacklogCounter:
         parts = count.parts + page.parts
         sums = (sum_parts(parts, without_parked=True), sum_parts(tuple(part for part in parts if part.parked)))
         return _Count(parts=tuple(filter(None, sums)), position=page.position, more=page.more)
+
+
+async def _bound_oldest(share: Share, feed: Feed, extend: _Extend, rows: int) -> Stamp:
+    """Returns a time before which no change is pending, or 0 if the retry queue is longer than one page.
+
+    An RPO guard would otherwise refuse writes because of changes that were delivered since the last complete count.
+    """
+    queue = await extend(_Count(position=CountPosition(cursor=feed.cursor, changed=share.head)), rows)
+    return Stamp(0) if queue.more else min([feed.cursor, *(part.oldest for part in queue.parts)])
 
 
 def _cover(first: Backlog, second: Backlog | None) -> Backlog:

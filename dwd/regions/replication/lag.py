@@ -8,7 +8,6 @@ from functools import partial
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, RegionId, stamp_ms
 from dwd.base.regions import Federation
-from dwd.base.replication import RpoGuard
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetUsage
@@ -51,7 +50,7 @@ async def read_backlogs(
     """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
 
     An empty result proves that every write before the call has been replicated. The figures of a long backlog
-    may be too high, unless `exact` is set or the bucket has an RPO guard. Raises as `MetaClient` does.
+    may be too high, unless `exact` is set. Raises as `MetaClient` does.
     """
     await meta.refresh_view(deadline=deadline)
     per_shard: list[Backlog] = []
@@ -134,12 +133,9 @@ async def _count_feeds(
 ) -> Sequence[Backlog]:
     """Returns the backlogs of the regions that the shard replicates the bucket to, spending `seconds` on each.
 
-    The count is exact without `seconds`. So is that of a bucket with an RPO guard, which keeps its backlog short, and
-    would refuse writes because of an estimate.
+    The count is exact without `seconds`.
     """
-    settings = shard_config.try_get_replication(meta.view, share.bucket)
-    is_guarded = settings is not None and settings.rpo_guard is not RpoGuard.OFF
-    if seconds is None or is_guarded or meta.version(CONTROL_GROUP) < BATCHES_VERSION:
+    if seconds is None or meta.version(CONTROL_GROUP) < BATCHES_VERSION:
         if all(_is_delivered(share, feed) for feed in share.feeds):
             return ()
         query = GetBacklogs(bucket=share.bucket, without_parked=without_parked)

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from dwd.base.replication import Replication, RpoGuard
 from dwd.meta import backlog_counter
 from dwd.meta.core.shard.replication.commands import AdvanceFeed, SettleDebts
 from dwd.meta.core.shard.replication.queries import CountBacklog, FeedPage, GetBacklogs
@@ -125,7 +124,12 @@ async def test_an_exact_count_is_no_estimate(eu):
     assert await read(eu, exact=True) == await read_exactly(eu)
 
 
-async def test_the_rpo_guard_never_sees_an_estimate(eu, monkeypatch):
-    guarded = Replication(rpo_seconds=60, rpo_guard=RpoGuard.REFUSE)
-    monkeypatch.setattr(lag.shard_config, "try_get_replication", lambda *_: guarded)
-    assert await read(eu) == await read_exactly(eu)
+@pytest.mark.parametrize("queued", [0, 1])
+async def test_the_lag_of_a_long_backlog_does_not_include_what_was_delivered(eu, queued):
+    ((newest_delivered,),) = eu.rows("SELECT max(changed) FROM entries")
+    await pass_feed(eu, delivered=OBJECTS - queued)
+    for number in range(OBJECTS):
+        await eu.put(f"later{number:02}", b"x")
+    (estimate,), (exact,) = await read(eu), await read_exactly(eu)
+    assert estimate.operations > exact.operations
+    assert newest_delivered <= estimate.oldest <= exact.oldest
