@@ -24,6 +24,7 @@ from dwd.regions.failover.messages import AskStanding, RegionStanding
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.lag import read_backlogs
+from dwd.regions.replication.object_replicator import awaited_count
 from dwd.regions.replication.rollback.watermarks import Watermarks
 from dwd.regions.replication.shard_config import buckets_only_in, read_replication_states
 from dwd.regions.replication.throttle import Throttle
@@ -157,7 +158,7 @@ class WriteGate:
         federation = await self.apply_config(request.charter, asker)
         towards = [federation.charter.region_by_number(number) for number in request.towards]
         mark = request.mark or await self._read_high_watermark(deadline)
-        is_recorded = federation.find_unassessed_failover() is not None  # as the failover's loss, for good
+        is_recorded = awaited_count(self._meta.view) is not None  # as the failover's loss, for good
         all_backlogs = await read_backlogs(
             self._meta,
             bucket=request.bucket,
