@@ -71,13 +71,18 @@ class DevicePacer:
         )
         self._queue = ByteBudget(clock, QUEUE_BYTES, name="repair requests on a busy device")
         self._client_writes, self._has_no_client_write = 0, asyncio.Event()
-        self._repair_asked_at = -math.inf
+        self._repair_asked_at = self._urgent_asked_at = -math.inf
         self._locks = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     @property
     def rate(self) -> float:
         """The current limit for repair in bytes per second."""
         return self._pacing.fixed or self._auto.rate
+
+    @property
+    def has_urgent_repairs(self) -> bool:
+        """Whether urgent repairs use the device now. Reading their fragments back is urgent too."""
+        return self._clock.monotonic() - self._urgent_asked_at < WINDOW_SECONDS
 
     def record_client_latency(self, seconds: float) -> None:
         """Records the latency of a client's read from the disk."""
@@ -104,6 +109,8 @@ class DevicePacer:
     async def admit(self, size: int, *, urgent: bool) -> None:
         """Waits until repair may transfer `size` bytes. Callers queue in order, so large requests do not starve."""
         self._repair_asked_at = self._clock.monotonic()
+        if urgent:
+            self._urgent_asked_at = self._repair_asked_at
         await self._wait_for_tokens(size, urgent=urgent)
 
     async def _wait_for_tokens(self, size: int, *, urgent: bool) -> None:

@@ -249,9 +249,9 @@ class LocalFragments:
     async def _verify_fragments(
         self, device: Device, fragments: Sequence[HeldFragment], deadline: float
     ) -> list[HeldFragment]:
-        size = sum(held.length for held in fragments)
+        size, pacer = sum(held.length for held in fragments), self.pacing.get_pacer(device.id)
         async with (
-            self.pacing.get_pacer(device.id).limit_queue(size, urgent=False, deadline=deadline),
+            pacer.limit_queue(size, urgent=pacer.has_urgent_repairs, deadline=deadline),
             self.background.hold(size, deadline=deadline, line=device.id),
             self._enforce_deadline(deadline),
         ):

@@ -219,6 +219,7 @@ async def test_exposed_blocks_are_repaired_whatever_clients_experience():
     model.start_loops(lambda disk: model.repair(disk, urgent=True), QUEUED)
     await asyncio.sleep(20)
     assert (await model.measure(30))[0] * IDLE_RATE == pytest.approx(URGENT_SHARE * CEILING_BYTES, rel=0.03)
+    assert model.disks[0].pacer.has_urgent_repairs
 
 
 @virtually
