@@ -35,6 +35,7 @@ class ShardScans:
     """The number of rows that are marked for repair, from the shard's stored counter."""
     marked_position: LogIndex | None = None
     marked_rest_until: float = 0.0
+    retry_at: float = 0.0
     interruptions: set[Hashable] = field(default_factory=set)
     """The changes that have restarted the count since one last finished. Each restarts it only once."""
 

@@ -22,6 +22,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 
+import structlog
+
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
@@ -53,11 +55,14 @@ REFILL_PAGE_MIN = 16
 """The smallest page of a refill. Pages shrink so that the queue has room for one of each refill."""
 REFRESH_SECONDS = 60.0
 """The longest pause before a shard's blocks are counted again, once the repairs from the last count are done."""
+RETRY_SECONDS_MIN, RETRY_FACTOR = 2.0, 4
+"""How long a shard is skipped after an error: at least these seconds, and a multiple of the time that it wasted."""
 QUEUE_LOW = QUEUE_MAX // 2
 """The queue length at which a refill scan pauses.
 
 This length includes only the queued repairs that are at least as urgent as those that the scan adds.
 """
+_log = structlog.get_logger("dwd.blocks")
 
 
 @frozen
@@ -262,8 +267,8 @@ class Walker:
     async def _advance_scans(self, world: ClusterState) -> bool:
         """Advances every shard. A shard's error does not stop the others, and is raised once they have no work."""
         busy, errors = False, list[DwError]()
-        for shard in self._shards.values():
-            with _collect_error(errors):
+        for shard in self._list_unblocked_shards():
+            with self._collect_error(shard, errors):
                 if self._inventory is not None:
                     await self._inventory.refresh(shard.group)
                 if shard.counted is None and shard.count is None:
@@ -275,8 +280,29 @@ class Walker:
                 shard.marked_rows = (await self._read_counts(shard)).not_fully_redundant
         busy |= await self._advance_refills(world, errors)
         if errors and not busy:
+            for shard in self._shards.values():
+                shard.retry_at = 0.0  # the worker backs off as a whole
             raise errors[0]
+        if errors:
+            _log.warning("cannot scan the blocks of a shard", code=errors[0].code, error=errors[0].message)
         return busy
+
+    def _list_unblocked_shards(self) -> list[ShardScans]:
+        now = self._clock.monotonic()
+        return [shard for shard in self._shards.values() if shard.retry_at <= now]
+
+    @contextmanager
+    def _collect_error(self, shard: ShardScans, errors: list[DwError]) -> Iterator[None]:
+        """Adds an error to `errors`, and leaves the shard alone for a while, so that its timeouts delay no other."""
+        began = self._clock.monotonic()
+        try:
+            yield
+        except InvariantViolation:
+            raise
+        except DwError as error:
+            errors.append(error)
+            now = self._clock.monotonic()
+            shard.retry_at = now + max(RETRY_SECONDS_MIN, RETRY_FACTOR * (now - began))
 
     async def _sample_returned_devices(self, shard: ShardScans, world: ClusterState) -> None:
         """Checks a sample on the devices that came up. If one lacks fragments, the check of all rows starts again."""
@@ -380,10 +406,10 @@ class Walker:
 
     async def _advance_refills(self, world: ClusterState, errors: list[DwError]) -> bool:
         """Scans up to PAGE rows for each refill, always in the most urgent one with the lowest position."""
-        for shard in self._shards.values():
-            with _collect_error(errors):
+        for shard in self._list_unblocked_shards():
+            with self._collect_error(shard, errors):
                 await self._begin_refill_if_due(shard, world)
-        refills = {shard.group: shard.refill for shard in self._shards.values() if shard.refill is not None}
+        refills = {shard.group: shard.refill for shard in self._list_unblocked_shards() if shard.refill is not None}
         limit, busy = min(PAGE, max(REFILL_PAGE_MIN, QUEUE_LOW // (2 * len(refills) or 1))), False
         for _ in range(len(refills) * PAGE // limit):
             walk = min(refills.values(), key=_rank_refill, default=None)
@@ -391,7 +417,7 @@ class Walker:
                 break
             walk.world = world
             del refills[walk.group]  # after an error, it waits for the next call
-            with _collect_error(errors):
+            with self._collect_error(self._shards[walk.group], errors):
                 if await self._scanner.scan_page(walk, limit):
                     refills[walk.group] = walk
                 else:
@@ -511,16 +537,6 @@ class Walker:
         if up - self._seen[0] or world.epoch != self._seen[1]:
             _ = self._queue.retry_deferred()
         self._seen = (up, world.epoch)
-
-
-@contextmanager
-def _collect_error(errors: list[DwError]) -> Iterator[None]:
-    try:
-        yield
-    except InvariantViolation:
-        raise
-    except DwError as error:
-        errors.append(error)
 
 
 def _rank_refill(walk: Walk) -> tuple[int, bytes]:

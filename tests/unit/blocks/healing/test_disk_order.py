@@ -264,6 +264,9 @@ async def test_failing_shard_does_not_stop_the_repair_of_the_others(monkeypatch,
     await site.walk()
     site.catalogue.shards[failing].counts = AsyncMock(side_effect=Unavailable("test.down", "the shard is down"))
     site.cluster.set_health(4, DeviceHealth.LOST)
+    for _ in range(3):
+        await site.walker.work()
+    assert site.catalogue.shards[failing].counts.await_count == 1
     for _ in range(60):
         with suppress(Unavailable):
             await site.walker.work()
