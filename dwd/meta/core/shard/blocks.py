@@ -20,6 +20,8 @@ import struct
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import groupby
+from operator import itemgetter
 
 from dwd.base.blocks import Handoff, StoredBlock, get_placement_bits, is_remote_tier_profile
 from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, NotFound
@@ -49,6 +51,8 @@ _HANDOFF = struct.Struct(">HQ")
 _STAMP = struct.Struct(">Q")
 _FIND = f"SELECT {OWNED_COLUMNS} FROM blocks WHERE place = ? AND block = ?"
 _INSERT = "INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_DELETE = "DELETE FROM blocks WHERE place = ? AND block = ?"
+_QUEUE = "INSERT INTO gc VALUES (?, ?, ?, ?, ?, ?, ?, ?)"
 
 
 def decode_stored_block(row: Row) -> StoredBlock:
@@ -183,15 +187,36 @@ def change_refs(shard: Shard, row: Row, change: int) -> None:
 def queue_for_gc(shard: Shard, row: Row, at: At) -> None:
     """Moves a row from `blocks` to `gc`."""
     delete_block_row(shard, row)
-    shard.tx.run("INSERT INTO gc VALUES (?, ?, ?, ?, ?, ?, ?, ?)", (row[0], at.stamp, *row[1:7]))
+    shard.tx.run(_QUEUE, (row[0], at.stamp, *row[1:7]))
     shard.add_to_counter("gc", 1)
     if not is_remote_tier_profile(row[1]):
         shard.add_layout_refs(LayoutEpoch(row[4]), 1)
 
 
+def is_plain(row: Row) -> bool:
+    """Returns whether a block is on devices, has its target redundancy, and was never re-encoded."""
+    return not (row[5] or row[6] or row[WANTED] or row[NAME] or is_remote_tier_profile(row[1]))
+
+
+def queue_plain_for_gc(shard: Shard, rows: Sequence[Row], at: At) -> None:
+    """Has the effect of `queue_for_gc` for each of these rows, which must satisfy `is_plain`."""
+    if not rows:
+        return
+    shard.tx.run_many(_DELETE, [(get_placement_bits(row[0]), row[0]) for row in rows])
+    shard.tx.run_many(_QUEUE, [(row[0], at.stamp, *row[1:7]) for row in rows])
+    if shard.supports_classes():
+        classes.delete_classes(shard.tx, (row[0] for row in rows))
+    shard.add_to_counter("blocks", -len(rows))
+    shard.add_to_counter("gc", len(rows))
+    for (bucket, profile), run in groupby(rows, itemgetter(BUCKET, 1)):
+        alike = list(run)
+        shard.add_usage(bucket, packed=-sum(row[7] or row[2] for row in alike), stored=-sum(row[2] for row in alike))
+        shard.add_holdings(HoldingKey(bucket, profile, 0, 0), -len(alike))
+
+
 def delete_block_row(shard: Shard, row: Row) -> None:
     """Deletes a block's row and subtracts it from all counters. Its fragments stay on the devices."""
-    shard.tx.run("DELETE FROM blocks WHERE place = ? AND block = ?", (get_placement_bits(BlockId(row[0])), row[0]))
+    shard.tx.run(_DELETE, (get_placement_bits(BlockId(row[0])), row[0]))
     if row[NAME] is not None:
         shard.tx.run("DELETE FROM renamed WHERE name = ?", (row[NAME],))
     shard.add_usage(row[BUCKET], packed=-(row[7] or row[2]), stored=-row[2])

@@ -85,6 +85,11 @@ def delete_class(tx: Tx, block: BlockId) -> None:
     tx.run("DELETE FROM block_classes WHERE block = ?", (block,))
 
 
+def delete_classes(tx: Tx, blocks: Iterable[BlockId]) -> None:
+    if tx.row("SELECT 1 FROM block_classes LIMIT 1") is not None:
+        tx.run_many("DELETE FROM block_classes WHERE block = ?", [(block,) for block in blocks])
+
+
 def finish_transition(tx: Tx, block: BlockId, storage_class: str) -> int:
     """Marks the block's transition to this class as done. Returns 1 if it was pending, else 0."""
     tx.run("UPDATE block_classes SET due = 0 WHERE block = ? AND class = ? AND due = 1", (block, storage_class))

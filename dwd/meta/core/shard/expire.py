@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
+from dwd.base.sql_text import placeholders
 from dwd.base.versions import NULL_VERSION, Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import completed_uploads, drain, objects, versions
@@ -19,8 +20,8 @@ from dwd.meta.core.tx import At
 
 _NEWER = "SELECT 1 FROM versions WHERE bucket = ? AND key = ? AND stamp > ? LIMIT 1 OFFSET ?"
 _UNVERSIONED = (
-    f"SELECT {objects.PRESENT} FROM objects WHERE bucket = ?1 AND key = ?2 AND version = 0 AND +changed = ?3"
-    " AND NOT EXISTS (SELECT 1 FROM versions WHERE bucket = ?1 AND key = ?2)"
+    f"SELECT {objects.PRESENT}, key FROM objects o WHERE bucket = ? AND version = 0"
+    " AND NOT EXISTS (SELECT 1 FROM versions v WHERE v.bucket = o.bucket AND v.key = o.key) AND key IN"
 )
 
 
@@ -29,18 +30,30 @@ def expire_versions(shard: Shard, command: ExpireVersions, at: At) -> Receipt:
         raise InvalidArgument("meta.limit", f"at most {EXPIRED_MAX} versions expire at a time")
     for candidate in command.versions:
         shard.check_local_write(command.bucket, candidate.key.encode(), command.bucket_epoch)
+    if unchanged := _find_if_all_unchanged(shard, command):
+        objects.remove_expired(shard, command.bucket, unchanged, at)
+        return Receipt(index=at.index, stamp=at.stamp, count=len(unchanged))
     count = sum(_expire(shard, command, candidate, at) for candidate in command.versions)
     return Receipt(index=at.index, stamp=at.stamp, count=count)
+
+
+def _find_if_all_unchanged(shard: Shard, command: ExpireVersions) -> dict[bytes, objects.Present]:
+    """Returns the candidates' rows in order, if each is an unchanged object without versions, and otherwise none."""
+    if command.versioning is not Versioning.OFF:
+        return {}
+    keys = [candidate.key.encode() for candidate in command.versions]
+    found = shard.tx.rows(f"{_UNVERSIONED} ({placeholders(len(keys))})", (command.bucket, *keys))
+    rows = {row[-1]: objects.decode_existing_object(row) for row in found}
+    is_unchanged = len(rows) == len(keys) and all(
+        candidate.version == NULL_VERSION and not candidate.newer and candidate.seen == rows[key].changed
+        for key, candidate in zip(keys, command.versions, strict=True)
+    )
+    return {key: rows[key] for key in keys} if is_unchanged else {}
 
 
 def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -> bool:
     """Expires one version if it still qualifies, and returns whether the version was expired."""
     bucket, key = command.bucket, candidate.key.encode()
-    if command.versioning is Versioning.OFF and candidate.version == NULL_VERSION and not candidate.newer:
-        row = shard.tx.row(_UNVERSIONED, (bucket, key, candidate.seen))
-        if row is not None:  # the usual case, which the checks below would find out with five statements
-            objects.remove(shard, bucket, key, objects.decode_existing_object(row), at, expired=True)
-            return True
     version = versions.find(shard.tx, bucket, key, candidate.version)
     if (
         version is None

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import fast_dataclass, frozen
-from dwd.base.ids import LogIndex, Stamp
+from dwd.base.ids import BlockId, LogIndex, Stamp
 from dwd.base.notifications import Event
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, LockMode
 from dwd.meta.core.shard import extents, references
@@ -65,6 +66,8 @@ class NewObject:
 PRESENT = "size, etag, part_count, headers, checksum, inline_id, blocks, manifest, sealing, changed"
 """The columns that are read to build a `Present`, the row of an existing object."""
 _FIND = f"SELECT {PRESENT} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
+_DELETE = "DELETE FROM objects WHERE bucket = ? AND key = ? AND version = 0"
+_ADD_TOMBSTONE = "INSERT OR REPLACE INTO tombstones VALUES (?, ?, ?, ?)"
 
 
 def find(reader: Reader, bucket: str, key: bytes) -> Present | None:
@@ -193,10 +196,31 @@ def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expir
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
 
 
+def remove_expired(shard: Shard, bucket: str, expired: Mapping[bytes, Present], at: At) -> None:
+    """Removes expired objects with fewer statements than `remove`.
+
+    Hazard: the tables must end up as after one call to `remove` for each object, in order. Replicas that run an earlier
+    release apply the same command that way.
+    """
+    shard.tx.run_many(_DELETE, [(bucket, key) for key in expired])
+    shard.tx.run_many(_ADD_TOMBSTONE, [(bucket, key, at.index, at.stamp) for key in expired])
+    shard.add_usage(bucket, objects=-len(expired), size=-sum(old.size for old in expired.values()))
+    released: list[BlockId] = []
+    for key, old in expired.items():
+        if old.inline_id is None and old.blocks is not None and not shard.history.covers(bucket, key, NULL_VERSION):
+            released += extents.decode_block_ids(old.blocks)
+        else:
+            release(shard, bucket, key, NULL_VERSION, old, at)
+        local_writes.record_deletion(shard, bucket, key, NULL_VERSION, at, expired=True)
+        if shard.outbox.has_rules(bucket):
+            shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
+    references.release_many(shard, released, at)
+
+
 def remove_row(shard: Shard, bucket: str, key: bytes, at: At) -> None:
     """Deletes the row without releasing its data, and leaves a tombstone for readers of the change feed."""
-    shard.tx.run("DELETE FROM objects WHERE bucket = ? AND key = ? AND version = 0", (bucket, key))
-    shard.tx.run("INSERT OR REPLACE INTO tombstones VALUES (?, ?, ?, ?)", (bucket, key, at.index, at.stamp))
+    shard.tx.run(_DELETE, (bucket, key))
+    shard.tx.run(_ADD_TOMBSTONE, (bucket, key, at.index, at.stamp))
 
 
 def add_data_reference(shard: Shard, source: Present | NewObject) -> None:

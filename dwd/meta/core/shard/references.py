@@ -10,14 +10,15 @@ block only marks it as unused in this shard.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from dwd.base.errors import InvariantViolation
 from dwd.base.ids import BlockId
 from dwd.meta.core.shard import blocks, classes
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.resharding import foreign
 from dwd.meta.core.shard.state import Shard
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, Row
 
 
 def add_reference(shard: Shard, name: BlockId) -> None:
@@ -46,6 +47,20 @@ def release(shard: Shard, name: BlockId, at: At) -> None:
             blocks.queue_for_gc(shard, row, at)
     else:
         foreign.change_refs(shard.tx, name, -1)
+
+
+def release_many(shard: Shard, names: Sequence[BlockId], at: At) -> None:
+    """Has the effect of `release` for each name in order. Healthy blocks that lose their last reference go together."""
+    unreferenced: dict[BlockId, Row] = {}
+    for name in names:
+        if name in unreferenced:
+            raise InvariantViolation("a block has more references than its count", block=name.hex())
+        row = None if shard.is_trimming() else blocks.find_block(shard.tx, name)
+        if row is not None and row[blocks.REFS] == 1 and blocks.is_plain(row):
+            unreferenced[name] = row
+        else:
+            release(shard, name, at)
+    blocks.queue_plain_for_gc(shard, list(unreferenced.values()), at)
 
 
 def set_storage_class(shard: Shard, names: Iterable[BlockId], storage_class: str, *, shared: bool = False) -> bool:

@@ -8,7 +8,7 @@ deleted, a separate changelog row takes over the reference to that data. That ro
 data, so it is trimmed after them.
 
 Invariants:
-* all code that changes a row of `objects`, `versions` or `displaced` calls `mark_changed`;
+* all code that changes a row of `objects`, `versions` or `displaced` calls `mark_changed`, unless no hold `covers` it;
 * a hold that exceeds its size limit is marked broken, and the client's write still succeeds. This is checked after each
   command, so the result does not depend on how log entries were batched.
 """
@@ -63,6 +63,10 @@ class ChangelogWriter:
         """Records that the current command writes, changes or removes a version."""
         if holds := self._find_covering_holds(bucket, key, version):
             self.touched[bucket, key, version] = holds
+
+    def covers(self, bucket: str, key: bytes, version: int) -> bool:
+        """Returns whether any hold retains the changes to a version."""
+        return bool(self._find_covering_holds(bucket, key, version))
 
     def retain_deleted_data(self, bucket: str, key: bytes, version: int, size: int, place: Row, at: At) -> int:
         """Keeps a deleted version's data for the changelog holds that cover its key. Returns the number of such holds.
