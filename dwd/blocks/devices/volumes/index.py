@@ -28,9 +28,10 @@ from __future__ import annotations
 
 import contextlib
 import threading
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -77,9 +78,9 @@ CREATE TABLE checkpoint (one INTEGER PRIMARY KEY CHECK (one = 1), journal BLOB, 
 """
 _PLACE_OF = "SELECT segment, offset, head, length FROM fragments WHERE block = ? AND idx = ?"
 _ROW = "SELECT block, idx, segment, offset, head, length FROM fragments"
+_KEYS = "WITH RECURSIVE keys (at) AS (SELECT 1 UNION ALL SELECT at + 17 FROM keys WHERE at + 17 < length(?1))"
 _EACH_KEY = (
-    "WITH RECURSIVE keys (at) AS (SELECT 1 UNION ALL SELECT at + 17 FROM keys WHERE at + 17 < length(?1))"
-    " SELECT at / 17{columns} FROM keys {join} fragments"
+    _KEYS + " SELECT at / 17{columns} FROM keys {join} fragments"
     " ON block = substr(?1, at, 16) AND idx = instr(?2, substr(?1, at + 16, 1)) - 1 {where}"
 )
 """Looks up the encoded keys ?1 in one statement. ?2 is _EVERY_BYTE, with which `instr` turns a byte into its number."""
@@ -90,6 +91,10 @@ _VISIT = _EACH_KEY.format(
     join="CROSS JOIN",
     where="WHERE NOT EXISTS (SELECT 1 FROM fragments AS other INDEXED BY places"
     " WHERE other.segment = fragments.segment AND other.offset = fragments.offset)",
+)
+_DELETE = (
+    _KEYS + " DELETE FROM fragments WHERE (block, idx) IN"
+    " (SELECT substr(?1, at, 16), instr(?2, substr(?1, at + 16, 1)) - 1 FROM keys) RETURNING segment, head, length"
 )
 _EVERY_BYTE = bytes(range(256))
 _DAMAGED = (apsw.CorruptError, apsw.NotADBError, apsw.FormatError, apsw.SQLError, apsw.MismatchError)
@@ -252,13 +257,15 @@ class FragmentIndex:
         changes = sorted(changes, key=lambda change: change[0].block)  # so each page of the table is visited once
         pieces = [changes[start : start + FLUSH_ROWS_MAX] for start in range(0, len(changes), FLUSH_ROWS_MAX)] or [[]]
         for number, piece in enumerate(pieces, 1):
-            self._load_pages([key for key, place in piece if place is None])
+            stored = [(key, place) for key, place in piece if place is not None]
+            deleted = encode_keys(key for key, place in piece if place is None)
+            self._load_pages(deleted)
             with self._lock_database():
                 uses = self._load_usage()
                 self._uses = None  # a failed transaction would leave the cached usage wrong
                 with self._transaction():
-                    touched = self._update_usage(uses, piece)
-                    self._write_rows(piece, checkpoint if number == len(pieces) else None)
+                    touched = self._update_usage(uses, stored) | self._delete_rows(uses, deleted)
+                    self._write_rows(stored, checkpoint if number == len(pieces) else None)
                     self._store_usage(uses, touched)
                 self._uses = uses
                 for key, place in piece:
@@ -324,11 +331,12 @@ class FragmentIndex:
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
 
-    def _load_pages(self, keys: Sequence[FragmentKey]) -> None:
+    def _load_pages(self, keys: bytes) -> None:
         """Reads the pages that deleting these fragments changes, so that the transaction blocks no reader for seeks."""
-        for start in range(0, len(keys), LOOKUPS_MAX):
+        step = LOOKUPS_MAX * KEY_BYTES
+        for start in range(0, len(keys), step):
             with self._lock_database():
-                _ = self._db.execute(_VISIT, (encode_keys(keys[start : start + LOOKUPS_MAX]), _EVERY_BYTE)).fetchall()
+                _ = self._db.execute(_VISIT, (keys[start : start + step], _EVERY_BYTE)).fetchall()
 
     def _look_up(self, keys: Sequence[FragmentKey]) -> list[Place | None]:
         places: list[Place | None] = [None] * len(keys)
@@ -345,14 +353,23 @@ class FragmentIndex:
             if len(self._recent) > RECENT_MAX:
                 self._recent.popitem(last=False)
 
-    def _write_rows(self, piece: Sequence[tuple[FragmentKey, Place | None]], checkpoint: Checkpoint | None) -> None:
+    def _delete_rows(self, uses: dict[int, VolumeUse], keys: bytes) -> set[int]:
+        """Deletes the rows of the encoded keys, subtracts them from `uses`, and returns the affected volumes."""
+        rows: list[Any] = self._db.execute(_DELETE, (keys, _EVERY_BYTE)).fetchall() if keys else []
+        sizes: defaultdict[int, list[int]] = defaultdict(list)
+        _validate_numbers(*chain.from_iterable(rows))
+        for segment, head, length in rows:
+            sizes[segment].append(head + length)
+        for segment, freed in sizes.items():
+            use = uses.get(segment, _EMPTY)
+            uses[segment] = replace(use, fragments=use.fragments - len(freed), bytes=use.bytes - sum(freed))
+            self.live_bytes -= sum(freed)
+        return set(sizes)
+
+    def _write_rows(self, piece: Sequence[tuple[FragmentKey, Place]], checkpoint: Checkpoint | None) -> None:
         self._db.executemany(
             "INSERT OR REPLACE INTO fragments VALUES (?, ?, ?, ?, ?, ?)",
-            [(k.block, k.index, p.segment, p.offset, p.head, p.length) for k, p in piece if p is not None],
-        )
-        self._db.executemany(
-            "DELETE FROM fragments WHERE block = ? AND idx = ?",
-            [(k.block, k.index) for k, p in piece if p is None],
+            [(k.block, k.index, p.segment, p.offset, p.head, p.length) for k, p in piece],
         )
         if checkpoint is not None:
             self._db.execute(
@@ -360,8 +377,8 @@ class FragmentIndex:
                 (self._journal, checkpoint.segment, checkpoint.offset, checkpoint.sequence),
             )
 
-    def _update_usage(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place | None]]) -> set[int]:
-        """Applies the index changes in `piece` to the per-volume totals in `uses`, and returns the affected volumes."""
+    def _update_usage(self, uses: dict[int, VolumeUse], piece: Sequence[tuple[FragmentKey, Place]]) -> set[int]:
+        """Applies the new locations in `piece` to the per-volume totals in `uses`, and returns the affected volumes."""
         totals: dict[int, list[int]] = {}
         for (_, new), old in zip(piece, self._look_up([key for key, _ in piece]), strict=True):
             for place, sign in ((old, -1), (new, 1)):
