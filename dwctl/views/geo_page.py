@@ -101,4 +101,5 @@ def _format_counts(result: geo_pb2.BucketComparison) -> str:
 
 def _format_lag(lag: geo_pb2.GeoLagFigures) -> tuple[str, ...]:
     age = format_duration(lag.seconds) if lag.operations else "0"
-    return age, str(lag.operations), format_bytes(lag.bytes), str(lag.dead_letters)
+    bound = "at most " if lag.is_estimate else ""
+    return f"{bound}{age}", f"{bound}{lag.operations}", f"{bound}{format_bytes(lag.bytes)}", str(lag.dead_letters)

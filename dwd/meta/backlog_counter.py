@@ -6,7 +6,8 @@ the next call continues the count. Until it ends, callers get the previous count
 Invariants:
 * a backlog is reported as empty only by a count that began during the call;
 * a short backlog is always counted afresh, and exactly;
-* a long backlog is reported with every write that is pending. It may include some that have been delivered.
+* a long backlog is reported with every write that is pending. It may include some that have been delivered, and
+  is marked as an estimate.
 
 Hazard: a change that is refused or queued again shows up in a long backlog only with the next complete count.
 """
@@ -72,10 +73,8 @@ class BacklogCounter:
     def __init__(self, read: ReadGroup, clock: Clock) -> None:
         self._read, self._clock = read, clock
         self._histories: dict[tuple[GroupId, str, RegionId], _History] = {}
-        self.estimates = 0
-        """How many results so far were not from a count that began and ended in one call."""
         self.guesses = 0
-        """How many of those came before the backlog's first complete count, and so covered the whole bucket."""
+        """How many results so far came before the backlog's first complete count, and so covered the whole bucket."""
 
     async def count(
         self, group: GroupId, share: Share, feed: Feed, *, without_parked: bool, seconds: float, deadline: float
@@ -98,9 +97,8 @@ class BacklogCounter:
                 now = self._clock.monotonic()
                 history.rests_until = now + REST_FACTOR * (now - began)
         if fresh.more and (estimate := await self._estimate(group, share, history, extend, without_parked, deadline)):
-            self.estimates += 1
             estimate = replace(estimate, oldest=max(estimate.oldest, await _bound_oldest(share, feed, extend, rows)))
-            return _cover(estimate, sum_parts(fresh.parts, without_parked=without_parked))
+            return replace(_cover(estimate, sum_parts(fresh.parts, without_parked=without_parked)), is_estimate=True)
         if fresh.more:
             fresh = await self._extend_until(fresh, extend, COUNTED_ROWS_MAX, math.inf)
         history.running, history.complete = None, fresh

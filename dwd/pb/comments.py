@@ -659,6 +659,7 @@ COMMENTS = {
     'dwd.admin.v1.GeoChange.state': 'One of arrived, under way, refused, missing or damaged.',
     'dwd.admin.v1.GeoChanges.more': 'True if the list was truncated.',
     'dwd.admin.v1.GeoLagFigures.dead_letters': 'The number of dead letters. They are included in `operations`.',
+    'dwd.admin.v1.GeoLagFigures.is_estimate': 'True if the backlog was too long to count. The age and the sizes are then upper bounds.',
     'dwd.admin.v1.GeoLagFigures.seconds': 'The age of the oldest unacknowledged change, in seconds.',
     'dwd.admin.v1.GeoLagReply.more': 'True if the list was truncated.',
     'dwd.admin.v1.GeoLagRequest.bucket': 'The bucket to list. Empty means all.',

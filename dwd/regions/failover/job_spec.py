@@ -116,7 +116,7 @@ def describe_unreplicated(found: RegionStanding) -> str:
     if not backlog.operations:
         return "some users, keys or buckets" if found.accounts_differ else "nothing"
     rejected = f", {backlog.parked} rejected as dead letters" if backlog.parked else ""
-    return f"{format_changes(backlog.operations, backlog.bytes)}{rejected}"
+    return f"{backlog.qualify(format_changes(backlog.operations, backlog.bytes))}{rejected}"
 
 
 def format_changes(count: int, size: int) -> str:

@@ -19,6 +19,7 @@ from dwd.regions.failover import isolation, job_spec
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.core import transitions
 from dwd.regions.failover.core.health_matrix import Matrix
+from dwd.regions.failover.core.reports import Arrears
 from dwd.regions.failover.job_spec import REASON, TO, FailoverSpec
 from dwd.regions.replication.shard_config import buckets_only_in
 from dwd.regions.settings import WHEN_CUT_OFF
@@ -69,7 +70,7 @@ class FenceKind:
                 f"{source.name} last responded {format_duration(silent_ms / 1000)} ago"
                 if silent_ms
                 else f"{source.name} is not known to be down: a planned failover would not risk any data",
-                _describe_risk(matrix.estimate_data_loss(source, target)),
+                _describe_risk(matrix.estimate_data_loss(source, target), matrix.find_backlog(source, target)),
                 *await self._parts.describe_readiness(source, target, is_lost=True),
             ),
             warnings=(
@@ -100,8 +101,9 @@ class FenceKind:
             await self._parts.wait_for_lease_expiry(source, lease_ms)
         writes = "rejects writes, as configured" if lease_ms else "may accept writes until it learns of the failover"
         rto = format_duration((record.rto_ms or 0) / 1000)
-        summary = f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {_describe_risk(record.risk)}"
         target = matrix.federation.charter.region_by_number(record.target)
+        risk = _describe_risk(record.risk, matrix.find_backlog(source, target))
+        summary = f"{job.plan.lines[0]}; {source.name} {writes}; RTO {rto}; {risk}"
         job.conclude("; ".join((summary, *await self._parts.describe_stopped_buckets(source, target))))
 
     async def cancelled(self, job: RunningJob) -> None:
@@ -130,7 +132,7 @@ def _describe_partition_behavior(matrix: Matrix, source: Region) -> str:
     )
 
 
-def _describe_risk(risk: Risk | None) -> str:
+def _describe_risk(risk: Risk | None, reported: Arrears | None = None) -> str:
     if risk is None:
         return "at risk: not known yet, because the region has not reported its lag"
     amount, rpo = job_spec.format_changes(risk.operations, risk.bytes), format_duration(risk.rpo_ms / 1000)
@@ -138,4 +140,6 @@ def _describe_risk(risk: Risk | None) -> str:
         return f"at risk: {amount}; RPO {rpo}"
     if not risk.operations:
         return "at risk: not known yet; the region's last report showed no unreplicated changes, but there may be some"
+    if reported is not None and reported.is_estimate:
+        return f"at risk: at most {amount} of the last {rpo} as last reported, and any later writes"
     return f"at risk: at least {amount}; RPO at least {rpo} (exact figures not known yet)"

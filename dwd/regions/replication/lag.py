@@ -32,6 +32,7 @@ class Lag:
     operations: int
     bytes: int
     parked: int
+    is_estimate: bool = False
 
 
 def lag_of(found: Sequence[Backlog], now_unix_ms: int) -> Lag:
@@ -41,6 +42,7 @@ def lag_of(found: Sequence[Backlog], now_unix_ms: int) -> Lag:
         operations=sum(backlog.operations for backlog in found),
         bytes=sum(backlog.bytes for backlog in found),
         parked=sum(backlog.parked for backlog in found),
+        is_estimate=any(backlog.is_estimate for backlog in found),
     )
 
 
@@ -50,7 +52,7 @@ async def read_backlogs(
     """Returns each region's backlog for every bucket, or only for `bucket`, summed over the shards.
 
     An empty result proves that every write before the call has been replicated. The figures of a long backlog
-    may be too high, unless `exact` is set. Raises as `MetaClient` does.
+    may be too high (`is_estimate`), unless `exact` is set. Raises as `MetaClient` does.
     """
     await meta.refresh_view(deadline=deadline)
     per_shard: list[Backlog] = []

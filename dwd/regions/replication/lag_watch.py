@@ -158,9 +158,8 @@ class LagWatch:
         unchanged = cached is not None and position > 0 and (cached.position, cached.control) == (position, control)
         if cached and unchanged and cached.is_exact and (self._meta.leads(group) or now < cached.began + DOUBT_SECONDS):
             return cached
-        estimates = self._meta.backlogs.estimates
         backlogs = await read_shard_backlogs(self._meta, group, deadline=now + SCAN_SECONDS)
-        is_exact = self._meta.backlogs.estimates == estimates
+        is_exact = not any(backlog.is_estimate for backlog in backlogs)
         return _Scan(position=position, control=control, began=now, backlogs=tuple(backlogs), is_exact=is_exact)
 
     def _build_reading(self, pick: Callable[[Lag], float]) -> Reading:

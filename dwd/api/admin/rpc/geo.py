@@ -252,7 +252,11 @@ class GeoServicer(Servicer, geo_pb2_grpc.GeoServicer):
     def _summarize_lag(self, entries: Sequence[Backlog]) -> pb.GeoLagFigures:
         lag = lag_of(entries, self._context.clock.unix_ms())
         return pb.GeoLagFigures(
-            seconds=lag.seconds, operations=lag.operations, bytes=lag.bytes, dead_letters=lag.parked
+            seconds=lag.seconds,
+            operations=lag.operations,
+            bytes=lag.bytes,
+            dead_letters=lag.parked,
+            is_estimate=lag.is_estimate,
         )
 
     def _describe_limit(self, region: Region, stored: Stored) -> pb.BandwidthLimit:

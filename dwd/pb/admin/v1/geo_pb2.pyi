@@ -26,12 +26,15 @@ class GeoLagFigures(_message.Message):
     OPERATIONS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
     DEAD_LETTERS_FIELD_NUMBER: _builtins.int
+    IS_ESTIMATE_FIELD_NUMBER: _builtins.int
     seconds: _builtins.float
     """The age of the oldest unacknowledged change, in seconds."""
     operations: _builtins.int
     bytes: _builtins.int
     dead_letters: _builtins.int
     """The number of dead letters. They are included in `operations`."""
+    is_estimate: _builtins.bool
+    """True if the backlog was too long to count. The age and the sizes are then upper bounds."""
     def __init__(
         self,
         *,
@@ -39,10 +42,11 @@ class GeoLagFigures(_message.Message):
         operations: _builtins.int = ...,
         bytes: _builtins.int = ...,
         dead_letters: _builtins.int = ...,
+        is_estimate: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "dead_letters", b"dead_letters", "operations", b"operations", "seconds", b"seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bytes", b"bytes", "dead_letters", b"dead_letters", "is_estimate", b"is_estimate", "operations", b"operations", "seconds", b"seconds"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -27,11 +27,13 @@ class Arrears(_message.Message):
     AGE_MS_FIELD_NUMBER: _builtins.int
     PARKED_FIELD_NUMBER: _builtins.int
     SPAN_MS_FIELD_NUMBER: _builtins.int
+    IS_ESTIMATE_FIELD_NUMBER: _builtins.int
     operations: _builtins.int
     bytes: _builtins.int
     age_ms: _builtins.int
     parked: _builtins.int
     span_ms: _builtins.int
+    is_estimate: _builtins.bool
     def __init__(
         self,
         *,
@@ -40,10 +42,11 @@ class Arrears(_message.Message):
         age_ms: _builtins.int = ...,
         parked: _builtins.int = ...,
         span_ms: _builtins.int = ...,
+        is_estimate: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "bytes", b"bytes", "operations", b"operations", "parked", b"parked", "span_ms", b"span_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["age_ms", b"age_ms", "bytes", b"bytes", "is_estimate", b"is_estimate", "operations", b"operations", "parked", b"parked", "span_ms", b"span_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -467,6 +467,7 @@ class Backlog(_message.Message):
     OLDEST_FIELD_NUMBER: _builtins.int
     PARKED_FIELD_NUMBER: _builtins.int
     NEWEST_FIELD_NUMBER: _builtins.int
+    IS_ESTIMATE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     region: _builtins.int
     operations: _builtins.int
@@ -474,6 +475,7 @@ class Backlog(_message.Message):
     oldest: _builtins.int
     parked: _builtins.int
     newest: _builtins.int
+    is_estimate: _builtins.bool
     def __init__(
         self,
         *,
@@ -484,10 +486,11 @@ class Backlog(_message.Message):
         oldest: _builtins.int = ...,
         parked: _builtins.int = ...,
         newest: _builtins.int = ...,
+        is_estimate: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "newest", b"newest", "oldest", b"oldest", "operations", b"operations", "parked", b"parked", "region", b"region"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes", b"bytes", "is_estimate", b"is_estimate", "newest", b"newest", "oldest", b"oldest", "operations", b"operations", "parked", b"parked", "region", b"region"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -34,10 +34,11 @@ def find_replication_obstacles(direction: Direction, backlog: Arrears) -> Iterat
         yield direction.report("state", f"{target} is still being seeded", "dwctl region seed")
     if backlog.parked:
         problem = f"{target} has rejected {counted(backlog.parked, 'change')} of {source}"
+        problem += ", as last counted" if backlog.is_estimate else ""
         command = "dwctl geo dead-letters retry # after fixing the causes in `dwctl geo dead-letters list`"
         yield direction.report("refused_changes", problem, command, run_in=source)
     elif backlog.age_ms > LAG_MS_MAX:
-        problem = f"{target} is {format_duration(backlog.age_ms / 1000)} behind {source}"
+        problem = f"{target} is {backlog.qualify(format_duration(backlog.age_ms / 1000))} behind {source}"
         yield direction.report("lag", problem, "dwctl geo status # shows the cause", run_in=source)
 
 
@@ -62,7 +63,8 @@ def find_capacity_obstacles(
         return
     free = f"{name} has {format_bytes(target.free_bytes)} free"
     if target.free_bytes - backlog.bytes <= target.total_bytes * FREE_SHARE_MIN:
-        problem = f"{free} of {format_bytes(target.total_bytes)}, and {format_bytes(backlog.bytes)} still to receive"
+        pending = backlog.qualify(format_bytes(backlog.bytes))
+        problem = f"{free} of {format_bytes(target.total_bytes)}, and {pending} still to receive"
         yield direction.report("capacity", problem, command)
     elif source is not None and 2 * target.free_bytes < source.free_bytes:
         problem = f"{free}, but {direction.source.name} has {format_bytes(source.free_bytes)}"

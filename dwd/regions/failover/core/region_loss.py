@@ -319,7 +319,7 @@ def _check_data(loss: _Loss, bucket: Bucket, sources: list[Region], copies: list
         backlogs = [facts.backlogs.get(bucket.name, {}).get(region.name) for region in copies] if facts else []
         if facts and all(backlogs) and not is_on_two_copies:
             least = min(filter(None, backlogs), key=lambda backlog: backlog.operations)
-            text = (
+            text = least.qualify(
                 f"{counted(least.operations, 'change')} ({format_bytes(least.bytes)}) of the last "
                 f"{format_duration(least.age_ms / 1000)} have not been replicated from {source.name}"
             )

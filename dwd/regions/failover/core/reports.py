@@ -31,6 +31,12 @@ class Arrears:
     parked: int = 0
     span_ms: int = 0
     """The time between the oldest and the newest change in the backlog."""
+    is_estimate: bool = False
+    """Whether the backlog was too long to count. Its size and age are then upper bounds."""
+
+    def qualify(self, figure: str) -> str:
+        """Returns the text of the backlog's size or age, with "at most" before that of an estimate."""
+        return f"at most {figure}" if self.is_estimate else figure
 
 
 @frozen
@@ -139,6 +145,7 @@ def sum_arrears(parts: Iterable[Arrears]) -> Arrears:
         age_ms=max(part.age_ms for part in listed),
         parked=sum(part.parked for part in listed),
         span_ms=max(part.span_ms for part in listed),
+        is_estimate=any(part.is_estimate for part in listed),
     )
 
 
@@ -153,4 +160,5 @@ def total_backlog(backlogs: Iterable[Backlog], now_unix_ms: int) -> Arrears:
         span_ms=max(0, stamp_ms(max(part.newest for part in parts)) - stamp_ms(min(part.oldest for part in parts)))
         if parts
         else 0,
+        is_estimate=any(part.is_estimate for part in parts),
     )

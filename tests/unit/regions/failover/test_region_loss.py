@@ -108,6 +108,12 @@ def test_backlogs_and_missing_facts_decide_the_outcome(settings, changed, outcom
     assert judge("eu us ap", settings, **changed).buckets[0].verdict.outcome == outcome
 
 
+@pytest.mark.parametrize(("is_estimate", "start"), [(False, "3 changes"), (True, "at most 3 changes")])
+def test_estimated_backlog_is_shown_as_an_upper_bound(is_estimate, start):
+    report = judge("eu us", LOCAL, eu={"backlogs": {"b": {"us": replace(BEHIND, is_estimate=is_estimate)}}})
+    assert report.buckets[0].data.findings[0].text.startswith(start)
+
+
 def test_bucket_that_only_the_lost_region_knows_is_listed():
     report = judge("eu us", LOCAL, eu={"backlogs": {"new": {"us": BEHIND}}})
     assert [(bucket.bucket, bucket.verdict.outcome) for bucket in report.buckets] == [

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -10,6 +11,9 @@ from dwd.meta import backlog_counter
 from dwd.meta.core.shard.replication.commands import AdvanceFeed, SettleDebts
 from dwd.meta.core.shard.replication.queries import CountBacklog, FeedPage, GetBacklogs
 from dwd.meta.core.shard.replication.rows import Debt
+from dwd.regions.failover.core.inventory import Direction
+from dwd.regions.failover.core.obstacles import find_replication_obstacles
+from dwd.regions.failover.core.reports import Arrears, sum_arrears, total_backlog
 from dwd.regions.replication import lag
 from dwd.regions.replication.lag_watch import LagWatch
 from tests.support.fakes.meta_group import SHARD
@@ -39,6 +43,10 @@ async def read(site, **options):
 
 async def read_exactly(site, **options):
     return (await site.meta.read_group(SHARD, GetBacklogs(bucket=BUCKET, **options), deadline=soon())).backlogs
+
+
+def as_estimates(backlogs):
+    return tuple(replace(backlog, is_estimate=True) for backlog in backlogs)
 
 
 async def finish_count(site):
@@ -74,25 +82,25 @@ async def test_a_call_reads_few_rows_and_never_understates_the_backlog(eu, monke
     assert sum(rows) == 2 * PAGE
     assert first.oldest <= exact.oldest
     assert first.bytes >= exact.bytes
-    assert await finish_count(eu) == (exact,)
+    assert await finish_count(eu) == as_estimates([exact])
     assert (exact.operations, exact.oldest) == (OBJECTS, eu.rows("SELECT min(since) FROM entries")[0][0])
 
 
 async def test_new_writes_show_at_once_and_deliveries_with_the_next_count(eu):
     await finish_count(eu)
     await eu.put("new", b"12345")
-    assert await read(eu) == await read_exactly(eu)
+    assert await read(eu) == as_estimates(await read_exactly(eu))
     await pass_feed(eu, delivered=5, parked=4)
     assert (await read(eu))[0].operations >= OBJECTS + 1 - 5
     (counted,) = await finish_count(eu)
     assert (counted.operations, counted.parked) == (OBJECTS + 1 - 5, 4)
-    assert (counted,) == await read_exactly(eu)
+    assert (counted,) == as_estimates(await read_exactly(eu))
 
 
 async def test_a_backlog_that_becomes_short_is_exact_at_once(eu):
     await finish_count(eu)
     owed = await pass_feed(eu, delivered=OBJECTS - 2)
-    assert (await read(eu))[0].operations == 2
+    assert [(backlog.operations, backlog.is_estimate) for backlog in await read(eu)] == [(2, False)]
     await eu.meta.shard(SHARD, SettleDebts(bucket=BUCKET, region=US, paid=owed), deadline=soon())
     assert await read(eu) == ()
 
@@ -110,7 +118,7 @@ async def test_the_lag_cache_keeps_counting_a_shard_that_does_not_change(eu):
     watch = LagWatch(meta=eu.meta, clock=CLOCK)
     for _ in range(OBJECTS):
         await watch.work()
-    assert watch.backlogs == await read_exactly(eu)
+    assert watch.backlogs == as_estimates(await read_exactly(eu))
 
 
 async def test_nodes_of_an_earlier_release_are_not_asked_for_pages(eu, monkeypatch):
@@ -133,3 +141,12 @@ async def test_the_lag_of_a_long_backlog_does_not_include_what_was_delivered(eu,
     (estimate,), (exact,) = await read(eu), await read_exactly(eu)
     assert estimate.operations > exact.operations
     assert newest_delivered <= estimate.oldest <= exact.oldest
+
+
+@pytest.mark.parametrize(("exact", "problem"), [(False, "us is at most 1 h behind eu"), (True, "us is 1 h behind eu")])
+async def test_readiness_shows_an_estimate_as_an_upper_bound(eu, exact, problem):
+    backlogs, in_an_hour = await read(eu, exact=exact), CLOCK.unix_ms() + 3_600_000
+    arrears = sum_arrears([Arrears(), total_backlog(backlogs, in_an_hour)])
+    direction = Direction(*eu.meta.view.federation().charter.members())
+    assert [finding.problem for finding in find_replication_obstacles(direction, arrears)] == [problem]
+    assert lag.lag_of(backlogs, in_an_hour).is_estimate is not exact

@@ -64,6 +64,7 @@ def sum_parts(parts: tuple[Backlog, ...], *, without_parked: bool = False) -> Ba
         oldest=min(part.oldest for part in counted),
         parked=sum(part.parked for part in counted),
         newest=max(part.newest for part in counted),
+        is_estimate=any(part.is_estimate for part in counted),
     )
 
 

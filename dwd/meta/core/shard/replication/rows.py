@@ -154,3 +154,5 @@ class Backlog:
     parked: int = 0
     newest: Stamp = Stamp(0)
     """The time of the newest change in the backlog, or 0 if it is unknown."""
+    is_estimate: bool = False
+    """Whether the backlog was too long to count. Its size and age are then upper bounds."""
