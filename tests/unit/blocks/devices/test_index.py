@@ -20,16 +20,21 @@ JOURNAL = b"j" * 16
 def test_counts_agree_with_the_rows_whatever_was_stored_and_deleted(tmp_path: Path) -> None:
     random = Random(7)
     index = FragmentIndex(str(tmp_path / "i"), JOURNAL)
+    live = {}
     for _ in range(40):
         keys = {FragmentKey(BlockId(random.randrange(30).to_bytes(16)), random.randrange(3)) for _ in range(9)}
-        index.flush(
-            [
-                (key, None if random.random() < 0.4 else Place(random.randrange(1, 5), 9, 50, random.randrange(99)))
-                for key in keys
-            ],
-            None,
-        )
+        changes = {
+            key: None if random.random() < 0.4 else Place(random.randrange(1, 5), 9, 50, random.randrange(99))
+            for key in keys
+        }
+        index.flush(list(changes.items()), None)
+        live = {key: place for key, place in (live | changes).items() if place is not None}
+        assert dict(index.page(FragmentKey(BlockId(b""), 0), 100, b"\xff")) == live
         kept = index.get_usage()
+        for segment in {*kept, *(place.segment for place in live.values())}:
+            sizes = [place.bytes for place in live.values() if place.segment == segment]
+            assert (kept[segment].fragments, kept[segment].bytes) == (len(sizes), sum(sizes))
+        assert index.live_bytes == sum(place.bytes for place in live.values())
         index._uses = None
         assert kept == index.get_usage()
     index.clear()
