@@ -106,3 +106,7 @@ class Owner:
 
     bucket: str
     key: str
+
+
+UNKNOWN_OWNER = Owner(bucket="", key="")
+"""The owner of a fragment whose header is unreadable. Its block may belong to any bucket, and so to any shard."""

@@ -6,7 +6,7 @@ worker runs it. Its position is saved on the device, so the scan of a large devi
 A purge also detects orphans in those buckets, but does not delete them. An orphan is a fragment whose block has no row
 in any metadata shard. An interrupted rewrite or change of erasure-coding profile can leave orphans. During an ordinary
 write or delete, a block also briefly has no row. A fragment therefore counts as an orphan only if its row stays absent
-for SETTLE_SECONDS.
+for SETTLE_SECONDS. An orphan whose header is unreadable counts for every bucket.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from itertools import islice
 from math import inf
 from typing import Protocol
 
-from dwd.base.blocks import Owner
+from dwd.base.blocks import UNKNOWN_OWNER, Owner
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, Unavailable
 from dwd.base.frozen import frozen
@@ -189,7 +189,8 @@ async def list_with_owners(
 ) -> list[tuple[CopyKey, Owner | None]]:
     """Lists up to `limit` fragments whose blocks were created before the timestamp `before`.
 
-    The listing starts after the key `after`. Each fragment comes with its block's owner, or None if that is unreadable.
+    The listing starts after the key `after`. Each fragment comes with its block's owner, which is UNKNOWN_OWNER if the
+    header is unreadable, and None if the fragment has just been deleted.
     """
     volumes = device.volumes
     await volumes.flush()
@@ -198,7 +199,9 @@ async def list_with_owners(
     for key, place in page:
         try:
             owner: Owner | None = (await device.get(key, 0, 0)).head.owner
-        except (NotFound, Corrupt):
+        except Corrupt:
+            owner = UNKNOWN_OWNER
+        except NotFound:
             owner = None
         fragments.append((CopyKey(key, place.copy_id), owner))
     return fragments
@@ -237,7 +240,9 @@ class OrphanSearch:
             page = await list_with_owners(self._device, self._after, PAGE, self._before)
             self._after = page[-1][0].key if len(page) == PAGE else None
             self._suspects += (
-                (fragment.key.block, owner, inf) for fragment, owner in page if owner and owner.bucket in self._buckets
+                (fragment.key.block, owner, inf)
+                for fragment, owner in page
+                if owner and (owner.bucket in self._buckets or owner == UNKNOWN_OWNER)
             )
             return True
         batch = list(islice(self._suspects, PAGE))

@@ -71,7 +71,8 @@ class BlockOwner(Protocol):
     async def rows(self, blocks: Sequence[tuple[BlockId, Owner]], *, deadline: float) -> Mapping[BlockId, StoredBlock]:
         """Returns the metadata rows of the blocks that exist, including blocks listed by an upload in progress.
 
-        Raises if any owning shard does not respond or cannot be determined.
+        A block with UNKNOWN_OWNER must be looked up in every shard. Raises if any owning shard does not respond or
+        cannot be determined.
         """
         ...
 
@@ -89,7 +90,7 @@ class SweptDevice(Protocol):
     async def aged(self, after: FragmentKey, limit: int, before: Stamp) -> list[tuple[CopyKey, Owner | None]]:
         """Returns a page of the fragments that follow `after` and whose blocks are older than `before`.
 
-        Each comes with the owner stored in its header, or None if that is unreadable.
+        Each comes with the owner stored in its header, UNKNOWN_OWNER if that is unreadable, or None if it is gone.
         """
         ...
 

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from dwd.base.blocks import Owner, StoredBlock
+from dwd.base.blocks import UNKNOWN_OWNER, Owner, StoredBlock
+from dwd.base.errors import Unavailable
 from dwd.base.ids import BlockId, GroupId
 from dwd.meta.catalogue import BlockCatalogue
 from dwd.meta.client import MetaClient
@@ -31,7 +32,8 @@ class MetaBlockOwner:
         await self._meta.freshness.ensure()
         by_group: dict[GroupId, list[BlockId]] = defaultdict(list)
         for block, owner in blocks:
-            by_group[self._meta.view.group_of(owner.bucket, owner.key)].append(block)
+            for group in self._list_possible_shards(owner):
+                by_group[group].append(block)
         rows: dict[BlockId, StoredBlock] = {}
         for group, wanted in by_group.items():
             answer = await self._catalogue.find(group, tuple(wanted), deadline=deadline)
@@ -40,5 +42,12 @@ class MetaBlockOwner:
 
     async def read_times(self, owners: Sequence[Owner], *, deadline: float) -> list[int]:
         """Reads the current time of each shard that holds one of these objects' keys."""
-        groups = {self._meta.view.group_of(owner.bucket, owner.key) for owner in owners}
+        groups = {group for owner in owners for group in self._list_possible_shards(owner)}
         return await read_shard_times(self._meta, groups, deadline=deadline)
+
+    def _list_possible_shards(self, owner: Owner) -> Sequence[GroupId]:
+        if owner != UNKNOWN_OWNER:
+            return (self._meta.view.group_of(owner.bucket, owner.key),)
+        if not (shards := self._meta.shards()):
+            raise Unavailable("blocks.starting", "this node is still starting")
+        return shards

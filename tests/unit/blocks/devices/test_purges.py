@@ -12,6 +12,7 @@ from dwd.base.errors import Busy, Conflict, Unavailable
 from dwd.base.ids import BlockId
 from dwd.base.units import MIB
 from tests.support.blocks.small_device import SmallDevice, key
+from tests.support.daemons.harness import flip
 
 SECRET = os.urandom(1_000)
 
@@ -124,3 +125,24 @@ async def test_purge_ends_when_the_device_restarts_every_few_steps(
                 await small.compaction.work()
         assert await purge(small, 1) == 0
         assert last not in small.device.volumes.list_segments()
+
+
+@pytest.mark.parametrize("has_row", [False, True])
+async def test_fragment_with_an_unreadable_header_counts_as_an_orphan_unless_it_has_a_row(
+    tmp_path, monkeypatch, has_row
+):
+    monkeypatch.setattr("dwd.blocks.devices.purges.SETTLE_SECONDS", 0)
+    async with SmallDevice(tmp_path, 128 * MIB) as small:
+        number, volumes = await small.put(SECRET), small.device.volumes
+        place = volumes.find_place(key(number))
+        flip(volumes.policy.path(place.segment), place.offset + place.head - 1)
+        if not has_row:
+            del small.stored[number]
+        await purge(small, 1)
+        await small.settle()
+        assert holding(small) == 1
+        if has_row:
+            assert await purge(small, 1) == 0
+        else:
+            with pytest.raises(Conflict, match="orphaned fragments"):
+                await purge(small, 1)

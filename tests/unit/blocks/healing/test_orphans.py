@@ -103,6 +103,20 @@ async def test_orphan_goes_after_a_grace_when_restarts_and_compaction_come_betwe
     assert [len(await site.find_holders(block)) for block in (kept, orphan, named_late)] == [1, 0, 1]
 
 
+async def test_fragment_with_an_unreadable_header_goes_only_when_no_row_references_it(site):
+    kept, orphan = await site.write(), await site.write()
+    site.catalogue.add(kept)
+    for block in (kept, orphan):
+        (holder,) = await site.find_holders(block)
+        volumes = site.cluster.device(holder).volumes
+        place = volumes.find_place(FragmentKey(block.block, 0))
+        flip(volumes.policy.path(place.segment), place.offset + place.head - 1)
+    await site.restart_and_sweep()
+    assert await site.find_holders(orphan)
+    await site.restart_and_sweep()
+    assert [len(await site.find_holders(block)) for block in (kept, orphan)] == [1, 0]
+
+
 async def test_block_being_written_stays_when_only_this_clock_jumps(site: Site) -> None:
     block = await site.write()
     for hours in (100, 100, -50):

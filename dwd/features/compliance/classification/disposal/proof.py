@@ -131,8 +131,8 @@ def _describe_bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:
         )
     if traces.with_orphans:
         yield (
-            "These devices store fragments of the bucket left by an interrupted write. They may contain the "
-            "data until the orphan sweep and compaction remove them: "
+            "These devices store fragments of the bucket left by an interrupted write, or unused fragments whose "
+            "bucket is unreadable. They may contain the data until the orphan sweep and compaction remove them: "
             f"{join_first_few(map(hex_id, sorted(traces.with_orphans)))}."
         )
     if not inventory.bundles_rewritten:
