@@ -80,6 +80,8 @@ def _apply_settings(client: Client, sink: Output, values: dict[str, str | None],
 def _describe_mode(reply: shards_pb2.ExplainShardModeReply) -> Iterator[str]:
     picked = f", selected by {reply.chosen} for {counted(reply.nodes, 'node')}" if reply.chosen != reply.mode else ""
     yield f"The mode is {reply.mode}{picked}."
+    if picked and reply.mode == "manual":
+        yield "Shards above a limit on size are still split, unless you run `dwctl shard mode set manual`."
     if reply.paused:
         yield "Automatic changes are paused until you run `dwctl shard mode resume`."
     if reply.dry_run:

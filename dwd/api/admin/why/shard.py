@@ -59,7 +59,7 @@ def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last:
         return Reason(
             about=about, waits_for=f"less load: {describe_load_spread(median)}", next=f"dwctl shard hot {number}"
         )
-    if rules.criteria is None:
+    if rules.criteria is None or (rules.splits_only_by_size and rules.size_pressure(shard).share < 1):
         what = f"an operator, because the mode is {rules.mode}"
         return Reason(about=about, waits_for=what, next=f"dwctl shard split {number}")
     if rules.paused:
@@ -67,7 +67,8 @@ def explain_unsplit_shard(shard: ShardFacts, rules: Rules, median: Median, last:
     if last is not None and last.held and last.action == Action.SPLIT:
         what = "; ".join((f"a split that was postponed ({last.held})", *last.considered[-1:]))
         return Reason(about=about, waits_for=what, next=f"dwctl shard history {number}")
-    what = f"the {rules.mode} mode to split it after {rules.criteria.hot_windows} windows over the limit"
+    mode = rules.chosen if rules.splits_only_by_size else rules.mode
+    what = f"the {mode} mode to split it after {rules.criteria.hot_windows} windows over the limit"
     return Reason(about=about, waits_for=what)
 
 

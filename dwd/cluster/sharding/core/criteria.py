@@ -46,6 +46,12 @@ CRITERIA: Mapping[Mode, Criteria] = {
     Mode.PREDICTIVE: Criteria(split_at=1.0, hot_windows=3, merge_below=0.25, cold_windows=60, forecasts=True),
 }
 """The criteria of each mode. The manual mode has none, since it changes nothing."""
+SIZE_ONLY = Criteria(split_at=1.0, hot_windows=10, merge_below=0.0, cold_windows=1)
+"""The criteria where the intelligent mode selects the manual one, which is on a single node.
+
+Load is left to the operator there. A shard that is too large is still split, because its metadata copy and every later
+node need whole snapshots of it.
+"""
 FROM_NODES: Mapping[Mode, int] = {Mode.MANUAL: 1, Mode.CONSERVATIVE: 2, Mode.AGGRESSIVE: 10, Mode.PREDICTIVE: 100}
 """The minimum number of nodes at which the intelligent mode selects each mode."""
 

@@ -9,7 +9,7 @@ from dwd.base.policy import Tier
 from dwd.base.settings.declaration import AnySetting, Setting
 from dwd.base.settings.kinds import SWITCH, Duration, OneOf, Real, Size, Whole
 from dwd.base.units import DAY_SECONDS, GIB, KIB, MIB, format_bytes
-from dwd.cluster.sharding.core.criteria import CRITERIA, Criteria, Mode, resolve_mode
+from dwd.cluster.sharding.core.criteria import CRITERIA, SIZE_ONLY, Criteria, Mode, resolve_mode
 from dwd.cluster.sharding.core.facts import ShardFacts
 from dwd.meta.core.control.queries import Topology
 
@@ -22,7 +22,8 @@ MODE = Setting(
     default=Mode.INTELLIGENT,
     affects=(
         "Controls whether and how aggressively shards are split, merged and moved automatically. The intelligent "
-        "mode selects one of the other modes based on the number of nodes."
+        "mode selects one of the other modes based on the number of nodes. On one node it selects manual, but "
+        "still splits shards that are too large."
     ),
 )
 PAUSED = Setting(
@@ -143,7 +144,11 @@ class Rules:
 
     @property
     def criteria(self) -> Criteria | None:
-        return CRITERIA.get(self.mode)
+        return SIZE_ONLY if self.splits_only_by_size else CRITERIA.get(self.mode)
+
+    @property
+    def splits_only_by_size(self) -> bool:
+        return self.mode is Mode.MANUAL and self.chosen is Mode.INTELLIGENT
 
     @property
     def split_at(self) -> float:

@@ -38,7 +38,7 @@ class Watch:
         if criteria is None:
             self.busy = self.large = self.foreseen = self.cold = 0
             return
-        self.busy = _update_streak(self.busy, rules.load_pressure(shard).share)
+        self.busy = 0 if rules.splits_only_by_size else _update_streak(self.busy, rules.load_pressure(shard).share)
         self.large = _update_streak(self.large, rules.size_pressure(shard).share)
         crosses = criteria.forecasts and self.forecaster.predict_windows_to_limit(rules.operations_limit) is not None
         self.foreseen = self.foreseen + 1 if crosses else 0

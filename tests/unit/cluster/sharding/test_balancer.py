@@ -51,6 +51,14 @@ def test_nothing_is_decided_when_manual_or_paused(settings: dict[str, str]) -> N
     assert World(nodes_in("aaaaaa", **settings), shards(4, objects=10**9)).run(20, lambda _: 10**6) == []
 
 
+def test_single_node_splits_for_size_alone_unless_manual_is_set():
+    world = World(nodes_in("a"), [shard(1, on=(1,), objects=100_000_000)])
+    assert {decision.action for _, decision in world.run(200)} == {Action.SPLIT}
+    assert max(one.objects for one in world.shards) < 5_000_000
+    assert World(nodes_in("a", mode="manual"), [shard(1, on=(1,), objects=100_000_000)]).run(30) == []
+    assert World(nodes_in("a"), shards(3, on=(1,))).run(30, lambda _: 10**6) == []
+
+
 @pytest.mark.parametrize("load", [Load(log_bytes=9 << 20), Load(processor=0.3), Load(reads=500, writes=500)])
 def test_each_measure_of_load_splits(load: Load) -> None:
     assert [decision.outcome_text for _, decision in aggressive(shard(1, load=load)).run(3)] == ["split at b/50"]
