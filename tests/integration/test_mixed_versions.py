@@ -22,6 +22,7 @@ from perf.upgrade.wheels import FIRST, export_commit
 from tests.support.daemons.clients import SIZES, Load, bucket, client_at, content, verify
 from tests.support.daemons.harness import Cluster, dwd, empty, until
 from tests.support.daemons.install import Node
+from tests.support.daemons.snapshots import AWAY, BODY_BYTES, catch_up_by_snapshot, write
 from tests.support.daemons.upgrading import obeying_switch, require_tag
 
 GROUPS = (0, 1)
@@ -270,6 +271,25 @@ def test_nodes_of_both_kinds_join_go_back_and_rebuild_each_others_devices(
                 mixed.serves("all-newer")
                 mixed.check()
                 cluster.wait_whole(pages=True)
+
+
+@pytest.mark.campaign
+def test_nodes_of_both_kinds_catch_up_from_each_others_snapshots(make_cluster, earlier):
+    cluster = make_cluster(3, source=earlier)
+    with bucket(cluster, "snapshots") as name:
+        mixed = Mixed(cluster, name)
+        write(cluster, name, 0, 100)
+        for first, (switched, away, source) in enumerate([((), "n3", None), (("n1",), "n2", earlier)], 1):
+            mixed.renew(*switched)  # both nodes that stay are now of the other kind, whichever of them leads
+            mixed.lead("n1")
+            cluster.source = source
+            catch_up_by_snapshot(cluster, name, away, 100 * first)
+            mixed.require_source(away, source)
+            mixed.lead(away)  # so that reads come from its database
+            numbers = (0, 99, *range(100 * first, 100 * first + 2 * AWAY))
+            verify(cluster, name, {f"k{number:05d}": BODY_BYTES for number in numbers})
+        assert mixed.versions() == UNFINALIZED
+    assert [line for node in cluster.names for line in mixed.complaints(node)] == []
 
 
 @pytest.mark.campaign

@@ -131,3 +131,38 @@ def test_region_leaves_the_tagged_release_while_the_other_is_down_and_they_meet_
         assert (set(us.releases().values()), weight(eu)) == ({TAGGED}, 100)
         assert min(versions(eu)) > max(versions(us))
         exchange(world, "mixed")
+
+
+def test_regions_of_both_releases_seed_each_other_and_exchange_a_backlog(tmp_path):
+    require_tag()
+    sizes = {f"{number:02}": (100, 20_000, 20_000, 300_000)[number % 4] for number in range(40)}
+    with two_regions(tmp_path / "world", TAGGED, THIS) as (world, eu, us):
+
+        def write(region, bucket, prefix):
+            for key, size in sizes.items():
+                world.s3[region].put_object(Bucket=bucket, Key=prefix + key, Body=content(prefix + key, size))
+
+        def await_copies(region, bucket, prefix):
+            def count():
+                return world.s3[region].list_objects_v2(Bucket=bucket, Prefix=prefix)["KeyCount"]
+
+            until(f"{region} lists all of {bucket}/{prefix}", lambda: count() == len(sizes), seconds=120)
+            for key, size in sizes.items():
+                world.arrives(region, bucket, prefix + key, content(prefix + key, size))
+
+        eu.activate("n1", THIS)
+        await_release(eu, THIS)
+        until("eu is finalized", lambda: world.dwctl("eu", "upgrade", "finalize", "--yes").good())
+        assert min(versions(eu)) > max(versions(us))
+        for here, there in (("eu", "us"), ("us", "eu")):
+            bucket = world.bucket(f"made-in-{here}")
+            world.dwctl(here, "geo", "bucket", bucket, "--regions", here, "--yes").good()
+            write(here, bucket, "")
+            world.dwctl(here, "geo", "bucket", bucket, "--regions", "all", "--yes").good()
+            with world.apart("eu", "us"):
+                write(here, "shop", here)
+            await_copies(there, bucket, "")
+            await_copies(there, "shop", here)
+        for region in ("eu", "us"):
+            world.dwctl(region, "geo", "sync", "--wait").good()
+        world.dwctl("eu", "geo", "verify").good()

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from itertools import combinations
 from pathlib import Path
 
 import pytest
@@ -39,6 +41,39 @@ def test_clients_lose_nothing_when_their_shard_is_split_and_merged(
         until("the merged shard takes writes", load.more(6))
     load.check()
     assert (groups(cluster), listed(cluster, BUCKET)) == ([4], sorted(load.acknowledged))
+
+
+@pytest.mark.campaign
+def test_single_node_splits_a_large_shard_by_itself(make_cluster, monkeypatch):
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    cluster = make_cluster(1)
+    cluster.dwctl("bucket", "create", BUCKET).good()
+    cluster.dwctl("settings", "set", "shards.window=1s", "shards.split_objects=10").good()
+    with Load(cluster, BUCKET) as load:
+        until("the shard is split", lambda: len(groups(cluster)) > 1, seconds=120)
+        until("the halves take writes", load.more(6))
+    load.check()
+    assert listed(cluster, BUCKET) == sorted(load.acknowledged)
+
+
+@pytest.mark.campaign
+def test_clients_lose_nothing_when_several_shards_are_split_at_once(make_cluster):
+    cluster = make_cluster(3)
+    cluster.dwctl("bucket", "create", BUCKET).good()
+
+    def split(group, key):
+        return cluster.dwctl("shard", "split", str(group), "--at", f"{BUCKET}/{key}", "--yes").good()
+
+    with Load(cluster, BUCKET, threads=4) as load, ThreadPoolExecutor(4) as pool:
+        for keys in (["w2"], ["w1", "w3"], [f"w{writer}/00002" for writer in range(4)]):
+            until("objects are written", load.more(8))
+            list(pool.map(split, groups(cluster), keys))
+        until("the new shards take writes", load.more(8))
+    load.check()
+    assert (len(groups(cluster)), listed(cluster, BUCKET)) == (8, sorted(load.acknowledged))
+    jobs = [job for job in cluster.dwctl("job", "list", "--all").good().json["jobs"] if job["kind"] == "shard.split"]
+    spans = sorted((job["created_unix_ms"], job["updated_unix_ms"]) for job in jobs)
+    assert any(later[0] < earlier[1] for earlier, later in combinations(spans, 2)), "no two splits overlapped"
 
 
 @pytest.mark.campaign
