@@ -58,6 +58,11 @@ def render_catching_up(status: admin_pb2.ClusterStatusReply) -> list[str]:
         lines.append(f"catching up: {names.get(node.node) or node.node} has {'; '.join(parts)}")
     if more := len(status.catching_up[CATCHING_UP_SHOWN_MAX:]):
         lines.append(f"catching up: {counted(more, 'more node')} (dwctl raft status)")
+    lines += (
+        f"catching up: snapshots start again, because {names.get(leader) or leader} has no room for the log that is "
+        "written meanwhile; free up space in its data_dir, or reduce writes"
+        for leader in sorted({group.leader for group in status.groups if group.is_short_of_log_space})
+    )
     return lines
 
 

@@ -122,3 +122,5 @@ class GroupStatus:
     """When the last log entry was proposed. It is 0 if that is unknown."""
     is_sending_snapshot: bool = False
     """Whether a member is catching up from this replica's snapshot, and would start again with another leader."""
+    is_short_of_log_space: bool = False
+    """Whether a member needs another snapshot, because this replica's disk had no room to keep the log for it."""

@@ -6,6 +6,9 @@ Those entries are discarded early if the log that all groups of a node share exc
 A follower that gets a snapshot needs all later entries, or it would need another snapshot as soon as it finished one.
 They are kept from the start of the copy until that follower has caught up, even beyond the budget. They are given up
 only if the disk runs short of space, or the follower stays silent for ABSENCE_SECONDS.
+
+Writes are not slowed to make them fit, because the group still has a quorum. The group's status reports the lack of
+space instead, until the follower has caught up.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from collections.abc import Callable
 import structlog
 
 from dwd.base.errors import Busy, NoSpace, NotFound
-from dwd.base.ids import LogIndex, NodeId
+from dwd.base.ids import LogIndex, NodeId, ReplicaId
 from dwd.raft.core.status import ProgressState
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.host.copies import Copies
@@ -66,6 +69,7 @@ class Compaction:
         """
         group = replica.group
         self._release_receivers(replica)
+        self._update_dropped_followers(replica)
         if replica.quarantined is not None or group in self._running or now < self._not_before.get(group, now):
             return False
         applied = replica.applier.applied
@@ -129,6 +133,7 @@ class Compaction:
             await self._compact_to(replica, index)
         elif pinned and not (log and log.can_exceed_budget()):
             _log.warning("not enough free space to keep the log for a follower that catches up", **replica.names())
+            replica.dropped_followers |= self._list_waiting_followers(replica, index)
             await self._compact_to(replica, index)
         else:
             self._not_before[replica.group] = now + RETRY_SECONDS
@@ -158,6 +163,22 @@ class Compaction:
                 or max(index, matches[target]) < replica.get_compacted_index()
             ):
                 self._copies.forget_receiver(replica.group, target)
+
+    def _list_waiting_followers(self, replica: Replica, index: LogIndex) -> set[ReplicaId]:
+        """Returns the followers that are catching up from a snapshot, and still need entries up to `index`."""
+        receivers = self._copies.list_receivers(replica.group)
+        behind = (peer for peer in replica.core.status().peers if peer.match < index)
+        return {peer.replica for peer in behind if peer.state is ProgressState.SNAPSHOT or peer.replica in receivers}
+
+    def _update_dropped_followers(self, replica: Replica) -> None:
+        """Forgets the followers that have caught up after all, have left, or have fallen silent."""
+        if replica.dropped_followers:
+            caught_up = self._choose_index(replica, replica.applier.applied, pinned=False)
+            replica.dropped_followers &= {
+                peer.replica
+                for peer in replica.core.status().peers
+                if peer.match < caught_up and self._silence(replica.node_of(peer.replica)) <= ABSENCE_SECONDS
+            }
 
     async def _read_position(self, replica: Replica, index: LogIndex) -> SnapshotMeta | None:
         """Returns the log position at `index`, or None if there is nothing to compact up to there."""

@@ -72,6 +72,8 @@ class Replica:
         self.quarantined: str | None = applier.machine.quarantined()
         """The reason that the local state is untrusted, or None (`dwd.raft.host.quarantine`)."""
         self.alarm: str | None = None
+        self.dropped_followers: set[ReplicaId] = set()
+        """The followers that have yet to catch up, and for which the disk lacked the space to keep the log."""
         self.absent: dict[ReplicaId, Absence] = {}
         """The peer replicas that were reported as missing or broken. Each stays listed until it sends a message."""
         self.began = context.clock.monotonic()

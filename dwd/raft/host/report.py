@@ -73,6 +73,7 @@ def build_group_status(
         alarm=replica.alarm,
         version=replica.applier.machine.version(),
         is_sending_snapshot=copies.is_sending(group),
+        is_short_of_log_space=bool(replica.dropped_followers),
         hibernating=engine.hibernation.is_hibernating(group),
     )
 

@@ -317,6 +317,7 @@ def group_info(status: GroupStatus) -> pb.GroupInfo:
         alarm=status.alarm or "",
         hibernating=status.hibernating,
         tail_doubt=status.tail_doubt,
+        is_short_of_log_space=status.is_short_of_log_space,
     )
     if snapshot := status.snapshot:
         info.snapshot.group, info.snapshot.stage = status.group, snapshot.stage.value

@@ -787,6 +787,7 @@ class GroupInfo(_message.Message):
     WAITS_FOR_FIELD_NUMBER: _builtins.int
     NEXT_FIELD_NUMBER: _builtins.int
     SNAPSHOT_FIELD_NUMBER: _builtins.int
+    IS_SHORT_OF_LOG_SPACE_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     kind: _builtins.str
     """The type of the group: "control", "shard" or "audit"."""
@@ -811,6 +812,10 @@ class GroupInfo(_message.Message):
     """What the group waits for, if it has no leader. Set only in the cluster status."""
     next: _builtins.str
     """What the operator can do about `waits_for`."""
+    is_short_of_log_space: _builtins.bool
+    """True if the leader lacked the disk space to keep its log for a replica that catches up. That replica needs another
+    snapshot. It is false again once the replica has caught up.
+    """
     @_builtins.property
     def members(self) -> _containers.RepeatedCompositeFieldContainer[Global___MemberInfo]: ...
     @_builtins.property
@@ -836,10 +841,11 @@ class GroupInfo(_message.Message):
         waits_for: _builtins.str = ...,
         next: _builtins.str = ...,
         snapshot: Global___IncomingSnapshot | None = ...,
+        is_short_of_log_space: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["snapshot", b"snapshot"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "next", b"next", "quarantined", b"quarantined", "snapshot", b"snapshot", "tail_doubt", b"tail_doubt", "term", b"term", "waits_for", b"waits_for"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alarm", b"alarm", "applied_index", b"applied_index", "commit_index", b"commit_index", "group", b"group", "hibernating", b"hibernating", "is_short_of_log_space", b"is_short_of_log_space", "kind", b"kind", "last_index", b"last_index", "leader", b"leader", "log_bytes", b"log_bytes", "members", b"members", "next", b"next", "quarantined", b"quarantined", "snapshot", b"snapshot", "tail_doubt", b"tail_doubt", "term", b"term", "waits_for", b"waits_for"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,9 +9,12 @@ from types import SimpleNamespace
 
 import pytest
 
+from dwctl.views.status_page import render_catching_up
+from dwd.api.admin.rpc.status import group_info
 from dwd.base.ids import GroupId
 from dwd.base.units import MIB
 from dwd.meta.leaderships import get_local_leaderships
+from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply
 from dwd.raft.host import compaction, copies, transfers
 from dwd.raft.snapshots import incoming_file
 from dwd.raft.snapshots.incoming_file import IncomingFile
@@ -188,6 +191,34 @@ async def test_the_kept_log_is_bounded(tmp_path, monkeypatch, reason):
         cluster.network.heal()
         gate.open()
         await catch_up(behind, last)
+
+
+async def test_status_says_why_snapshots_repeat_until_there_is_room(tmp_path, monkeypatch):
+    async with TestCluster(tmp_path, 3, options=OPTIONS) as cluster:
+        leader, behind = await leave_behind(cluster)
+
+        def render():
+            info = group_info(leader.host.status(GROUP))
+            return " ".join(render_catching_up(ClusterStatusReply(groups=[info])))
+
+        leader.log.pinned, leader.log.has_room = (GROUP,), False
+        gate = Gate(monkeypatch, IncomingFile, "finish")
+        await behind.start()
+        await until(lambda: gate.reached, "the snapshot to arrive")
+        assert not render()
+        for _ in range(2):
+            last = await write(cluster, 100)
+            await until(lambda last=last: leader.host.status(GROUP).first > last, "the log to be given up")
+            previous, gate = gate, Gate(monkeypatch, IncomingFile, "finish")
+            previous.open()
+            await until(lambda gate=gate: gate.reached, "another snapshot to arrive")
+            assert "free up space in its data_dir" in render()
+        leader.log.has_room = True
+        last = await write_past_compaction(cluster, leader)
+        gate.open()
+        await catch_up(behind, last)
+        await until(lambda: not render(), "the warning to end")
+        assert behind.machines[GROUP].installed == 3
 
 
 @pytest.mark.parametrize("event", ["receiver restarts", "leader changes"])
