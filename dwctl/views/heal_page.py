@@ -30,14 +30,14 @@ def title(found: heal_pb2.HealStatusReply) -> str:
     """Returns the healing status as one line of text."""
     if found.unknown_shards:
         return "unknown: some shards have no reachable leader"
+    left = "" if found.eta_seconds <= 0 else f", about {format_duration(found.eta_seconds)} left"
     if found.uncounted_shards or not found.HasField("degraded"):
         if found.degraded_min:
-            return f"at least {counted(found.degraded_min, 'block')} degraded; blocks are still being counted"
-        return "not known yet: blocks are being counted"
+            return f"at least {counted(found.degraded_min, 'block')} degraded{left}; blocks are still being counted"
+        return f"not known yet: blocks are being counted{left}"
     if not found.degraded and not found.todo_bytes and not found.stored.underprotected_blocks:
         return _describe_without_repairs(found)
     rate = f"{format_bytes(int(found.rate_bytes))}/s, {found.rate_blocks:.1f} blocks/s" if found.rate_blocks else "idle"
-    left = "" if found.eta_seconds <= 0 else f", about {format_duration(found.eta_seconds)} left"
     return f"{counted(found.degraded, 'block')} degraded, {format_bytes(found.todo_bytes)} to write, {rate}{left}"
 
 

@@ -95,6 +95,11 @@ def is_remote_tier_profile(profile: str) -> bool:
     return profile.startswith(DEPOT_MARK)
 
 
+def compute_scanned_share(last: BlockId) -> float:
+    """Returns the share of the rows that a scan in placement order has passed at `last`. The bits are random."""
+    return (get_placement_bits(last) + 1) / (1 << 16) if last else 0.0
+
+
 def get_placement_bits(block: BlockId) -> int:
     """Returns the 16 bits of a block ID that decide which devices store the block."""
     return int.from_bytes(block[PLACEMENT_FIRST : PLACEMENT_FIRST + 2])

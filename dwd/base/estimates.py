@@ -19,6 +19,9 @@ class Work:
     objects: float = 0
     bytes: float = 0
 
+    def __add__(self, other: Work) -> Work:
+        return Work(objects=self.objects + other.objects, bytes=self.bytes + other.bytes)
+
 
 @frozen
 class Speed:

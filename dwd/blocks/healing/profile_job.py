@@ -19,17 +19,18 @@ import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 
-from dwd.base.blocks import StoredBlock
+from dwd.base.blocks import StoredBlock, compute_scanned_share
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
-from dwd.base.ids import BlockId, GroupId
-from dwd.base.limits import BLOCK_BYTES, SMALL_BLOCK_BYTES
+from dwd.base.ids import CONTROL_GROUP, BlockId, GroupId
+from dwd.base.limits import BLOCK_BYTES
 from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing import convert_option
+from dwd.blocks.healing.conversion_time import ConversionTime, build_scan_work, count_outdated_blocks
 from dwd.blocks.healing.core.repair_time import (
     REENCODE_SPEED,
     ROWS_PER_SECOND,
@@ -38,7 +39,7 @@ from dwd.blocks.healing.core.repair_time import (
 from dwd.blocks.healing.reencode import Reencoder, ReencodeResult, target_profile
 from dwd.blocks.placement.core.choice import Choice, validate
 from dwd.blocks.placement.core.conversion import is_auto
-from dwd.blocks.placement.core.profiles import Profile, parse_scheme, scheme_for
+from dwd.blocks.placement.core.profiles import Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import policy_of
 from dwd.blocks.placement.policies import choose_for_layout, layout_domains
@@ -53,7 +54,7 @@ from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
-from dwd.meta.usage import iter_bucket_usage
+from dwd.meta.usage import iter_bucket_usage, usage_in
 from dwd.runtime.pacing import TokenBucket
 
 CALL_SECONDS = 20.0
@@ -61,9 +62,11 @@ BLOCK_SECONDS = 60.0
 SCAN_ROWS = 256
 """The number of block metadata rows per page. A node that takes over the job may scan this many rows again."""
 AT_ONCE = 2
+"""How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 SCANS = 3
 """A conversion usually scans the rows three times: to convert, to find nothing left, and to verify."""
-"""How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
+TIME_LEFT_VERSION = 21
+"""The first control group version at which every node can decode a cursor that includes the time left."""
 PASSES_MAX = 16
 UNREADABLE_SHOWN = 5
 
@@ -85,9 +88,16 @@ class Walk:
     stored_bytes: int = 0
     unreadable: tuple[str, ...] = ()
     unreadable_count: int = 0
+    seconds_left: int | None = None
+
+    @property
+    def scanned_share(self) -> float:
+        """The share of the present shard's rows that the scan has passed."""
+        return compute_scanned_share(BlockId(bytes.fromhex(self.after)))
 
     def encode(self) -> bytes:
-        return json.dumps(asdict(self), separators=(",", ":")).encode()
+        fields = {name: value for name, value in asdict(self).items() if value is not None}
+        return json.dumps(fields, separators=(",", ":")).encode()
 
     @classmethod
     def decode(cls, encoded: bytes) -> Walk:
@@ -112,7 +122,7 @@ class ProfileKind:
         bytes_per_second: int,
     ) -> None:
         self._meta, self._store, self._topology, self._clock = meta, store, topology, clock
-        self._reencoder = Reencoder(store)
+        self._reencoder, self._bytes_per_second = Reencoder(store), bytes_per_second
         self._bytes = TokenBucket(clock, rate=bytes_per_second, burst=max(bytes_per_second, BLOCK_BYTES))
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to override
@@ -125,7 +135,7 @@ class ProfileKind:
         total = 0
         for group in self._meta.holders(row.name) if convert else ():
             total += (await self._meta.read_group(group, GetCounts(), deadline=self._new_deadline())).blocks
-        holdings = await self._read_holdings(row.name)
+        holdings = await self._read_holdings(row.name, *self._meta.holders(row.name))
         # The lines are part of the plan's hash, so the effect of an outage is an estimate.
         now = min((parse_scheme(held.profile).parity for held in holdings), default=before.profile.losses_survived)
         afterwards = (after.meanwhile or after.profile).losses_survived
@@ -228,6 +238,7 @@ class ProfileKind:
 
     async def _run_pass(self, job: RunningJob, walk: Walk) -> Walk:
         """Scans and converts the bucket's blocks in all its shards, starting from the position saved in `walk`."""
+        timer = await self._measure_pass(job, walk)
         for group in sorted(self._meta.holders(job.arguments["bucket"])):
             if group < walk.group:
                 continue
@@ -238,8 +249,32 @@ class ProfileKind:
                 page, ahead, more = await self._read_page(job, walk)
                 walk = await self._convert(job, ahead, page, policy)
                 done = min(walk.walked, job.plan.total) if not walk.passes else job.plan.total
+                if timer is not None:
+                    share = walk.scanned_share if more else 1.0
+                    walk = replace(walk, seconds_left=timer.estimate_seconds(group, share, self._clock.monotonic()))
                 await job.report(done=done, cursor=walk.encode())
         return walk
+
+    async def _measure_pass(self, job: RunningJob, walk: Walk) -> ConversionTime | None:
+        """Reads how much work each shard has left. Only the first scan expects to re-encode blocks."""
+        if self._meta.version(CONTROL_GROUP) < TIME_LEFT_VERSION:
+            return None
+        bucket, policy = job.arguments["bucket"], await self._require_unchanged_policy(job)
+        wanted = choose_for_layout(policy, self._topology.layout(), self._meta.view.topology()).profile
+        scans_left = 0 if job.step_name != STORE else 1 if walk.passes else SCANS - 1
+        shards: dict[GroupId, Work] = {}
+        for group in (group for group in self._meta.holders(bucket) if group >= walk.group):
+            rest, deadline = 1 - walk.scanned_share if group == walk.group else 1.0, self._new_deadline()
+            counts = await self._meta.read_group(group, GetCounts(), deadline=deadline)
+            shards[group] = build_scan_work(rest * counts.blocks)
+            if scans_left == SCANS - 1:
+                stored = sum(usage.stored for usage in await usage_in(self._meta, group, [bucket], deadline=deadline))
+                if blocks := count_outdated_blocks(await self._read_holdings(bucket, group), stored, wanted):
+                    shards[group] += Work(objects=blocks, bytes=rest * stored)
+        share, later = walk.scanned_share if walk.group in shards else 0.0, build_scan_work(scans_left * job.plan.total)
+        timer = ConversionTime(shards, later, share=share, bytes_per_second=self._bytes_per_second)
+        _ = timer.estimate_seconds(min(shards, default=CONTROL_GROUP), share, self._clock.monotonic())
+        return timer
 
     async def _read_page(self, job: RunningJob, walk: Walk) -> tuple[tuple[OwnedBlock, ...], Walk, bool]:
         after = BlockId(bytes.fromhex(walk.after)) if walk.after else FROM_THE_START
@@ -326,9 +361,9 @@ class ProfileKind:
             raise Conflict("meta.bucket_sealed", f"bucket {name} is being deleted")
         return row
 
-    async def _read_holdings(self, bucket: str) -> list[Holding]:
+    async def _read_holdings(self, bucket: str, *groups: GroupId) -> list[Holding]:
         holdings: list[Holding] = []
-        for group in self._meta.holders(bucket):
+        for group in groups:
             holdings += (
                 await self._meta.read_group(group, GetHoldings(bucket=bucket), deadline=self._new_deadline())
             ).holdings
@@ -341,10 +376,7 @@ class ProfileKind:
             objects, stored = objects + held.objects, stored + held.stored
         to_scan = counted(rows, "block row", commas=True)
         usage = f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
-        small = scheme_for(wanted, 0).scheme
-        large_max = stored // SMALL_BLOCK_BYTES  # small blocks that are already replicas stay as they are
-        outdated = (held for held in holdings if held.profile != wanted.scheme)
-        blocks = sum(min(held.blocks, large_max) if held.profile == small else held.blocks for held in outdated)
+        blocks = count_outdated_blocks(holdings, stored, wanted)
         seconds = REENCODE_SPEED.estimate_seconds(Work(objects=blocks, bytes=stored)) + SCANS * rows / ROWS_PER_SECOND
         return f"{usage}; {describe_move_time(seconds)}" if blocks else usage
 

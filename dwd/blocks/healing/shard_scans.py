@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 
+from dwd.base.blocks import compute_scanned_share
+from dwd.base.estimates import Work
 from dwd.base.ids import DeviceId, GroupId, LogIndex
 from dwd.blocks.healing.core.needs import ClusterState
 from dwd.blocks.healing.counts import WalkCounts
@@ -52,6 +54,20 @@ class ShardScans:
             if walk is current or walk.ever_down <= world.down:
                 counts.raise_to(walk.counting)
         return counts
+
+    def estimate_todo(self, world: ClusterState) -> Work | None:
+        """Returns the pending repairs, or None if nothing tells. The rows that a running count has passed are a sample.
+
+        Repairs go in ID order, so they take the same share from the sample as from the other rows.
+        """
+        if self.find_current_count(world) is not None:
+            counts, share = self.compute_counts(world), 1.0
+        elif self.count is not None and self.count.after and self.count.world == world:
+            counts, share = self.count.counting, compute_scanned_share(self.count.after)
+        else:
+            return None
+        todo = counts.todo.values()
+        return Work(objects=sum(part.blocks for part in todo) / share, bytes=sum(part.bytes for part in todo) / share)
 
     def list_counting_walks(self) -> Iterator[Walk]:
         return filter(None, (self.counted, self.last_marked, self.count, self.marked))

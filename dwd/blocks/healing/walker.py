@@ -27,6 +27,7 @@ import structlog
 from dwd.base.blocks import StoredBlock
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError, InvariantViolation
+from dwd.base.estimates import Work
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS
@@ -137,6 +138,21 @@ class Walker:
         counts.blocks = max(counts.blocks, stored.schemes.total())
         counts.at_risk += sum(blocks for (_, scheme, _), blocks in stored.underprotected.items() if scheme == "none")
         return counts
+
+    def estimate_todo(self) -> Work | None:
+        """Returns the pending repairs in blocks and bytes, extrapolated for the shards that are still being counted.
+
+        The result is None before each count has read a page, and while a device may lack unknown fragments.
+        """
+        total, groups = Work(), self._catalogue.groups()
+        if not groups or not self._shards.keys() >= set(groups):
+            return None if groups else total
+        world = self._read_cluster_state()
+        for group in groups:
+            if self._list_suspects(group) or (todo := self._shards[group].estimate_todo(world)) is None:
+                return None
+            total += todo
+        return total
 
     def summarize_protection(self) -> Protection:
         """Returns the failure tolerance of the blocks in this node's shards, from cached counts."""

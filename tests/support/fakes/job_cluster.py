@@ -28,7 +28,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.tx import At
-from dwd.meta.core.versions import OLDEST, Versions
+from dwd.meta.core.versions import NEWEST, OLDEST, Versions
 from dwd.meta.jobs.kinds import JobKind
 from dwd.meta.jobs.leased import JobOptions
 from dwd.meta.jobs.runner import JobRunner
@@ -262,6 +262,9 @@ class JobNode:
 
     async def counts(self, group: GroupId, *, deadline: float) -> Any:
         return await self.read_group(group, GetCounts(), deadline=deadline)
+
+    def version(self, group: GroupId) -> int:
+        return NEWEST
 
     def leads(self, group: GroupId) -> bool:
         return int(group) % len(self.cluster.nodes) + 1 == self.id

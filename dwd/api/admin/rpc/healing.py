@@ -159,6 +159,8 @@ def get_local_heal_status(context: AdminContext) -> pb.HealStatusReply:
         shards=led,
     )
     reply.uncounted_shards.extend(healing.walker.list_uncounted_shards())
+    if reply.uncounted_shards and (todo := healing.walker.estimate_todo()) is not None:
+        reply.estimated_todo.blocks, reply.estimated_todo.bytes = round(todo.objects), round(todo.bytes)
     for urgency, amount in sorted(counting.todo.items()):
         reply.classes.add(name=urgency.name.lower(), blocks=amount.blocks, bytes=amount.bytes)
     local = {view.device for view in context.topology.devices().values() if view.node == context.node}
@@ -218,9 +220,10 @@ def sum_heal_status(
     total.devices.extend(devices[name] for name in sorted(devices))
     if total.unknown_shards or total.uncounted_shards or not shards:
         _clear_totals(total)
+        _add_estimate_while_counting(total, [answer for _, answer in answers if answer is not None])
     else:
         total.todo_bytes = sum(summary.bytes for summary in total.classes)
-        total.eta_seconds = _estimate_remaining_seconds(total)
+        total.eta_seconds = _estimate_remaining_seconds(total, _sum_work(total.classes))
     _add_alarms(context, total)
     return total
 
@@ -287,11 +290,26 @@ def _clear_totals(total: pb.HealStatusReply) -> None:
     total.ClearField("exposed")
 
 
-def _estimate_remaining_seconds(total: pb.HealStatusReply) -> float:
-    if not total.todo_bytes:
+def _add_estimate_while_counting(total: pb.HealStatusReply, replies: Sequence[pb.HealStatusReply]) -> None:
+    """Adds the extrapolated work and its time, if the leader of every uncounted shard has sent an estimate."""
+    estimated = {group for reply in replies if reply.HasField("estimated_todo") for group in reply.uncounted_shards}
+    if total.unknown_shards or not estimated or not estimated.issuperset(total.uncounted_shards):
+        return
+    parts = ([reply.estimated_todo] if reply.uncounted_shards else reply.classes for reply in replies)
+    todo = sum(map(_sum_work, parts), Work())
+    total.estimated_todo.blocks, total.estimated_todo.bytes = round(todo.objects), round(todo.bytes)
+    if (seconds := _estimate_remaining_seconds(total, todo)) > 0:
+        total.eta_seconds = seconds
+
+
+def _sum_work(classes: Iterable[pb.HealClass]) -> Work:
+    return sum((Work(objects=summary.blocks, bytes=summary.bytes) for summary in classes), Work())
+
+
+def _estimate_remaining_seconds(total: pb.HealStatusReply, todo: Work) -> float:
+    if not todo.bytes:
         return 0.0
     speed = REPAIR_SPEED.calibrate(Work(objects=total.rate_blocks, bytes=total.rate_bytes), seconds=1)
-    todo = Work(objects=sum(summary.blocks for summary in total.classes), bytes=total.todo_bytes)
     return speed.estimate_seconds(todo) if speed is not None else -1.0
 
 

@@ -20,6 +20,7 @@ from dwd.api.admin.why.find import explain
 from dwd.api.plugins.registry import JOBS
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id, job_name, parse_job_name, stamp_ms
+from dwd.blocks.healing.profile_job import ProfileKind, Walk
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.queries import NEWEST
 from dwd.meta.jobs.time_left import read_seconds_left
@@ -153,9 +154,13 @@ def job_info(context: AdminContext, row: JobRow) -> pb.JobInfo:
         updated_unix_ms=stamp_ms(row.updated),
         lines=row.plan.lines,
         estimates=row.plan.estimates,
-        eta_seconds=read_seconds_left(row.cursor) if row.state is JobState.RUNNING else None,
+        eta_seconds=_read_time_left(row) if row.state is JobState.RUNNING else None,
         warnings=row.plan.warnings,
         plan_hash=row.plan_hash,
         over=row.is_finished,
         now_unix_ms=context.clock.unix_ms(),
     )
+
+
+def _read_time_left(row: JobRow) -> float | None:
+    return Walk.decode(row.cursor).seconds_left if row.kind == ProfileKind.name else read_seconds_left(row.cursor)

@@ -75,6 +75,7 @@ class HealStatusReply(_message.Message):
     STORED_FIELD_NUMBER: _builtins.int
     DEGRADED_MIN_FIELD_NUMBER: _builtins.int
     WAITING_FOR_SPACE_FIELD_NUMBER: _builtins.int
+    ESTIMATED_TODO_FIELD_NUMBER: _builtins.int
     answered_by: _builtins.str
     blocks: _builtins.int
     """The number of blocks found by the latest scans of all shards. Like the other optional fields, it is absent if a
@@ -90,7 +91,9 @@ class HealStatusReply(_message.Message):
     """The recent write rate, in bytes per second."""
     rate_blocks: _builtins.float
     eta_seconds: _builtins.float
-    """The estimated time remaining, in seconds. -1 if it cannot be estimated."""
+    """The estimated time remaining, in seconds. -1 if it cannot be estimated. While blocks are being counted, it is given
+    only if `estimated_todo` yields a positive time.
+    """
     exposed: _builtins.int
     """The number of degraded blocks that one more failure would make unreadable."""
     oldest_exposed_ms: _builtins.int
@@ -144,6 +147,10 @@ class HealStatusReply(_message.Message):
     def stored(self) -> _admin_pb2.StoredProtection:
         """Absent if unknown."""
 
+    @_builtins.property
+    def estimated_todo(self) -> Global___HealClass:
+        """All work that can be done now, extrapolated from the blocks counted so far. It is given only while counting."""
+
     def __init__(
         self,
         *,
@@ -180,10 +187,11 @@ class HealStatusReply(_message.Message):
         stored: _admin_pb2.StoredProtection | None = ...,
         degraded_min: _builtins.int = ...,
         waiting_for_space: _builtins.int | None = ...,
+        estimated_todo: Global___HealClass | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "_waiting_for_space", b"_waiting_for_space", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting", "waiting_for_space", b"waiting_for_space"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "_waiting_for_space", b"_waiting_for_space", "at_risk", b"at_risk", "blocks", b"blocks", "degraded", b"degraded", "estimated_todo", b"estimated_todo", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "waiting", b"waiting", "waiting_for_space", b"waiting_for_space"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "_waiting_for_space", b"_waiting_for_space", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "degraded_min", b"degraded_min", "devices", b"devices", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "waiting_for_space", b"waiting_for_space", "written_bytes", b"written_bytes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk", "_blocks", b"_blocks", "_degraded", b"_degraded", "_eta_seconds", b"_eta_seconds", "_exposed", b"_exposed", "_stranded", b"_stranded", "_todo_bytes", b"_todo_bytes", "_waiting", b"_waiting", "_waiting_for_space", b"_waiting_for_space", "alarms", b"alarms", "answered_by", b"answered_by", "at_risk", b"at_risk", "blocks", b"blocks", "by_shard", b"by_shard", "classes", b"classes", "degraded", b"degraded", "degraded_min", b"degraded_min", "devices", b"devices", "estimated_todo", b"estimated_todo", "eta_seconds", b"eta_seconds", "exposed", b"exposed", "failures", b"failures", "healed_blocks", b"healed_blocks", "moves_held", b"moves_held", "nodes", b"nodes", "objective_minutes", b"objective_minutes", "oldest_exposed_ms", b"oldest_exposed_ms", "pace", b"pace", "parked", b"parked", "parked_count", b"parked_count", "rate_blocks", b"rate_blocks", "rate_bytes", b"rate_bytes", "read_bytes", b"read_bytes", "single_copy_buckets", b"single_copy_buckets", "stored", b"stored", "stranded", b"stranded", "todo_bytes", b"todo_bytes", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "violated", b"violated", "waiting", b"waiting", "waiting_for_space", b"waiting_for_space", "written_bytes", b"written_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__at_risk: _TypeAlias = _typing.Literal["at_risk"]  # noqa: Y015
     _WhichOneofArgType__at_risk: _TypeAlias = _typing.Literal["_at_risk", b"_at_risk"]  # noqa: Y015
@@ -316,7 +324,7 @@ class HealClass(_message.Message):
     BLOCKS_FIELD_NUMBER: _builtins.int
     BYTES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """One of "exposed", "degraded", "unreadable" or "move"."""
+    """One of "exposed", "degraded", "unreadable" or "move". Empty in `estimated_todo`."""
     blocks: _builtins.int
     bytes: _builtins.int
     def __init__(

@@ -3,17 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from dwd.api.admin.rpc.jobs import _read_time_left
 from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.ids import GroupId, JobId, NodeId
 from dwd.base.policy import Criticality, Policy, Tier
+from dwd.blocks.healing import profile_job
 from dwd.blocks.healing.profile_job import STORE, Walk, parse_policy_arguments
 from dwd.meta.core.control.commands import BeginDeleteBucket, SetBucketPolicy
 from dwd.meta.core.shard.commands import (
@@ -386,3 +390,33 @@ async def test_plan_lines_state_what_stored_blocks_tolerate_and_do_not_change_wi
         plan = (await job_for(bench, profile="replica-3")).plan
         assert plan.lines == lines
         assert "tolerate 0 more failures" in plan.estimates[-1]
+
+
+@pytest.mark.parametrize("is_finalized", [True, False])
+async def test_job_reports_its_time_left_once_every_node_can_read_it(tmp_path, monkeypatch, is_finalized):
+    monkeypatch.setattr(profile_job, "SCAN_ROWS", 20)
+    async with bench_of(tmp_path) as bench:
+        bench.upgrade()
+        if not is_finalized:
+            bench.version = lambda _: profile_job.TIME_LEFT_VERSION - 1
+        await bench.put("large", *[140_000] * 60)
+        job, cursors, converted = await job_for(bench, profile="replica-3"), [], []
+        bench.kind._clock = SimpleNamespace(monotonic=lambda: bench.cluster.clock.monotonic() + 100 * len(converted))
+        report = job.report
+
+        async def count(command):
+            converted.append(command)
+
+        async def keep_cursor(**progress):
+            await report(**progress)
+            if progress.get("cursor"):
+                cursors.append((len(converted), progress["cursor"]))
+
+        job.before_commit, job.report = count, keep_cursor
+        await job.to_the_end()
+        done, cursor = cursors[0]
+        seconds = _read_time_left(SimpleNamespace(kind="bucket.profile", cursor=cursor))
+        if is_finalized:
+            assert 0.25 < seconds / (100 * (60 - done)) < 4  # a third of 60 random IDs is a rough sample
+        else:
+            assert (seconds, "seconds_left" in json.loads(cursor)) == (None, False)

@@ -2,21 +2,25 @@
 
 import asyncio
 from dataclasses import astuple, replace
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock, patch
 
 import pytest
 
+from dwctl.views import heal_page
+from dwd.api.admin.rpc import healing
 from dwd.base.blocks import StoredBlock
 from dwd.blocks.devices.volumes.fragment import decode_keys
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing import heal_queue, walker
 from dwd.blocks.healing.presence import Presence
+from dwd.blocks.healing.repair_worker import Healed
 from dwd.blocks.healing.returned_devices import ReturnedDevices
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.passes import PassDirectory, Passes
 from tests.support.fakes.memory_blocks import MemoryTopology, NodeTopology
 from tests.support.fakes.memory_catalogue import MemoryCatalogue
+from tests.support.node.rows import node_row, topology
 
 ROWS, PAGE = 200, 4
 
@@ -114,6 +118,35 @@ async def test_rebuild_reads_each_row_a_few_times_however_small_the_queue_is(sha
     assert len(shard.rows) == ROWS - todo
     assert rows_read <= 3 * ROWS
     assert not shard.walker.sum_counts().degraded
+
+
+async def test_status_estimates_the_time_left_while_it_counts(shard):
+    shard.rows.clear()
+    for number in range(256):
+        block, length = bytes([number]) * 16, (1 << 22, 1 << 12, 1 << 12)[number % 3]
+        shard.add(StoredBlock(block=block, profile="replica-3", length=length, crc32c=0, layout_epoch=1))
+    await shard.walk(80)
+    shard.cluster.set_health(4, DeviceHealth.LOST)
+    shard.cluster.relayout()
+    healed = Healed()
+    healed.record(shard.seconds + 10**6, 1 << 20)
+    context = MagicMock(node=1, clock=Mock(monotonic=lambda: shard.seconds, unix_ms=shard.unix_ms))
+    context.meta.shards, context.meta.view.topology = shard.groups, lambda: topology(node_row(1))
+    context.healing.configure_mock(walker=shard.walker, queue=shard.queue, worker=Mock(healed=healed))
+    context.healing.pacing.rate_of.return_value, context.topology = 0.0, NodeTopology(shard.cluster, 1)
+
+    def get_status():
+        with patch.object(healing, "report_local_protection", return_value=None):
+            return healing.sum_heal_status(context, [(node_row(1), healing.get_local_heal_status(context))])
+
+    assert not get_status().HasField("eta_seconds")
+    await shard.walk(12)
+    early = get_status()
+    await shard.walk(80)
+    final = get_status()
+    assert (bool(early.uncounted_shards), bool(final.uncounted_shards)) == (True, False)
+    assert final.eta_seconds / 2 < early.eta_seconds < final.eta_seconds * 2
+    assert " left; blocks are still being counted" in heal_page.title(early)
 
 
 async def test_lost_device_causes_no_pass_once_no_row_uses_it(shard):
