@@ -15,6 +15,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict, DwError, InvalidArgument, Unavailable
 from dwd.base.estimates import Speed, Work
 from dwd.base.ids import CONTROL_GROUP, RegionId
+from dwd.base.limits import INLINE_BYTES_DEFAULT
 from dwd.base.regions import Federation, Region, RegionState
 from dwd.base.units import format_bytes, format_duration
 from dwd.meta.core.shard.replication.queries import BATCHES_VERSION
@@ -37,10 +38,12 @@ REST_FACTOR = 5
 Each poll makes the sending regions count their backlogs, which is expensive if a backlog is long.
 """
 EXAMPLE_RATES = {"100 Mbit/s": 12_500_000, "1 Gbit/s": 125_000_000}
-SEEDING_SPEED = Speed(objects_per_second=600, bytes_per_second=100_000_000)
-"""How fast one node sends a backlog over a link that does not limit it."""
+SEEDING_SPEED = Speed(objects_per_second=450, bytes_per_second=70_000_000)
+"""How fast one node sends a backlog over a link that does not limit it. `perf.full.bench_small_objects` checks it."""
+INLINE_OBJECTS_PER_SECOND = 1_200
+"""The rate for objects that are small enough to be stored with their metadata."""
 UNBATCHED_OBJECTS_PER_SECOND = 150
-"""The rate for small objects until release 1.4 is finalized."""
+"""The rate for other small objects until release 1.4 is finalized."""
 
 
 class SeedKind:
@@ -109,14 +112,18 @@ class SeedKind:
             return 0, f"from {source.name}: not known yet ({error.message})"
         size, limit, work = status.arrears.bytes, status.bytes_per_second, _get_work_left(status)
         rates = {f"its limit of {format_bytes(limit)}/s": limit} if limit else EXAMPLE_RATES
-        seconds = {name: self._get_speed(rate).estimate_seconds(work) for name, rate in rates.items() if work.objects}
+        seconds = {
+            name: self._get_speed(rate, work).estimate_seconds(work) for name, rate in rates.items() if work.objects
+        }
         times = "".join(f", {format_duration(estimate)} at {name}" for name, estimate in seconds.items())
         return size, f"from {source.name}: {job_spec.describe_unreplicated(status)}{times}"
 
-    def _get_speed(self, link_bytes_per_second: int) -> Speed:
-        """Returns the expected speed over a link with this rate. A rate of 0 means unlimited."""
+    def _get_speed(self, link_bytes_per_second: int, work: Work) -> Speed:
+        """Returns the expected speed of `work` over a link with this rate. A rate of 0 means unlimited."""
         bytes_per_second = min(link_bytes_per_second or math.inf, SEEDING_SPEED.bytes_per_second)
         speed = replace(SEEDING_SPEED, bytes_per_second=bytes_per_second)
+        if work.bytes <= work.objects * INLINE_BYTES_DEFAULT:
+            return replace(speed, objects_per_second=INLINE_OBJECTS_PER_SECOND)
         is_batched = self._parts.meta.version(CONTROL_GROUP) >= BATCHES_VERSION
         return speed if is_batched else replace(speed, objects_per_second=UNBATCHED_OBJECTS_PER_SECOND)
 
@@ -142,7 +149,8 @@ class SeedKind:
             if not blocker and (bucket := self._find_unseeded_bucket((await self._read_federation()).own)):
                 blocker = f"bucket {bucket}, which still reads through to other regions"
             left = left if blocker else Work()
-            total, speed = _get_larger(total, left), self._get_speed(limit)
+            total = _get_larger(total, left)
+            speed = self._get_speed(limit, total)
             share_left = speed.estimate_seconds(left) / speed.estimate_seconds(total) if left.objects else 0.0
             await job.report(
                 done=int(total.bytes * (1 - share_left)),

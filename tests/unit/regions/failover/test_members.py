@@ -11,7 +11,7 @@ import pytest
 
 from dwd.api.admin.context import OPERATOR
 from dwd.base.errors import Conflict, SafetyRefused, Unavailable
-from dwd.base.estimates import Speed
+from dwd.base.estimates import Speed, Work
 from dwd.base.regions import RegionState
 from dwd.base.units import format_duration
 from dwd.regions.failover import region_prober, seed_job
@@ -171,6 +171,7 @@ async def test_the_plan_and_progress_of_a_seeding_weigh_objects_and_bytes(
 
     monkeypatch.setattr(gate, "fetch_status", report_backlog)
     monkeypatch.setattr(seed_job, "SEEDING_SPEED", Speed(objects_per_second=100, bytes_per_second=10**8))
+    monkeypatch.setattr(seed_job, "INLINE_OBJECTS_PER_SECOND", 100)
     run = await Run(us, "seed").plan()
     assert run.job.plan.estimates[0].endswith(f"{format_duration(10_010)} at 1 Gbit/s")
     monkeypatch.setattr(run.job, "wait", deliver_the_large_objects)
@@ -178,6 +179,16 @@ async def test_the_plan_and_progress_of_a_seeding_weigh_objects_and_bytes(
         with pytest.raises(TimeoutError):
             await run.steps(seed_job.SEED)
         assert run.job.done / run.job.total == pytest.approx(20 / 10_010, rel=0.01)
+
+
+@pytest.mark.parametrize(
+    ("size", "seconds_min", "seconds_max"), [(4_096, 0.00059, 0.00118), (20_480, 0.00166, 0.00332), (2**24, 0.2, 0.4)]
+)
+async def test_seeding_is_planned_within_a_factor_of_two_of_measured_times(two, size, seconds_min, seconds_max):
+    """The times are those of `perf.full.bench_small_objects` for an object, with two cores and with one."""
+    work = Work(objects=1, bytes=size)
+    planned = seed_job.SeedKind(two.sites[1].parts.failover)._get_speed(0, work).estimate_seconds(work)
+    assert seconds_max / 2 <= planned <= 2 * seconds_min
 
 
 async def test_a_seeding_is_estimated_when_the_source_cannot_call_the_newcomer_yet(two: World) -> None:
