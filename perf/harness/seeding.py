@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import gc
 import hashlib
 import heapq
 import itertools
@@ -66,6 +67,8 @@ APPEND_FRAGMENTS, APPEND_BYTES = 500, 4 * MIB
 STAMP_STEP = stamp_from_unix_ms(1) // 32
 """The time between two objects of a shard. Their write times thus tell the order of their blocks."""
 CACHE_KIB = 512 * 1024
+GC_THRESHOLD = 1_000_000
+"""Python's collector would otherwise scan each batch many times."""
 SIZE_MAX = INLINE_BLOCKS_MAX * BLOCK_BYTES
 
 Fragment = tuple[FragmentKey, Buffer, Buffer]
@@ -251,6 +254,7 @@ def main() -> None:
     parser.add_argument("--bucket", required=True)
     parser.add_argument("objects", nargs="+", type=_parse_objects, help="SIZE=COUNT, or SIZE=FIRST..END to add more")
     options = parser.parse_args()
+    gc.set_threshold(GC_THRESHOLD)
     folder, numbers = DevFolder(root=options.dir), dict(options.objects)
     try:
         require_down(folder, "and cannot be seeded")
