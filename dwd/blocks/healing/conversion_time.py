@@ -5,7 +5,7 @@ Shards can differ widely, so each is measured by itself. Within a shard, the sca
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping, Sequence
 
 from dwd.base.estimates import Speed, Work
 from dwd.base.ids import GroupId
@@ -39,11 +39,13 @@ class ConversionTime:
         return None if seconds is None else int(seconds)
 
 
-def count_outdated_blocks(holdings: Iterable[Holding], stored_bytes: int, wanted: Profile) -> int:
-    """Returns about how many blocks must be re-encoded. Small blocks that are already replicas stay as they are."""
+def estimate_outdated(holdings: Sequence[Holding], stored_bytes: int, wanted: Profile) -> Work:
+    """Returns about how much must be re-encoded. Small blocks that are already replicas stay as they are."""
     small, large_max = scheme_for(wanted, 0).scheme, stored_bytes // SMALL_BLOCK_BYTES
     outdated = (held for held in holdings if held.profile != wanted.scheme)
-    return sum(min(held.blocks, large_max) if held.profile == small else held.blocks for held in outdated)
+    blocks = sum(min(held.blocks, large_max) if held.profile == small else held.blocks for held in outdated)
+    converted = sum(held.blocks for held in holdings if held.profile == wanted.scheme)
+    return Work(objects=blocks, bytes=stored_bytes * blocks / (blocks + converted) if blocks else 0)
 
 
 def build_scan_work(rows: float) -> Work:

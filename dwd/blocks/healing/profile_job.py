@@ -30,7 +30,7 @@ from dwd.base.policy import AUTO, CRITICALITIES, TIERS, Policy, tier_name
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes
 from dwd.blocks.healing import convert_option
-from dwd.blocks.healing.conversion_time import ConversionTime, build_scan_work, count_outdated_blocks
+from dwd.blocks.healing.conversion_time import ConversionTime, build_scan_work, estimate_outdated
 from dwd.blocks.healing.core.repair_time import (
     REENCODE_SPEED,
     ROWS_PER_SECOND,
@@ -269,8 +269,7 @@ class ProfileKind:
             shards[group] = build_scan_work(rest * counts.blocks)
             if scans_left == SCANS - 1:
                 stored = sum(usage.stored for usage in await usage_in(self._meta, group, [bucket], deadline=deadline))
-                if blocks := count_outdated_blocks(await self._read_holdings(bucket, group), stored, wanted):
-                    shards[group] += Work(objects=blocks, bytes=rest * stored)
+                shards[group] += estimate_outdated(await self._read_holdings(bucket, group), stored, wanted)
         share, later = walk.scanned_share if walk.group in shards else 0.0, build_scan_work(scans_left * job.plan.total)
         timer = ConversionTime(shards, later, share=share, bytes_per_second=self._bytes_per_second)
         _ = timer.estimate_seconds(min(shards, default=CONTROL_GROUP), share, self._clock.monotonic())
@@ -376,9 +375,9 @@ class ProfileKind:
             objects, stored = objects + held.objects, stored + held.stored
         to_scan = counted(rows, "block row", commas=True)
         usage = f"{counted(objects, 'object', commas=True)}, {format_bytes(stored)} in blocks; {to_scan} to scan"
-        blocks = count_outdated_blocks(holdings, stored, wanted)
-        seconds = REENCODE_SPEED.estimate_seconds(Work(objects=blocks, bytes=stored)) + SCANS * rows / ROWS_PER_SECOND
-        return f"{usage}; {describe_move_time(seconds)}" if blocks else usage
+        outdated = estimate_outdated(holdings, stored, wanted)
+        seconds = REENCODE_SPEED.estimate_seconds(outdated) + SCANS * rows / ROWS_PER_SECOND
+        return f"{usage}; {describe_move_time(seconds)}" if outdated.objects else usage
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -1,10 +1,13 @@
 """A conversion estimates its remaining time from blocks and bytes."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from dwd.base.estimates import Work
 from dwd.base.units import KIB, MIB
-from dwd.blocks.healing.conversion_time import ConversionTime
+from dwd.blocks.healing.conversion_time import ConversionTime, estimate_outdated
+from dwd.blocks.placement.core.profiles import parse_scheme
 
 
 @pytest.mark.parametrize("sizes", [(4 * KIB, 4 * MIB), (4 * MIB, 4 * KIB)])
@@ -19,3 +22,9 @@ def test_estimate_is_within_a_factor_of_two_when_shards_hold_different_sizes(siz
     assert timer.estimate_seconds(1, resumed_at, 0.0) is None
     estimate = timer.estimate_seconds(1, resumed_at + (1 - resumed_at) / 10, first / 10)
     assert 0.5 < estimate / (0.9 * first + second) < 2
+
+
+def test_converted_blocks_do_not_count_toward_the_bytes_left():
+    holdings = [SimpleNamespace(profile="rs-4-2", blocks=99), SimpleNamespace(profile="rs-2-1", blocks=1)]
+    left = estimate_outdated(holdings, 400_000_000, parse_scheme("rs-4-2"))
+    assert left == Work(objects=1, bytes=4_000_000)
