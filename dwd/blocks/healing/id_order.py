@@ -11,11 +11,14 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Callable
 from typing import NamedTuple, Protocol
 
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId, GroupId
+from dwd.base.work import Work
 from dwd.meta.core.shard.queries import FROM_THE_START, BlockKind, BlocksAfter, BlocksAfterAnswer
+from dwd.runtime.turns import run_in_steps
 
 _ENTRY = struct.Struct(">16sH")
 
@@ -59,7 +62,7 @@ class IdOrder:
 
     async def _read_window(self, after: BlockId, make_deadline: Callable[[], float]) -> None:
         """Reads each part of the table. The window ends at the lowest ID at which an answer was cut short."""
-        entries, numbers = list[bytes](), dict[BlockKind, bytes]()
+        runs, numbers = deque[list[bytes]](), dict[BlockKind, bytes]()
         first: int | None = 0
         last: BlockId | None = None
         while first is not None:
@@ -67,9 +70,17 @@ class IdOrder:
             answer = await self._catalogue.list_blocks_after(self._group, query, deadline=make_deadline())
             for kind, ids in zip(answer.kinds, answer.ids, strict=True):
                 number = numbers.setdefault(kind, len(numbers).to_bytes(2))
-                entries += [ids[at : at + BLOCK_ID_BYTES] + number for at in range(0, len(ids), BLOCK_ID_BYTES)]
+                runs.append([ids[at : at + BLOCK_ID_BYTES] + number for at in range(0, len(ids), BLOCK_ID_BYTES)])
             first, last = answer.next_first, answer.last or last
-        entries.sort()
+        entries = await run_in_steps(_merge_runs(runs))
         if last is not None:
             del entries[bisect_right(entries, last + b"\xff\xff") :]
         self._window, self._kinds, self._offset, self._window_end = b"".join(entries), list(numbers), 0, last
+
+
+def _merge_runs(runs: deque[list[bytes]]) -> Work[list[bytes]]:
+    """Merges sorted lists two at a time, because one sort of a large window would block the event loop."""
+    while len(runs) > 1:
+        runs.append(sorted(runs.popleft() + runs.popleft()))
+        yield
+    return runs[0] if runs else []

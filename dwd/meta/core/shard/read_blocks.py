@@ -42,6 +42,8 @@ WINDOW_IDS = 32_768
 """The most IDs that the answers to `BlocksAfter` hold together, over all parts of the table."""
 SEEK_ROWS_MIN = 4 * (_PLACE_MAX + 1)
 """The rows from which `BlocksAfter` seeks to each value of the placement bits, instead of reading a whole part."""
+SEEK_WINDOW_FACTOR = 4
+"""How many times larger the window is then. Each window costs the same number of seeks, whatever its size."""
 _IS_MARKED = "(handoffs IS NOT NULL OR missing IS NOT NULL OR wanted IS NOT NULL)"
 _IN_PART = (
     "place IN (WITH RECURSIVE part (at) AS (SELECT ?1 UNION ALL SELECT at + 1 FROM part WHERE at < ?2)"
@@ -96,7 +98,8 @@ def list_blocks_after(reader: Reader, query: BlocksAfter) -> BlocksAfterAnswer:
     counter = "degraded" if query.only_marked else "blocks"
     (total,) = reader.row("SELECT value FROM counters WHERE name = ?", (counter,)) or (0,)
     width = min(_PLACE_MAX + 1, max(PART_PLACES_MIN, (_PLACE_MAX + 1) * PART_ROWS // max(1, total)))
-    end, limit = query.first + width, max(1, WINDOW_IDS * width // (_PLACE_MAX + 1))
+    window = WINDOW_IDS * SEEK_WINDOW_FACTOR if total >= SEEK_ROWS_MIN else WINDOW_IDS
+    end, limit = query.first + width, max(1, window * width // (_PLACE_MAX + 1))
     rows = reader.rows(
         f"SELECT block, profile, layout_epoch, {_IS_MARKED} FROM blocks"
         f" {'INDEXED BY blocks_repair WHERE ' + _IS_MARKED + ' AND' if query.only_marked else 'WHERE'}"

@@ -125,7 +125,7 @@ def small_pages(monkeypatch):
 @pytest.mark.parametrize("seek_rows_min", [0, 1_000])
 @pytest.mark.parametrize("only_marked", [False, True])
 async def test_windows_list_each_block_once_and_in_order(tmp_path, monkeypatch, seek_rows_min, only_marked):
-    for name, value in {"PART_ROWS": 30, "WINDOW_IDS": 64, "SEEK_ROWS_MIN": seek_rows_min}.items():
+    for name, value in {"PART_ROWS": 30, "WINDOW_IDS": 16, "SEEK_ROWS_MIN": seek_rows_min}.items():
         monkeypatch.setattr(read_blocks, name, value)
     shard, rng = Group(tmp_path), SeededRng(1)
     numbers = [0, (1 << 64) - 1, *(rng.bits(64) for _ in range(148))]
