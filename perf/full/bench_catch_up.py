@@ -20,14 +20,13 @@ from pathlib import Path
 
 import apsw
 from botocore.exceptions import BotoCoreError, ClientError
-from rich.console import Console
-from rich.table import Table
 
 from dwctl.dev.layout import DevFolder
 from dwd.base.ids import GroupId
 from dwd.meta.store.databases import get_group_directory
 from dwd.meta.store.generations import Generations
 from dwd.runtime.os_files import OsFiles
+from perf.harness.aim_table import show_table
 from perf.harness.aims import MIB, judged
 from perf.harness.full_store import BUCKET, FullStore, open_full_store
 
@@ -139,10 +138,7 @@ def main() -> None:
         str(result.writes),
     )
     heads = ("snapshots installed", "copies a shard", "a leader's copies at once", "seconds", "PUTs meanwhile")
-    table = Table(*heads, title=f"A node returns to {options.shards} shards of {options.mib} MiB; (aim), ! missed")
-    table.add_row(*row)
-    Console(width=110).print(table)
-    sys.exit(any(text.endswith("!") for text in row))
+    sys.exit(show_table(f"A node returns to {options.shards} shards of {options.mib} MiB", heads, [row]))
 
 
 if __name__ == "__main__":

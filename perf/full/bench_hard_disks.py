@@ -14,9 +14,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from rich.console import Console
-from rich.table import Table
-
+from perf.harness.aim_table import show_table
 from perf.harness.aims import KIB, MIB, judged
 from perf.harness.cluster import WITHOUT_NUMBER, Store
 from perf.harness.full_store import BUCKET, open_full_store
@@ -127,11 +125,7 @@ def main() -> None:
     ours = measure_dwd(options.tree, options.seconds)
     rows = build_rows(ours, measure_minio(options.seconds) if MinIO.installed() else {})
     heads = ("", "requests/s", "seeks", "head ms", "MinIO's head ms", "rate over MinIO")
-    table = Table(*heads, title="Six modelled hard disks; (aim), ! missed")
-    for row in rows:
-        table.add_row(*row)
-    Console(width=110).print(table)
-    sys.exit(any(text.endswith("!") for row in rows for text in row))
+    sys.exit(show_table("Six modelled hard disks", heads, rows))
 
 
 if __name__ == "__main__":

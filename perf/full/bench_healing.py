@@ -21,8 +21,6 @@ from functools import partial
 from pathlib import Path
 
 import apsw
-from rich.console import Console
-from rich.table import Table
 
 from dwctl.commands.blocks.heal import fetch_heal_status
 from dwctl.context import read_cluster
@@ -32,6 +30,7 @@ from dwd.base.errors import DwError
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_bytes
 from dwd.runtime.passes import Pass
+from perf.harness.aim_table import show_table
 from perf.harness.aims import KIB, MIB, judged
 from perf.harness.full_store import CHILD_PROCESSES, FullStore, open_full_store
 from perf.harness.hard_disks import enter_namespace_or_skip, explain_unsupported
@@ -187,15 +186,6 @@ def build_small_rows(ours: Costs, other: Costs | None, grown: Costs | None) -> l
     return [*rows, ("peak memory, MiB", f"{ours.peak_mib:.0f}", f"{other.peak_mib:.0f}" if other else "", "", growth)]
 
 
-def show(title: str, heads: Row, rows: list[Row]) -> bool:
-    """Prints a table, and returns whether it misses an aim."""
-    table = Table(*heads, title=f"{title}; (aim), ! missed")
-    for row in rows:
-        table.add_row(*row)
-    Console(width=110).print(table)
-    return any(text.endswith("!") for row in rows for text in row)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gib", type=float, default=2.0, help="the objects on the hard disks; 0 skips that table")
@@ -213,7 +203,7 @@ def main() -> None:
         enter_namespace_or_skip()
         rows = [measure_hard_disks(options.tree, options.gib, shards) for shards in options.shards]
         heads = ("", "MB rebuilt", "head ms/MB", "seeks/MB", "MB read/MB", "MB written/MB")
-        is_missed = show("A rebuild on six idle, modelled hard disks", heads, rows)
+        is_missed = show_table("A rebuild on six idle, modelled hard disks", heads, rows)
     if options.objects:
         measure = partial(measure_small, size=options.size, nodes=options.nodes)
         ours = measure(options.tree, options.objects)
@@ -226,7 +216,7 @@ def main() -> None:
             "over other tree",
             "grown store over this",
         )
-        is_missed |= show(f"{options.objects:,} small objects", heads, build_small_rows(ours, other, grown))
+        is_missed |= show_table(f"{options.objects:,} small objects", heads, build_small_rows(ours, other, grown))
     sys.exit(is_missed)
 
 

@@ -20,9 +20,7 @@ from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
-from rich.console import Console
-from rich.table import Table
-
+from perf.harness.aim_table import show_table
 from perf.harness.aims import KIB, MIB, judged
 from perf.harness.full_store import BUCKET, FullStore, open_full_store
 from perf.harness.hard_disks import enter_namespace_or_skip
@@ -195,11 +193,7 @@ def main() -> None:
     idle = measure_rebuild(options)
     print(f"idle: {idle.written_bytes / MIB:.0f} MiB in {idle.seconds:.0f} s", flush=True)
     rows = build_rows(idle, measure_rebuild(options, idle))
-    table = Table("", "", "", "ratio", title="A rebuild on four modelled hard disks; (aim), ! missed")
-    for row in rows:
-        table.add_row(*row)
-    Console(width=110).print(table)
-    sys.exit(any(row[-1].endswith("!") for row in rows))
+    sys.exit(show_table("A rebuild on four modelled hard disks", ("", "", "", "ratio"), rows))
 
 
 if __name__ == "__main__":

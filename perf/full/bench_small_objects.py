@@ -24,12 +24,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from rich.console import Console
-from rich.table import Table
-
 from dwd.base.limits import INLINE_BYTES_DEFAULT
 from dwd.base.quantities import parse_bytes, parse_exact_seconds
 from perf.full.bench_healing import GROWTH_MAX, NEVER_INLINE, measure_presence
+from perf.harness.aim_table import show_table
 from perf.harness.aims import judged
 from perf.harness.federation import until
 from perf.harness.full_store import BUCKET, CHILD_PROCESSES, FullStore, open_full_store
@@ -232,11 +230,8 @@ def show_growth(tree: Path | None, objects: int, factor: int) -> bool:
             measured.append(measure_full_store(store, expired_size, start_seconds))
     small, grown = measured
     ratios = {name: judged(grown[name] / small[name], most=GROWTH_MAX) for name in small}
-    table = Table("", *(f"{total:,} objects" for total in expired_sizes), "ratio", title="Growth; (aim), ! missed")
-    for name, ratio in ratios.items():
-        table.add_row(name, f"{small[name]:.1f}", f"{grown[name]:.1f}", ratio)
-    Console(width=110).print(table)
-    return any(ratio.endswith("!") for ratio in ratios.values())
+    rows = [(name, f"{small[name]:.1f}", f"{grown[name]:.1f}", ratio) for name, ratio in ratios.items()]
+    return show_table("Growth", ("", *(f"{total:,} objects" for total in expired_sizes), "ratio"), rows)
 
 
 def main() -> None:
@@ -259,12 +254,12 @@ def main() -> None:
         enter_namespace_or_skip()
     ours, other = measure_tree(options.tree, options), measure_tree(options.against, options) if options.against else {}
     heads = ("", "objects/s", "head ms", "CPU ms", "other tree's head ms", "CPU ms", "ratio of CPU")
-    table = Table(*heads, title=f"For an object of {size_name(options.size)}; (aim), ! missed")
     ratios = {job: judged(ours[job].cpu_ms / cost.cpu_ms, most=RATIO_MAX) for job, cost in other.items()}
-    for job, cost in ours.items():
-        cells = [job, f"{cost.rate:.0f}", *cost.format_times()]
-        table.add_row(*cells, *((*other[job].format_times(), ratios[job]) if other else ()))
-    Console(width=110).print(table)
+    rows = [
+        (job, f"{cost.rate:.0f}", *cost.format_times(), *((*other[job].format_times(), ratios[job]) if other else ()))
+        for job, cost in ours.items()
+    ]
+    show_table(f"For an object of {size_name(options.size)}", heads, rows)
     for job, cost in ours.items():
         if cost.planned_rate:
             ratios["plan"] = judged(

@@ -18,9 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from rich.console import Console
-from rich.table import Table
-
+from perf.harness.aim_table import show_table
 from perf.harness.aims import KIB, MIB, judged
 from perf.harness.full_store import BUCKET, FullStore, open_full_store
 
@@ -110,11 +108,7 @@ def main() -> None:
         (theirs,) = measure_tree(options.against.resolve(), options.puts)
         rows.append(format_row(f"  of {options.against.resolve().name}", theirs, None, must_warn=False))
     rows.append(format_row(f"at most {SOCKETS_AT_LIMIT} sockets", limited, SHARE_AT_LIMIT_MAX, must_warn=True))
-    table = Table("", "sockets opened", "share through the daemon", "doctor warns", title="(aim), ! missed")
-    for row in rows:
-        table.add_row(*row)
-    Console(width=110).print(table)
-    sys.exit(any(text.endswith("!") for row in rows for text in row))
+    sys.exit(show_table("Bulk sockets", ("", "sockets opened", "share through the daemon", "doctor warns"), rows))
 
 
 if __name__ == "__main__":
