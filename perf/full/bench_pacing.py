@@ -32,8 +32,8 @@ SHARES = {16 * KIB: 0.02, 256 * KIB: 0.28, 4 * MIB: 0.7}
 READ_SIZE, HOT_OBJECTS, PUT_BYTES = 256 * KIB, 8, 32 * KIB
 READS_PER_SECOND, PUTS_PER_SECOND = 20, 3
 POLL_SECONDS, QUIET_SECONDS, WARM_SECONDS, REBUILD_SECONDS_MAX = 0.5, 4.0, 2.0, 1800
-DONE_SHARE, SLOWER_MAX = 0.95, 4
-"""The two stores differ a little. A rebuild that takes SLOWER_MAX times as long has missed the aim."""
+SLOWER_MAX = 4
+"""A rebuild that takes SLOWER_MAX times as long has missed the aim."""
 UNIT_SECONDS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600}
 
 Latencies = dict[str, list[float]]
@@ -99,9 +99,13 @@ def read_planned_seconds(plan: object) -> float | None:
     return sum(float(number) * UNIT_SECONDS[unit] for number, unit in re.findall(r"([\d.]+) (\w+)", match[1]))
 
 
-def watch_rebuild(store: FullStore) -> list[tuple[float, float]]:
-    """Waits until the rebuild has ended. Returns each time at which more bytes had been written, with their total."""
-    deadline, readings = time.monotonic() + REBUILD_SECONDS_MAX, list[tuple[float, float]]()
+def watch_rebuild(store: FullStore, idle: Rebuild | None) -> list[tuple[float, float]]:
+    """Waits until the rebuild has ended, or is clearly slower than `idle`.
+
+    Returns each time at which more bytes had been written, with their total.
+    """
+    seconds = REBUILD_SECONDS_MAX if idle is None else SLOWER_MAX * idle.seconds
+    deadline, readings = time.monotonic() + seconds, list[tuple[float, float]]()
     while time.monotonic() < deadline:
         time.sleep(POLL_SECONDS)
         written = store.sum_metric("dwd_blocks_repair_written")
@@ -111,18 +115,8 @@ def watch_rebuild(store: FullStore) -> list[tuple[float, float]]:
             status = store.dwctl("heal", "status", check=False)
             if status.get("degraded") == status.get("todo_bytes") == 0:
                 return readings
-    sys.exit("the rebuild did not end")
-
-
-def watch_beside_clients(store: FullStore, idle: Rebuild) -> list[tuple[float, float]]:
-    """Like `watch_rebuild`, but until the bytes of the idle rebuild are written, or it is clearly too slow."""
-    deadline, readings = time.monotonic() + SLOWER_MAX * idle.seconds, list[tuple[float, float]]()
-    while time.monotonic() < deadline and (len(readings) < 2 or readings[-1][1] < DONE_SHARE * idle.written_bytes):
-        time.sleep(POLL_SECONDS)
-        if written := store.sum_metric("dwd_blocks_repair_written"):
-            readings.append((time.monotonic(), written))
-    if len(readings) < 2:
-        sys.exit("the rebuild beside clients did not begin")
+    if idle is None or len(readings) < 2:
+        sys.exit("the rebuild did not end")
     return readings
 
 
@@ -141,7 +135,7 @@ def measure_rebuild(options: argparse.Namespace, idle: Rebuild | None = None) ->
             time.sleep(WARM_SECONDS + options.seconds if has_clients else 0)
             usual_until = time.monotonic()
             store.dwctl(*retire, "--yes", "--no-wait")
-            retired_at, readings = time.monotonic(), watch_beside_clients(store, idle) if idle else watch_rebuild(store)
+            retired_at, readings = time.monotonic(), watch_rebuild(store, idle)
         (began, first), (ended, last) = readings[0], readings[-1]
         return Rebuild(
             bytes_per_second=(last - first) / (ended - began),
