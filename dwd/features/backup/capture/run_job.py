@@ -13,7 +13,6 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
-from itertools import starmap
 
 import structlog
 
@@ -51,7 +50,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end
 from dwd.features.backup.repository.chain import read_manifest_or_stub
 from dwd.features.backup.repository.core import values
-from dwd.features.backup.repository.core.rows import decode_row
+from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.writer import Writer, open_writer
@@ -352,8 +351,7 @@ class RunKind:
 async def _find_loss(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:
     if not manifest.unsaved:
         return None
-    page = next(page for page in (await repository.tree(manifest.tree)).pages if page.unsaved)
-    loss = await asyncio.to_thread(summarize_loss, starmap(decode_row, await repository.rows(page.path)))
+    loss = summarize_loss(await Reader(repository).sample_unsaved(manifest))
     return loss and replace(loss, versions=manifest.unsaved, found_by=job)
 
 

@@ -19,7 +19,7 @@ from dwd.base.errors import Corrupt, DwError, NotFound, VersionRefused
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.units import format_instant
-from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.core.saved import SavedVersion, Scope
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.archive import (
     FOR_EVER,
@@ -31,6 +31,7 @@ from dwd.features.backup.repository.archive import (
 )
 from dwd.features.backup.repository.chain import read_chain, read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error
+from dwd.features.backup.repository.core.rows import decode_row
 from dwd.features.backup.repository.core.segments import decode_segment, read_control_stamp
 from dwd.features.backup.repository.core.values import Gap, Manifest, Tree, Window, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
@@ -98,6 +99,14 @@ class Reader:
         if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
             raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
         return tree
+
+    async def sample_unsaved(self, manifest: Manifest) -> list[SavedVersion]:
+        """Returns the first versions that a backup saved without their data: at least one, if there are any."""
+        for page in (await self.tree(manifest)).pages:
+            if page.unsaved:
+                versions = (decode_row(*row) for row in await self.repository.rows(page.path))
+                return [version for version in versions if version.lacks_data]
+        return []
 
     async def view(self, manifest: Manifest, stamp: Stamp | None = None) -> View:
         """Returns the state at the backup's timestamp, or at the later `stamp`.

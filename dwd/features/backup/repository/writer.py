@@ -22,6 +22,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import pairwise
 
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import Stamp, stamp_ms
@@ -91,6 +92,19 @@ class Writer:
 
     def draft(self, tree: str = "", *, page_bytes: int = PAGE_BYTES) -> Draft:
         return Draft(self, tree, page_bytes)
+
+    async def join(self, trees: Sequence[str]) -> str:
+        """Combines saved trees, in any order, and returns the path of the result. An empty path is an empty tree.
+
+        Raises InvalidArgument if the range from one tree's first key to its last overlaps that of another.
+        """
+        parts = [pages for tree in trees if (pages := (await self.repository.tree(tree)).pages)]
+        parts.sort(key=lambda pages: pages[0].first)
+        if any(left[-1].last >= right[0].first for left, right in pairwise(parts)):
+            raise InvalidArgument("repository.overlap", "cannot join trees whose key ranges overlap")
+        joined = [replace(page, closed=True) for pages in parts[:-1] for page in pages]
+        joined += parts[-1] if parts else ()
+        return await self.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(joined))))
 
     async def commit(
         self,

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.features.backup.capture import tree_builder
 from dwd.features.backup.capture.tree_builder import TreeBuilder
+from dwd.features.backup.repository import repack
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.writer import Draft
 from tests.unit.features.backup.maintenance.conftest import Keep, flip
@@ -18,7 +18,7 @@ from tests.unit.features.backup.maintenance.conftest import Keep, flip
 
 @pytest.fixture(autouse=True)
 async def _two_objects(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tree_builder, "DEAD_BYTES_MIN", 1_000)
+    monkeypatch.setattr(repack, "DEAD_BYTES_MIN", 1_000)
     await keep.put("large", os.urandom(100_000))
     await keep.put("small")
 

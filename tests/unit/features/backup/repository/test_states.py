@@ -9,7 +9,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from dwd.base.errors import Conflict, Corrupt, DwError, NotFound
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope
 from dwd.features.backup.repository import blobs, spool
@@ -108,6 +108,15 @@ async def test_the_chain_is_whole_when_nodes_commit_at_once(tmp_path):
     await asyncio.gather(*map(run, "abc"))
     chain = await read_chain(repository)
     assert (sorted(one.policy for one in chain.manifests), chain.damage) == (list("abc"), ())
+
+
+async def test_trees_are_joined_when_their_key_ranges_are_disjoint(writer):
+    trees = [(await back_up(writer, part, cut)).tree for cut, part in enumerate((MANY[30:], [], MANY[:30]), 1)]
+    joined = await back_up(writer, [], 10, tree=await writer.join(["", *trees]))
+    assert await contents(await Reader(writer.repository).view(joined)) == MANY
+    assert (joined.versions, joined.content_root) == (len(MANY), content_root(MANY))
+    with pytest.raises(InvalidArgument, match="overlap"):
+        await writer.join([joined.tree, trees[0]])
 
 
 async def test_a_tree_is_refused_when_a_blob_was_never_put(writer):
