@@ -43,6 +43,15 @@ class VersionName:
 
 
 @frozen
+class Span:
+    """A range of a backup's versions. It begins at `first`, and ends where the next span begins."""
+
+    first: VersionName
+    versions: int
+    object_bytes: int
+
+
+@frozen
 class SavedBlock:
     """A block as stored: compressed and encrypted. The fields match those of `StoredBlock` and `PlacedBlock`.
 

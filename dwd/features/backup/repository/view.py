@@ -4,20 +4,23 @@ from __future__ import annotations
 
 import asyncio
 from bisect import bisect_right
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import Stamp
-from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, VersionName
+from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, Span, VersionName
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content_root
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
-from dwd.features.backup.repository.core.rows import Row, decode_row, sort_key, sort_prefix
+from dwd.features.backup.repository.core.ranges import group_nearby
+from dwd.features.backup.repository.core.rows import Row, decode_row, decode_sort_key, sort_key, sort_prefix
 from dwd.features.backup.repository.core.values import Manifest, Page, Tree
 from dwd.features.backup.repository.merge import merge_changes
-from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.repository import READS_AT_ONCE, READS_AT_ONCE_MAX, Repository
 from dwd.features.backup.repository.spool import END, Spool
+from dwd.runtime.request_window import RequestWindow
 
 PAGES_KEPT_MAX = 4
 EVERYTHING = Scope()
@@ -79,6 +82,11 @@ class View:
             for version in batch:
                 yield version
 
+    async def spans(self) -> AsyncIterator[Span]:
+        """Divides the backup into small ranges, in order, without reading its versions. The counts may be estimates."""
+        for page in self._pages:
+            yield Span(first=decode_sort_key(page.first), versions=page.versions, object_bytes=page.object_bytes)
+
     async def content_root(self) -> str:
         """Computes the digest of all versions in the view. At a backup's timestamp, it equals that of the manifest."""
         root = EMPTY_ROOT
@@ -106,6 +114,35 @@ class View:
             self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack"
         )
         raise next(iter([*failed.values(), *unreadable]), nowhere)
+
+    async def read_blocks(self, blocks: Sequence[SavedBlock]) -> list[bytes]:
+        """Works like `read_block` for many small blocks. Those that lie close together share one request."""
+        wanted, read = {block.blob: block for block in blocks}, dict[bytes, bytes]()
+
+        def decrypt(group: list[BlobPlace], stored: bytes) -> None:
+            for place in group:
+                start = place.offset - group[0].offset
+                with suppress(Corrupt):
+                    read[place.blob] = self._decrypt_block(
+                        place, stored[start : start + place.length], wanted[place.blob]
+                    )
+
+        async def fetch(group: list[BlobPlace]) -> None:
+            first, last = group[0], group[-1]
+            with suppress(Corrupt):
+                stored = await self._repository.target.get(
+                    first.pack, first.offset, last.offset + last.length - first.offset
+                )
+                await asyncio.to_thread(decrypt, group, stored)
+
+        while lacking := [blob for blob in wanted if blob not in read]:
+            places = {place.blob: place for place in await self._repository.index.find(lacking)}
+            await RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX).run(group_nearby(places.values()), fetch)
+            # `read_block` tries the other copies of a blob, and indexes the packs that are not known yet.
+            unknown = [blob for blob in lacking if blob not in places]
+            for blob in (*(blob for blob in places if blob not in read), *unknown[:1]):
+                read[blob] = await self.read_block(wanted[blob])
+        return [read[block.blob] for block in blocks]
 
     async def _read_indexed(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
         for place in await self._repository.index.find([block.blob]):
