@@ -38,6 +38,7 @@ FEATURE = Feature(
                 "RemoveRepository": ADMIN,
                 "ScheduleUpkeep": ADMIN,
                 "ShowRepository": READ,
+                "UnlockRepository": ADMIN,
             },
         ),
         Service(

@@ -147,6 +147,15 @@ class HttpBucket:
         headers = lowercase_headers(response.headers)
         return await self._fetch_tags(parse_remote_object(key, headers), headers)
 
+    async def has_key(self, key: str) -> bool:
+        """Returns whether the object exists. This takes one request, whereas `find` takes two for a missing object."""
+        try:
+            return not await self._is_absent(key)
+        except Conflict as error:
+            if error.code != "remote.archived":
+                raise
+            return True
+
     async def first_part_bytes(self, key: str, *, etag: str) -> int:
         """Fetches the size of the object's first part. Returns 0 if the server does not report it."""
         # For a HEAD request, SeaweedFS 4.18 returns the length of the whole object.

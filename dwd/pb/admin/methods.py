@@ -1432,6 +1432,10 @@ class AdminMethods(ABC):
         'Removes and returns the lockouts that match the target. Errors: InvalidArgument, NotFound.'
         return self._call('monitor', 'Monitor', 'Unlock', {'target': target}, changing=True)
 
+    def unlock_repository(self, *, name: str | None = None) -> repositories_pb2.UnlockRepositoryReply:
+        'Deletes the lock files that release 1.3 or earlier left on an S3 server without conditional writes, if they are older than 15 minutes. Errors: NotFound, PermissionDenied (the server refuses the deletion).'
+        return self._call('repositories', 'Repositories', 'UnlockRepository', {'name': name}, changing=True)
+
     def unshare_object(self, *, link_id: str | None = None) -> browsing_pb2.UnshareObjectReply:
         'Revokes a link in this region. No bucket is required. Errors: InvalidArgument, Busy, Conflict (older release).'
         return self._call('browsing', 'Browsing', 'UnshareObject', {'link_id': link_id}, changing=True)

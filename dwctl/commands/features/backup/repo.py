@@ -143,6 +143,20 @@ def schedule(
     _print_repository(sink, client.change(client.repositories.ScheduleUpkeep, request))
 
 
+@app.command(epilog="Example: dwctl backup repo unlock vault --yes")
+def unlock(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = False) -> None:
+    """Delete stale lock files of release 1.3 or earlier. Exits 1 if one is younger than 15 minutes.
+
+    Only S3 servers without conditional writes have lock files. Those of later releases never block a writer.
+    """
+    confirm(f"Unlock repository {name}? No node of release 1.3 or earlier may be paused while writing to it.", yes=yes)
+    request = client.repositories_pb.UnlockRepositoryRequest(name=name)
+    reply = client.change(client.repositories.UnlockRepository, request, seconds=TARGET_SECONDS)
+    sink.print_result(as_document(reply), f"deleted {counted(reply.removed, 'stale lock file')}")
+    if reply.kept:
+        exit_on_alarms(sink, [f"kept {counted(reply.kept, 'lock file')} that may be in use; try again in 15 minutes"])
+
+
 @app.command(epilog="Example: dwctl backup repo remove vault --yes")
 def remove(client: Client, sink: Output, name: RepoArgument, yes: YesFlag = False) -> None:
     """Remove a repository from the cluster, but keep its files. Fails while a policy or job uses it."""

@@ -22,6 +22,7 @@ from dwd.features.backup.repository.core.values import Manifest, Window
 from dwd.features.backup.repository.identities import parse_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeRow
 from dwd.net.rpc.calls import call
@@ -87,6 +88,12 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         zone, by = request.zone or "UTC", str(peer_of(context))
         await schedule_maintenance(self._dr, request.name, request.work, request.cron, zone=zone, by=by)
         return await self._describe_repository(request.name)
+
+    async def UnlockRepository(self, request: pb.UnlockRepositoryRequest, context: Context) -> pb.UnlockRepositoryReply:
+        target = (await open_named_repo(self._dr, request.name)).target
+        removed, kept = await target.remove_stale_locks() if isinstance(target, S3Target) else (0, 0)
+        _log.info("repository unlocked", repo=request.name, removed=removed, by=str(peer_of(context)))
+        return pb.UnlockRepositoryReply(removed=removed, kept=kept)
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
         repository = await open_named_repo(self._dr, request.name)

@@ -314,9 +314,14 @@ class Shipper:
         segment = Segment(
             policy=self._name, hold=self._track.archive, shard=stream, after=since, last=reached, watermark=reached
         )
-        await writer.write_segment(
-            segment, changes, partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease)
-        )
+        try:
+            await writer.write_segment(
+                segment, changes, partial(repo_lock.protect_segment, self._dr, self._policy.repo, lease)
+            )
+        except DwError as error:
+            if error.retryable and error.code.startswith(("remote.", "repository.timeout")):
+                lease.pending = None  # the upload may still arrive, so its packs stay protected beyond the lease
+            raise
         if loss:
             await update_cursor(self._dr, self._name, segment.hold, lambda old: replace(old, loss=old.loss or loss))
         return reached

@@ -54,6 +54,7 @@ from dwd.features.backup.repository.core.values import numbered_path, parse_path
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
 from dwd.features.backup.repository.targets.port import is_target_full
+from dwd.features.backup.repository.targets.s3 import finish_interrupted_writes
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 _log = structlog.get_logger("dwd.dr")
@@ -99,6 +100,8 @@ class PruneKind:
         await scan.list_archive()
         await self._wait_for_exclusive_lock(job)
         try:
+            with suppress(NoSpace):  # a prune must work on a full target
+                await finish_interrupted_writes(repository.target)
             pruning = await self._mark_files_to_keep(job, repository, scan)
             await scan.list_and_record_missing()
             await scan.recheck_damaged_files()

@@ -25,13 +25,23 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
 
-from dwd.base.errors import Busy, Corrupt, DwError, NoSpace, PermissionDenied, StorageFailed, VersionRefused
+from dwd.base.errors import (
+    Busy,
+    Corrupt,
+    DwError,
+    NoSpace,
+    PermissionDenied,
+    SafetyRefused,
+    StorageFailed,
+    VersionRefused,
+)
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_unlisted_error
 from dwd.features.backup.repository.core.keys import SALT_BYTES, verify_signed_file
 from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Stub, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.port import STALE_LOCK
 
 TRIES_MAX = 32
 HOLE_NUMBERS_MAX = 1000
@@ -109,7 +119,7 @@ async def append_manifest(repository: Repository, draft: Manifest, known: int = 
                 if link.cut < draft.cut:
                     break
         manifest = replace(draft, number=newest + 1, previous=previous)
-        if await _put(repository, manifest):
+        if await _put_or_skip(repository, manifest):
             return manifest
     raise Busy(
         "repository.contended", "cannot allocate a backup number because of concurrent backups", hint="try again"
@@ -140,6 +150,18 @@ async def delete_then_stub(repository: Repository, number: int) -> None:
 async def stub_lost_manifest(repository: Repository, number: int) -> None:
     """Writes a stub without digests for a manifest that is lost or damaged."""
     _ = await _put(repository, Stub(number=number, previous="", digest=""))
+
+
+async def _put_or_skip(repository: Repository, manifest: Manifest) -> bool:
+    """Writes the manifest, or gives up its number if an abandoned write of unknown content has locked it."""
+    try:
+        return await _put(repository, manifest)
+    except SafetyRefused as error:
+        if error.code != STALE_LOCK:
+            raise
+    if not await repository.target.exists(manifest.path):  # if it arrives after all, it counts as pruned
+        await stub_lost_manifest(repository, manifest.number)
+    return False
 
 
 async def _put(repository: Repository, link: Manifest | Stub) -> bool:

@@ -316,6 +316,49 @@ class ScheduleUpkeepRequest(_message.Message):
 Global___ScheduleUpkeepRequest: _TypeAlias = ScheduleUpkeepRequest  # noqa: Y015
 
 @_typing.final
+class UnlockRepositoryRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnlockRepositoryRequest: _TypeAlias = UnlockRepositoryRequest  # noqa: Y015
+
+@_typing.final
+class UnlockRepositoryReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REMOVED_FIELD_NUMBER: _builtins.int
+    KEPT_FIELD_NUMBER: _builtins.int
+    removed: _builtins.int
+    """The number of lock files that were deleted."""
+    kept: _builtins.int
+    """The number of lock files that are too young to be deleted."""
+    def __init__(
+        self,
+        *,
+        removed: _builtins.int = ...,
+        kept: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["kept", b"kept", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___UnlockRepositoryReply: _TypeAlias = UnlockRepositoryReply  # noqa: Y015
+
+@_typing.final
 class ListBackupsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

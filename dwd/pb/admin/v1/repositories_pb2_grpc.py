@@ -65,6 +65,11 @@ class RepositoriesStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.ScheduleUpkeepRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.RepositoryInfo.FromString,
                 _registered_method=True)
+        self.UnlockRepository = channel.unary_unary(
+                '/dwd.admin.v1.Repositories/UnlockRepository',
+                request_serializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.UnlockRepositoryRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.UnlockRepositoryReply.FromString,
+                _registered_method=True)
         self.ListBackups = channel.unary_unary(
                 '/dwd.admin.v1.Repositories/ListBackups',
                 request_serializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.ListBackupsRequest.SerializeToString,
@@ -131,6 +136,14 @@ class RepositoriesServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UnlockRepository(self, request, context):
+        """Deletes the lock files that release 1.3 or earlier left on an S3 server without conditional writes, if they are
+        older than 15 minutes. Errors: NotFound, PermissionDenied (the server refuses the deletion).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListBackups(self, request, context):
         """Lists the backups in a repository. Errors: NotFound.
         """
@@ -185,6 +198,11 @@ def add_RepositoriesServicer_to_server(servicer, server):
                     servicer.ScheduleUpkeep,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.ScheduleUpkeepRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.RepositoryInfo.SerializeToString,
+            ),
+            'UnlockRepository': grpc.unary_unary_rpc_method_handler(
+                    servicer.UnlockRepository,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.UnlockRepositoryRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_repositories__pb2.UnlockRepositoryReply.SerializeToString,
             ),
             'ListBackups': grpc.unary_unary_rpc_method_handler(
                     servicer.ListBackups,
@@ -365,6 +383,33 @@ class Repositories:
             '/dwd.admin.v1.Repositories/ScheduleUpkeep',
             dwd_dot_admin_dot_v1_dot_repositories__pb2.ScheduleUpkeepRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_repositories__pb2.RepositoryInfo.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UnlockRepository(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Repositories/UnlockRepository',
+            dwd_dot_admin_dot_v1_dot_repositories__pb2.UnlockRepositoryRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_repositories__pb2.UnlockRepositoryReply.FromString,
             options,
             channel_credentials,
             insecure,

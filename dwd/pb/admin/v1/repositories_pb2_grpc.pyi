@@ -51,6 +51,10 @@ class RepositoriesStub:
     """
     ScheduleUpkeep: _grpc.UnaryUnaryMultiCallable[_repositories_pb2.ScheduleUpkeepRequest, _repositories_pb2.RepositoryInfo]
     """Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument."""
+    UnlockRepository: _grpc.UnaryUnaryMultiCallable[_repositories_pb2.UnlockRepositoryRequest, _repositories_pb2.UnlockRepositoryReply]
+    """Deletes the lock files that release 1.3 or earlier left on an S3 server without conditional writes, if they are
+    older than 15 minutes. Errors: NotFound, PermissionDenied (the server refuses the deletion).
+    """
     ListBackups: _grpc.UnaryUnaryMultiCallable[_repositories_pb2.ListBackupsRequest, _repositories_pb2.ListBackupsReply]
     """Lists the backups in a repository. Errors: NotFound."""
     HoldBackup: _grpc.UnaryUnaryMultiCallable[_repositories_pb2.HoldBackupRequest, _repositories_pb2.HoldBackupReply]
@@ -83,6 +87,10 @@ class RepositoriesAsyncStub(RepositoriesStub):
     """
     ScheduleUpkeep: _aio.UnaryUnaryMultiCallable[_repositories_pb2.ScheduleUpkeepRequest, _repositories_pb2.RepositoryInfo]  # type: ignore[assignment]
     """Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument."""
+    UnlockRepository: _aio.UnaryUnaryMultiCallable[_repositories_pb2.UnlockRepositoryRequest, _repositories_pb2.UnlockRepositoryReply]  # type: ignore[assignment]
+    """Deletes the lock files that release 1.3 or earlier left on an S3 server without conditional writes, if they are
+    older than 15 minutes. Errors: NotFound, PermissionDenied (the server refuses the deletion).
+    """
     ListBackups: _aio.UnaryUnaryMultiCallable[_repositories_pb2.ListBackupsRequest, _repositories_pb2.ListBackupsReply]  # type: ignore[assignment]
     """Lists the backups in a repository. Errors: NotFound."""
     HoldBackup: _aio.UnaryUnaryMultiCallable[_repositories_pb2.HoldBackupRequest, _repositories_pb2.HoldBackupReply]  # type: ignore[assignment]
@@ -148,6 +156,16 @@ class RepositoriesServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_repositories_pb2.RepositoryInfo, _abc.Awaitable[_repositories_pb2.RepositoryInfo]]:
         """Schedules verification or pruning of a repository. Errors: NotFound, InvalidArgument."""
+
+    @_abc_1.abstractmethod
+    def UnlockRepository(
+        self,
+        request: _repositories_pb2.UnlockRepositoryRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_repositories_pb2.UnlockRepositoryReply, _abc.Awaitable[_repositories_pb2.UnlockRepositoryReply]]:
+        """Deletes the lock files that release 1.3 or earlier left on an S3 server without conditional writes, if they are
+        older than 15 minutes. Errors: NotFound, PermissionDenied (the server refuses the deletion).
+        """
 
     @_abc_1.abstractmethod
     def ListBackups(

@@ -10,6 +10,8 @@ from dwd.base.frozen import frozen
 from dwd.base.units import MIB
 
 FILE_BYTES_MAX = 512 * MIB
+STALE_LOCK = "repository.stale_lock"
+"""The error code for a file that cannot be created, because an abandoned write of unknown content may still arrive."""
 
 
 def is_target_full(error: DwError) -> bool:

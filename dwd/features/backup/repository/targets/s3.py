@@ -1,22 +1,26 @@
 """Stores a backup repository under a prefix of an S3 bucket.
 
 An existing file must never be overwritten, so files are created with `If-None-Match: *`. If the server does not support
-that header, writers use lock files instead.
+that header, the writers of a manifest or configuration agree on its content through lock files. All other files need no
+lock, because every writer stores equivalent data under one name.
 """
 
 from __future__ import annotations
 
 import asyncio
 import hashlib
+import re
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Sequence
 from contextlib import aclosing, asynccontextmanager, suppress
+from dataclasses import replace
 
 from dwd.base.errors import (
     Busy,
     Conflict,
     DwError,
     NoSpace,
+    NotFound,
     OutcomeUnknown,
     PermissionDenied,
     SafetyRefused,
@@ -24,30 +28,42 @@ from dwd.base.errors import (
 )
 from dwd.base.units import KIB
 from dwd.features.backup.repository.core.damage import make_missing_error
-from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
+from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LOCK, StoredFile, Target
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.ports import RemoteObject
+from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Precondition
 from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_inactivity
 
 STALE_SECONDS = 900
-"""The age at which a lock file counts as abandoned by its writer. Ages are measured by the server's clock."""
+"""The age, by the server's clock, at which a lock file of release 1.3 counts as abandoned by its writer."""
 CLEANUP_SECONDS = 5.0
 CALL_SECONDS = STALE_SECONDS - 300.0
-"""How long a request may go without transferring any bytes.
-
-A stalled writer thus gives up well before other writers treat its lock file as abandoned.
-"""
+"""How long a request may go without transferring any bytes."""
 CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
 _NUMBERED = ("config/", "manifests/")
 """The folders in which writers compete for the next file name, each with different contents."""
 _IF_ABSENT = Precondition(if_none_match=("*",))
+_BALLOT = re.compile(r"/lock-[0-9a-f]{32}-(?P<round>[0-9a-f]{8})[0-9a-f]{16}-(?P<kind>claim|value)-(?P<name>[^/]+)\Z")
+_OLD_LOCK = re.compile(r"/lock-[0-9a-f]{32}-[0-9a-f]{16}\Z")
+_BALLOTS_MAX = 5
+_CONTENDED = "repository.file_locked"
+_DELETED_AT_ONCE = 1_000
+
+
+async def finish_interrupted_writes(target: Target) -> None:
+    """Completes or cancels the manifests and configurations that writers have begun.
+
+    A prune calls this first. Otherwise the next backup could complete a manifest whose files the prune has deleted.
+    """
+    if isinstance(target, S3Target):
+        await target.finish_writes()
 
 
 class S3Target:
@@ -67,14 +83,17 @@ class S3Target:
 
         async with self._request(path) as key:
             try:
-                if not await bucket.insist(lambda: put_atomically(key)):
-                    lock = f"{scratch}lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"
-                    return await LockedWrite(bucket, lock, expires=not path.startswith(_NUMBERED)).create(key, body)
+                if await bucket.insist(lambda: put_atomically(key)):
+                    return True
             except Conflict as error:
                 if error.code != "remote.changed":
                     raise
                 return False
-        return True
+            if path.startswith(_NUMBERED):
+                return await self._lock(path).create(key, body)
+            if is_absent := not await bucket.has_key(key):
+                _ = await bucket.insist(lambda: bucket.put(key, body))
+            return is_absent
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
         wanted = None if (offset, length) == (0, FILE_BYTES_MAX) else ByteRange(start=offset, end=offset + length)
@@ -96,7 +115,7 @@ class S3Target:
 
     async def exists(self, path: str) -> bool:
         async with self._request(path) as key:
-            return await self._bucket.find(key) is not None
+            return await self._bucket.has_key(key)
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
         pages = self._bucket.pages(prefix=self._prefix + folder, after=after and self._prefix + after)
@@ -132,6 +151,33 @@ class S3Target:
         """Sets or lifts the legal hold on the file."""
         async with self._request(path) as key:
             await self._bucket.set_legal_hold(key, held=held)
+
+    async def finish_writes(self) -> None:
+        """Completes or cancels each write that has left lock files, and deletes those of finished writes."""
+        highest = {match["name"]: lock for lock in await self._list_locks() if (match := _BALLOT.search(lock.key))}
+        for name, lock in highest.items():
+            async with self._request(path := name.replace(".", "/")) as key:
+                if path.startswith(_NUMBERED) and (lock.size or await self._bucket.has_key(key)):
+                    await self._lock(path).finish(key)
+
+    async def remove_stale_locks(self) -> tuple[int, int]:
+        """Deletes the stale lock files of release 1.3. Returns how many were deleted, and how many are too young."""
+        if not (locks := [lock for lock in await self._list_locks() if _OLD_LOCK.search(lock.key)]):
+            return 0, 0
+        _ = await self.put(clock := f"partial/{secrets.token_hex(16)}", [b"clock"])
+        async with self._request(clock) as key:
+            now = await self._bucket.find(key)
+            stale = [lock for lock in locks if now and _is_stale(lock, now)]
+            await _delete_locks(self._bucket, [*stale, *filter(None, [now])])
+        return len(stale), len(locks) - len(stale)
+
+    async def _list_locks(self) -> list[RemoteObject]:
+        async with self._request("partial/lock-") as prefix:
+            return [lock async for page in self._bucket.pages(prefix=prefix) for lock in page]
+
+    def _lock(self, path: str) -> LockedWrite:
+        prefix = f"{self._prefix}partial/lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"
+        return LockedWrite(self._bucket, prefix, expires=False)
 
     @asynccontextmanager
     async def _request(self, path: str) -> AsyncIterator[str]:
@@ -172,85 +218,140 @@ class _Pieces:
 
 
 class LockedWrite:
-    """Lets one writer at a time create a file on a server that has no conditional writes.
+    """Creates a file exactly once on a server that has no conditional writes.
 
-    A writer stores a lock file of its own, and then lists all lock files for that name. It proceeds only if it sees no
-    other lock file. Of two writers, the one that lists later sees the other's file, so they never both proceed. A prune
-    leaves lock files alone, since it cannot know which are held.
+    A request that failed may still take effect at any later time. So writers first agree on the file's content, and
+    then nobody uploads anything else. A writer that finds an unfinished write completes it, and never waits for it.
 
+    1. A writer stores a *claim* with a ballot number above all that it has listed, and lists the lock files again.
+    2. It stores a *value* under that ballot: the content of the highest earlier value, or else its own. It lists again.
+    3. If neither listing shows a higher ballot, the value is final. The writer uploads it, and deletes the lock files.
+
+        PREFIX ROUND TOKEN "-claim-" FOLDER "." NAME
+        PREFIX ROUND TOKEN "-value-" FOLDER "." NAME    the content; empty if no earlier ballot can become final
+        PREFIX TOKEN                                    the lock of release 1.3 and earlier, which has no content
+
+    Invariant: lock files are deleted only once the file exists, which a writer therefore checks after each listing.
     Hazard: this works only if the server's listings show every completed write.
-    Hazard: a paused or slow writer may continue after its lock has expired, and then overwrites the file. Locks may
-    therefore expire only for file names under which all writers store the same data.
+    Source: Gafni and Lamport, "Disk Paxos", with one disk.
 
-    The keys of the lock files begin with `prefix`. `expires` allows a stale lock to be broken.
+    The keys of the lock files begin with `prefix`. `expires` allows a stale lock of release 1.3 to be ignored.
     """
 
     def __init__(self, bucket: HttpBucket, prefix: str, *, expires: bool) -> None:
         self._bucket = bucket
         self._prefix = prefix
         self._expires = expires
-        self._own: list[str] = []
-        self._unanswered = 0
+        self._listed: list[RemoteObject] = []
 
     async def create(self, key: str, body: Body) -> bool:
-        """Creates the file under a lock, or returns False if the file exists.
+        """Creates the file. Returns False if it exists, or if an earlier writer's content was stored instead.
 
-        Raises Busy or SafetyRefused while another writer has the lock.
-
-        The lock file stays after a write whose outcome is unknown, since that write may still arrive.
+        Raises Busy or SafetyRefused if release 1.3 has locked the file.
         """
-        try:
-            await self._bucket.insist(self._acquire)
-            if absent := await self._bucket.find(key) is None:
-                await self._bucket.insist(lambda: self._put(key, body))
-        except (DwError, TimeoutError, asyncio.CancelledError):
-            if not self._unanswered:
-                with suppress(DwError, TimeoutError):
-                    async with asyncio.timeout(CLEANUP_SECONDS):
-                        await self._delete(self._own)
-            raise
-        await self._delete(self._own)
-        return absent
+        content = b"".join([bytes(chunk) async for chunk in body.chunks()])
+        stored = await self._run_ballots(key, content)
+        with suppress(DwError, TimeoutError):  # the lock files no longer matter, and a prune deletes them
+            async with asyncio.timeout(CLEANUP_SECONDS):
+                await _delete_locks(self._bucket, self._listed)
+        return stored == content
 
-    async def _put(self, key: str, body: Body) -> None:
-        self._unanswered += 1
-        try:
-            _ = await self._bucket.put(key, body)
-        except DwError as error:
-            if error.code == "remote.unreachable" or error.fields.get("full") or _is_definite_rejection(error):
-                self._unanswered -= 1
-            raise
+    async def finish(self, key: str) -> None:
+        """Completes an unfinished write of the file, or ensures that it never happens."""
+        if await self._run_ballots(key, b"") != b"":
+            with suppress(PermissionDenied):
+                await _delete_locks(self._bucket, self._listed)
 
-    async def _acquire(self) -> None:
-        # Each try has a new name, because the deletion of an earlier try's file may arrive late.
-        self._own.append(key := self._prefix + secrets.token_hex(8))
-        _ = await self._bucket.put(key, GivenBody(b"lock"))
-        pages = self._bucket.pages(prefix=self._prefix)
-        written = {lock.key: lock.modified_unix_ms async for page in pages for lock in page}
-        if key not in written:
+    async def _run_ballots(self, key: str, content: bytes) -> bytes | None:
+        """Starts a new ballot, after a random pause, whenever another writer interrupts this one."""
+        for failures in range(1, _BALLOTS_MAX):
+            try:
+                return await self._run_ballot(key, content)
+            except Busy as error:
+                if error.code != _CONTENDED:
+                    raise
+            await self._bucket.executor.pause(failures)
+        return await self._run_ballot(key, content)
+
+    async def _run_ballot(self, key: str, content: bytes) -> bytes | None:
+        """Returns the content that was agreed on and stored, or None if the file exists."""
+        if not await self._list_while_absent(key):
+            return None
+        last = max((int(match["round"], 16) for match in self._parse_ballots()), default=0)
+        ballot, name = f"{last + 1:08x}{secrets.token_hex(8)}", ".".join(key.split("/")[-2:])
+        claim = f"{self._prefix}{ballot}-claim-{name}"
+        await self._upload(claim, b"lock")
+        if not await self._list_while_absent(key):
+            return None
+        await self._require_no_old_lock(self._require_highest(claim))
+        if values := [match.string for match in self._parse_ballots() if match["kind"] == "value"]:
+            reader = await self._open_value(max(values))
+            content = b"".join([bytes(chunk) async for chunk in reader.chunks()]) or content
+        await self._upload(value := f"{self._prefix}{ballot}-value-{name}", content)
+        if not await self._list_while_absent(key):
+            return None
+        _ = self._require_highest(value)
+        if content:
+            await self._upload(key, content)
+        return content
+
+    async def _list_while_absent(self, key: str) -> bool:
+        """Lists the lock files, and returns whether the file is still absent afterward."""
+        self._listed = [lock async for page in self._bucket.pages(prefix=self._prefix) for lock in page]
+        return not await self._bucket.has_key(key)
+
+    def _parse_ballots(self) -> list[re.Match[str]]:
+        return [match for lock in self._listed if (match := _BALLOT.search(lock.key))]
+
+    def _require_highest(self, key: str) -> RemoteObject:
+        """Returns the listed lock file that this writer has just stored. Raises Busy if there is a higher ballot."""
+        own = next((lock for lock in self._listed if lock.key == key), None)
+        if own is None:
             hint = "use a server with consistent listings, or one that supports If-None-Match on PUT"
             raise Unavailable("repository.bad_answer", "the target does not list a file that it just stored", hint=hint)
-        others = [lock for lock in written if lock not in self._own]
-        if any(written[key] - written[lock] <= STALE_SECONDS * 1_000 for lock in others):
-            await self._delete(self._own)
-            hint = f"try again; the lock expires within {STALE_SECONDS // 60} minutes"
-            raise Busy("repository.file_locked", "another writer is creating the same file", hint=hint)
-        if others and not self._expires:
-            hint = "make sure that no node is paused, then delete that object with the S3 server's tools"
-            raise SafetyRefused(
-                "repository.stale_lock", f"an unfinished write left the stale lock {others[0]}", hint=hint
-            )
-        await self._delete(others)
+        if any(match.string > key for match in self._parse_ballots()):
+            raise _make_contended_error("try again")
+        return own
 
-    async def _delete(self, keys: Iterable[str]) -> None:
-        objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
-        if objects and (refusals := await self._bucket.delete(objects)):
+    async def _require_no_old_lock(self, claim: RemoteObject) -> None:
+        """Withdraws the claim and raises if release 1.3 has locked the file, since its content is unknown."""
+        locks = [lock for lock in self._listed if _OLD_LOCK.search(lock.key)]
+        is_held = not all(_is_stale(lock, claim) for lock in locks)
+        if not locks or (self._expires and not is_held):
+            return
+        await _delete_locks(self._bucket, [claim])  # safe, because no value was sent under its ballot
+        if is_held:
+            raise _make_contended_error(f"try again; the lock expires within {STALE_SECONDS // 60} minutes")
+        raise SafetyRefused(
+            STALE_LOCK,
+            f"an earlier release left the stale lock {locks[0].key}; remove it with `dwctl backup repo unlock REPO`",
+            hint="first make sure that no node of that release is paused",
+        )
+
+    async def _open_value(self, key: str) -> HttpReader:
+        try:
+            return await self._bucket.open(key)
+        except NotFound as error:
+            if error.code != "remote.no_such_key":
+                raise
+            raise _make_contended_error("try again") from error  # another writer has just finished
+
+    async def _upload(self, key: str, content: bytes) -> None:
+        _ = await self._bucket.insist(lambda: self._bucket.put(key, GivenBody(content)))
+
+
+def _make_contended_error(hint: str) -> Busy:
+    return Busy(_CONTENDED, "another writer is creating the same file", hint=hint)
+
+
+def _is_stale(lock: RemoteObject, newest: RemoteObject) -> bool:
+    return newest.modified_unix_ms - lock.modified_unix_ms > STALE_SECONDS * 1_000
+
+
+async def _delete_locks(bucket: HttpBucket, locks: Sequence[RemoteObject]) -> None:
+    for start in range(0, len(locks), _DELETED_AT_ONCE):
+        if refusals := await bucket.delete([replace(lock, etag="") for lock in locks[start:][:_DELETED_AT_ONCE]]):
             message = f"the target refused to delete a lock file: {refusals[0].why}"
             raise PermissionDenied(
                 "repository.undeleted", message, hint="allow the remote's access key to delete objects under partial/"
             )
-
-
-def _is_definite_rejection(error: DwError) -> bool:
-    """Returns whether the write definitely failed. After most 5xx responses it may still take effect."""
-    return error.fields.get("http_status") in range(400, 500) or error.fields.get("s3_code") == "SlowDown"

@@ -1,0 +1,137 @@
+"""Backups, the archive and prunes on an S3 server whose requests fail before, after or long before they take effect."""
+
+from __future__ import annotations
+
+import hashlib
+import random  # noqa: TID251 - seeded, in a test
+
+import pytest
+
+from dwd.base.errors import DwError
+from dwd.features.backup.catalogue.entries import policies
+from tests.support.fakes.cloud import DENIED, FAULTS, LATE, serve_cloud
+
+
+@pytest.fixture
+async def cloud(keep, monkeypatch, request):
+    """Moves the repository to the cloud. The parameter says whether that has conditional writes."""
+    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    async with serve_cloud(monkeypatch, conditions=getattr(request, "param", False), versioned=True) as served:
+        await policies(keep.parts).remove("p")
+        await keep.call("RemoveRepository")
+        await keep.call("AddRepository", location="cloud:far/r", recipients=[keep.identity.recipient])
+        await keep.retain(last=1, continuous=True)
+        yield served
+
+
+class Faults:
+    """Fails single requests, and now and then many in a row. Late requests arrive among later ones."""
+
+    def __init__(self, cloud, seed):
+        self.cloud, self.rng, self.outage, self.count = cloud, random.Random(seed), 0, 0
+
+    def __call__(self, *_):
+        rng, late = self.rng, self.cloud.late
+        if late and rng.random() < 0.02:
+            late.pop(rng.randrange(len(late)))()
+        self.outage = max(self.outage - 1, 8 * (rng.random() < 0.004))
+        if not (self.outage or rng.random() < 0.08):
+            return None
+        self.count += 1
+        return rng.choice(FAULTS)
+
+
+def pause_faults_during(keep, cloud, monkeypatch, name):
+    """The test's own reads of the repository are not part of the experiment."""
+    method = getattr(keep, name)
+
+    async def call():
+        fault, cloud.fault = cloud.fault, lambda *_: None
+        try:
+            return await method()
+        finally:
+            cloud.fault = fault
+
+    monkeypatch.setattr(keep, name, call)
+
+
+async def repeat_until_accepted(act):
+    for _ in range(50):
+        try:
+            return await act()
+        except DwError as error:
+            if not error.retryable:
+                raise
+    raise AssertionError("it never succeeded")
+
+
+@pytest.mark.parametrize("cloud", [True, False], indirect=True)
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 5))])
+async def test_nothing_is_blocked_replaced_or_lost_when_any_request_may_fail(keep, cloud, monkeypatch, seed):
+    pause_faults_during(keep, cloud, monkeypatch, "_noted")
+    cloud.fault = faults = Faults(cloud, seed)
+    for _ in range(3):
+        await keep.back_up("a")
+        await repeat_until_accepted(lambda: keep.ship("b"))
+        await repeat_until_accepted(lambda: keep.done("backup.prune", repo="r"))
+    last = await repeat_until_accepted(lambda: keep.ship("c"))
+    cloud.fault = lambda *_: None
+    cloud.deliver()
+    assert faults.count > 20
+    assert all(len(seen) == 1 for key, seen in cloud.contents.items() if key.startswith(("r/manifests", "r/config")))
+    assert last in await keep.restorable()
+    await keep.done("backup.verify", repo="r", depth="content")
+    await keep.done("backup.prune", repo="r")
+    assert not cloud.current("r/partial/lock-")
+
+
+async def test_prune_keeps_the_files_of_a_manifest_whose_writer_is_gone(keep, cloud):
+    await keep.retain(last=5)
+    await keep.back_up("a")
+    await keep.put("b")
+    cloud.fault = lambda kind, key: DENIED if kind == "PUT" and key.startswith("r/manifests/") else None
+    assert (await keep.node.run("backup.run", policy="p")).error_code == "remote.denied"
+    cloud.fault = lambda *_: None
+    await keep.done("backup.prune", repo="r")
+    await keep.back_up("c")
+    assert len(await (await keep.reader()).manifests()) == 3
+    await keep.done("backup.verify", repo="r", depth="content")
+
+
+async def test_packs_stay_protected_when_a_segment_may_still_arrive(keep, cloud):
+    await keep.back_up("a")
+    cloud.fault = lambda kind, key: LATE if kind == "PUT" and "/0000000000000000/" in key else None
+    with pytest.raises(DwError):
+        await keep.ship("b")
+    cloud.fault = lambda *_: None
+    await keep.done("backup.prune", repo="r")
+    cloud.deliver()
+    await keep.done("backup.verify", repo="r", depth="content")
+    assert await keep.ship("c") in await keep.restorable()
+
+
+def leave_old_lock(cloud, path):
+    cloud.store(f"r/partial/lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-{'0' * 16}", b"lock")
+    cloud.unix_ms += 901_000
+
+
+async def test_backup_skips_the_number_that_release_1_3_left_locked(keep, cloud):
+    await keep.back_up("a")
+    leave_old_lock(cloud, "manifests/0000000002")
+    last = await keep.back_up("b")
+    assert [manifest.id for manifest in await (await keep.reader()).manifests()] == ["b1", "b3"]
+    cloud.store("r/manifests/0000000002", b"arrives late")
+    assert last in await keep.restorable()
+    await keep.done("backup.verify", repo="r")
+    await keep.done("backup.prune", repo="r")
+
+
+async def test_status_names_the_unlock_command_when_release_1_3_left_the_configuration_locked(keep, cloud):
+    await keep.back_up("a")
+    await keep.back_up("a")
+    leave_old_lock(cloud, "config/0000000002")
+    assert "dwctl backup repo unlock" in await keep.failed("backup.prune")
+    assert "dwctl backup repo unlock" in (await keep.call("ShowRepository")).alarms[0]
+    assert (await keep.call("UnlockRepository")).removed == 1
+    await keep.done("backup.prune", repo="r")
+    assert not (await keep.call("ShowRepository")).alarms
