@@ -1,6 +1,6 @@
 """Implements the `dwctl doctor` checks for backups.
 
-They report objects that no backup policy covers, backups that are late, and a metadata copy that lags.
+They report objects that no backup policy covers, backups that are late or costly, and a metadata copy that lags.
 """
 
 from __future__ import annotations
@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration, join_first_few
 from dwd.features.backup.api.backups import describe_policies
+from dwd.features.backup.capture.intervals import AUTOMATIC_SECONDS_MAX, archive_interval
+from dwd.features.backup.catalogue.entries import Policy
 from dwd.features.backup.context import dr_context
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, critical, warning
@@ -28,6 +30,9 @@ class Backup:
     bucket: str = ""
     automatic: bool = True
     alarms: tuple[str, ...] = ()
+    rpo_seconds: int = 0
+    interval_seconds: int = 0
+    monthly_requests: int = 0
 
 
 async def _gather_policies(context: FeatureContext) -> tuple[Backup, ...]:
@@ -37,6 +42,9 @@ async def _gather_policies(context: FeatureContext) -> tuple[Backup, ...]:
             bucket=policy.settings.bucket,
             automatic=bool(policy.settings.schedule) or policy.settings.continuous,
             alarms=tuple(policy.alarms),
+            rpo_seconds=policy.settings.rpo_objective_seconds,
+            interval_seconds=policy.archive_every_seconds,
+            monthly_requests=policy.monthly_requests,
         )
         for policy in await describe_policies(dr_context(context))
     )
@@ -80,6 +88,26 @@ def backup_late(facts: Facts) -> Iterator[DoctorFinding]:
             )
 
 
+@check(
+    "backup-requests",
+    "Continuous backup sends many requests to an S3 server",
+    "Many clouds charge about $5 for a million uploads or listings.",
+    SOURCE,
+)
+def backup_requests(facts: Facts) -> Iterator[DoctorFinding]:
+    for backup in facts.of_features.get(SOURCE, ()):
+        if backup.monthly_requests and backup.interval_seconds < AUTOMATIC_SECONDS_MAX:
+            fits = archive_interval(Policy(repo="", rpo_seconds=backup.rpo_seconds, archive_interval_seconds=0))
+            longer_rpo = "" if fits > backup.interval_seconds else "--rpo 15m "
+            yield advice(
+                f"policy {backup.name}",
+                f"it archives every {format_duration(backup.interval_seconds)}, which takes up to "
+                f"{backup.monthly_requests:,} uploads and listings a month",
+                f"dwctl backup policy set {backup.name} {longer_rpo}--archive-interval auto"
+                " # a disaster then loses more of the latest changes",
+            )
+
+
 async def _get_copy_status(context: FeatureContext) -> CopyStatus:
     return context.get(CopyStatus)
 
@@ -103,7 +131,7 @@ def check_metadata_copy(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 CHECKS = FeatureChecks(
-    checks=(no_backup, backup_late, check_metadata_copy),
+    checks=(no_backup, backup_late, backup_requests, check_metadata_copy),
     after="survival-goal",
     sources={SOURCE: _gather_policies, COPY_SOURCE: _get_copy_status},
 )

@@ -2,7 +2,7 @@
 
 from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import CLUSTER_STATUS, KEY_WARNINGS, REMOTE_CHECKS
-from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ
+from dwd.api.plugins.access import ADMIN, ADMINS, CONTENTS, NODES_ONLY, READ, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CONSOLE_PAGES
 from dwd.features.alerting.points import ALERT_RULES
@@ -22,7 +22,12 @@ FEATURE = Feature(
             name="Backups",
             proto="backups",
             build="dwd.features.backup.api.backups:BackupsServicer",
-            access={"SetBackupPolicy": ADMIN, "ListBackupPolicies": READ, "RemoveBackupPolicy": ADMIN},
+            access={
+                "SetBackupPolicy": ADMIN,
+                "ListBackupPolicies": READ,
+                "RemoveBackupPolicy": ADMIN,
+                "FlushBackupPolicy": Access(roles=CONTENTS),
+            },
         ),
         Service(
             name="Repositories",

@@ -24,6 +24,7 @@ from dwd.api.admin.kinds.handler import (
 from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
 from dwd.base.errors import DwError
 from dwd.features.backup.api.backups import build_policy_settings
+from dwd.features.backup.capture.intervals import choose_first_interval
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
 from dwd.features.backup.catalogue.lookup import open_named_repo, open_target_at, parse_location, require_repo
@@ -78,6 +79,8 @@ class BackupPolicyEntry(Entry):
     bytes_per_second: Bytes = 0
     hold_bytes: Bytes = Policy(repo="").hold_bytes
     rpo_objective_seconds: Seconds = 0
+    archive_interval_seconds: Seconds | None = None
+    """How long a continuous policy collects changes; 0 follows the RPO. If omitted, a policy keeps its interval."""
     keep_last: Count = 0
     """If this and all other keep_ fields are 0, all backups are kept."""
     keep_daily: Count = 0
@@ -236,6 +239,12 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
         self._read_only = {record.name async for record in repos(dr).each() if record.value.read_only}
         return entries
 
+    def normalize(self, _name: str, wanted: BackupPolicyEntry, current: BackupPolicyEntry | None) -> BackupPolicyEntry:
+        if wanted.archive_interval_seconds is not None:
+            return wanted
+        interval = current.archive_interval_seconds if current else choose_first_interval(wanted.rpo_objective_seconds)
+        return wanted.model_copy(update={"archive_interval_seconds": interval})
+
     def list_references(self, _name: str, entry: BackupPolicyEntry) -> Iterable[Reference]:
         yield Reference("repo", "backup_repositories", entry.repo)
         if entry.bucket:
@@ -252,7 +261,13 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
         scope = Scope(bucket=wanted.bucket, prefix=wanted.prefix)
         check_policy(
             Policy(
-                repo=wanted.repo, scope=scope, hold_bytes=wanted.hold_bytes, bytes_per_second=wanted.bytes_per_second
+                repo=wanted.repo,
+                scope=scope,
+                hold_bytes=wanted.hold_bytes,
+                bytes_per_second=wanted.bytes_per_second,
+                continuous=wanted.continuous,
+                rpo_seconds=wanted.rpo_objective_seconds,
+                archive_interval_seconds=wanted.archive_interval_seconds or 0,
             )
         )
         for field_name, cron in (("zone", "daily"), ("schedule", wanted.schedule or "daily")):

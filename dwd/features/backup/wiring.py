@@ -7,7 +7,7 @@ from typing import Any
 
 from dwd.base.json_form import from_json
 from dwd.features.backup.capture.archiver import Archiver
-from dwd.features.backup.capture.flush import force_flush_all
+from dwd.features.backup.capture.flush import flush_collected, force_flush_all
 from dwd.features.backup.capture.run_job import RunKind
 from dwd.features.backup.capture.status import BackupWatch
 from dwd.features.backup.capture.sweeper import HoldSweeper
@@ -36,7 +36,7 @@ from dwd.runtime.worker import Worker
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     dr, sources = dr_context(context), instant_restores(context).sources
-    restore = RestoreKind(sources, partial(force_flush_all, dr))
+    restore = RestoreKind(sources, partial(force_flush_all, dr), partial(flush_collected, dr))
     return RunKind(dr), restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)
 
 

@@ -372,6 +372,10 @@ class AdminMethods(ABC):
         'Streams the evidence for a period as a signed zip file. Errors: InvalidArgument, Busy, Unavailable.\n\nframeworks: The frameworks to report on. Empty means all.\n\nfrom_unix_ms: The start of the period. 0 means 90 days before the end.\n\nto_unix_ms: The end of the period. 0 or a future time means now.'
         return self._call('attestation', 'Attestation', 'ExportEvidence', {'frameworks': frameworks, 'from_unix_ms': from_unix_ms, 'to_unix_ms': to_unix_ms}, changing=True)
 
+    def flush_backup_policy(self, *, name: str | None = None) -> backups_pb2.BackupPolicyInfo:
+        'Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors: NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).'
+        return self._call('backups', 'Backups', 'FlushBackupPolicy', {'name': name}, changing=True)
+
     def follow_audit(self, *, filter: audit_pb2.AuditFilter | dict[str, Any] | None = None, cursor: int | None = None) -> Iterator[audit_pb2.AuditPage]:
         'Streams records as they are written. Each page contains the cursor to resume from.\n\ncursor: The sequence number to start at.'
         return self._call('audit', 'Audit', 'FollowAudit', {'filter': filter, 'cursor': cursor}, changing=True)

@@ -238,6 +238,12 @@ FIRING = [
     ("no-backup", "warning", "no backup policy", sound(backups=())),
     ("no-backup", "advice", "the buckets photos", sound(backups=(Backup(name="some", bucket="logs"),))),
     ("backup-late", "warning", "policy p: it failed", sound(backups=(Backup(name="p", alarms=("it failed",)),))),
+    (
+        "backup-requests",
+        "advice",
+        "up to 5,486,400 uploads",
+        sound(backups=(Backup(name="p", interval_seconds=1, monthly_requests=5_486_400),)),
+    ),
     ("backup-late", "advice", "only manually", sound(backups=(Backup(name="p", automatic=False),))),
     ("metadata-copy", "critical", "no writable device", with_copy(60)),
     ("metadata-copy", "critical", "behind; /d: full", with_copy(60, has_copy=True, errors=("/d: full",))),

@@ -11,7 +11,7 @@ from dwctl.jobs import WaitFlag, follow_job, print_job_result, start_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.exits import Exit
 from dwd.base.quantities import parse_bytes, parse_duration, parse_rate
 from dwd.base.units import format_bytes, format_duration, format_instant
@@ -31,6 +31,10 @@ Periods = Annotated[
 ]
 Last = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep this many of the newest backups.")]
 Days = Annotated[int | None, typer.Option(min=0, max=36500, help="Allow point-in-time restores for this many days.")]
+Interval = Annotated[
+    str | None,
+    typer.Option(help="Collect changes for this long, such as 30s. auto follows --rpo, as in a new policy with --rpo."),
+]
 
 
 @app.command("set", epilog="Example: dwctl backup policy set nightly --repo vault --schedule daily --continuous")
@@ -65,6 +69,7 @@ def set_(
     keep_monthly: Periods = None,
     keep_yearly: Periods = None,
     keep_point_in_time: Days = None,
+    archive_interval: Interval = None,
 ) -> None:
     """Create or update a backup policy.
 
@@ -82,6 +87,7 @@ def set_(
         bytes_per_second=_parse_bounded(bandwidth, parse_rate, bits=63),
         hold_bytes=_parse_bounded(hold_bytes, parse_bytes, bits=63),
         rpo_objective_seconds=_parse_bounded(rpo, parse_duration, bits=32),
+        archive_interval_seconds=_parse_bounded(archive_interval, _parse_interval, bits=32),
         keep_last=keep_last,
         keep_daily=keep_daily,
         keep_weekly=keep_weekly,
@@ -91,6 +97,7 @@ def set_(
     )
     request = client.backups_pb.SetBackupPolicyRequest(name=name, settings=settings)
     policy = client.change(client.backups.SetBackupPolicy, request, seconds=ASK_SECONDS)
+    _require_interval_applied(settings, policy)
     sink.print_result(as_document(policy), "\n".join(_describe_policy(policy)))
 
 
@@ -142,6 +149,13 @@ def run(
     print_job_result(follow_job(client, sink, job), sink)
 
 
+def flush(client: Client, sink: Output, policy: PolicyArgument) -> None:
+    """Archive a continuous policy's collected changes now, for example before a planned shutdown."""
+    request = client.backups_pb.FlushBackupPolicyRequest(name=policy)
+    info = client.change(client.backups.FlushBackupPolicy, request, seconds=ASK_SECONDS)
+    sink.print_result(as_document(info), f"policy {policy} is recoverable until {_format_recovery_point(info)}")
+
+
 def status(
     client: Client,
     sink: Output,
@@ -180,6 +194,20 @@ def _parse_bounded(text: str | None, parse: Callable[[str], int], *, bits: int) 
     return number
 
 
+def _parse_interval(text: str) -> int:
+    if text == "auto":
+        return 0
+    if not (seconds := parse_duration(text)):
+        raise InvalidArgument("dwctl.usage", "the archive interval must be at least 1s", hint="use 1s or auto")
+    return seconds
+
+
+def _require_interval_applied(settings: BackupSettings, policy: BackupPolicyInfo) -> None:
+    if settings.HasField("archive_interval_seconds") and not policy.settings.HasField("archive_interval_seconds"):
+        message = "the policy was saved without --archive-interval, which this node's release does not support"
+        raise VersionRefused("backup.archive_interval", message, hint="upgrade the cluster, and repeat the command")
+
+
 def _describe_policy(info: BackupPolicyInfo) -> Iterator[str]:
     settings = info.settings
     speed = f"up to {format_bytes(settings.bytes_per_second)}/s" if settings.bytes_per_second else "no limit"
@@ -190,6 +218,9 @@ def _describe_policy(info: BackupPolicyInfo) -> Iterator[str]:
     yield f"  history     {format_bytes(info.held_bytes)} now, up to {format_bytes(settings.hold_bytes)} per shard"
     if settings.rpo_objective_seconds:
         yield f"  objective   rpo {format_duration(settings.rpo_objective_seconds)}"
+    if info.archive_every_seconds:
+        cost = f", up to {info.monthly_requests:,} uploads and listings a month" if info.monthly_requests else ""
+        yield f"  archives    every {format_duration(info.archive_every_seconds)}{cost}"
     yield f"  next run    {_format_next_run(info)}"
     if info.last_backup:
         yield f"  last backup {_format_last_backup(info)}"

@@ -8,6 +8,8 @@ import grpc
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
+from dwd.features.backup.capture.flush import flush_policy
+from dwd.features.backup.capture.intervals import archive_interval, choose_first_interval, estimate_monthly_requests
 from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
 from dwd.features.backup.capture.status import read_policy_status
 from dwd.features.backup.catalogue.entries import Policy, policies, repos
@@ -33,6 +35,8 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         dr, name = self._dr, request.name
         old, schedule = await policies(dr).find(name), await schedules(dr).find(schedule_name(name))
         wanted = build_policy_settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
+        if old is None:
+            wanted.archive_interval_seconds = choose_first_interval(request.settings.rpo_objective_seconds)
         wanted.MergeFrom(request.settings)
         if not wanted.repo:
             raise InvalidArgument("backup.no_repo", "a backup policy requires a repository", hint="pass --repo")
@@ -50,6 +54,11 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         policy = await require_policy(dr, request.name)
         return pb.ListBackupPoliciesReply(policies=[await _describe_policy(dr, request.name, policy)])
 
+    async def FlushBackupPolicy(self, request: pb.FlushBackupPolicyRequest, context: Context) -> pb.BackupPolicyInfo:
+        policy = await require_policy(self._dr, request.name)
+        await flush_policy(self._dr, request.name, policy)
+        return await _describe_policy(self._dr, request.name, policy)
+
     async def RemoveBackupPolicy(
         self, request: pb.RemoveBackupPolicyRequest, context: Context
     ) -> pb.RemoveBackupPolicyReply:
@@ -66,6 +75,7 @@ def _policy_from_settings(settings: pb.BackupSettings) -> Policy:
         bytes_per_second=settings.bytes_per_second,
         hold_bytes=settings.hold_bytes,
         rpo_seconds=settings.rpo_objective_seconds,
+        archive_interval_seconds=settings.archive_interval_seconds,
         retention=Retention(
             last=settings.keep_last,
             daily=settings.keep_daily,
@@ -93,6 +103,7 @@ def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.Backu
         bytes_per_second=policy.bytes_per_second,
         hold_bytes=policy.hold_bytes,
         rpo_objective_seconds=policy.rpo_seconds,
+        archive_interval_seconds=policy.archive_interval_seconds,
         keep_last=keep.last,
         keep_daily=keep.daily,
         keep_weekly=keep.weekly,
@@ -111,6 +122,7 @@ async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.Backu
     status, repo = await read_policy_status(dr, name, policy), await repos(dr).find(policy.repo)
     verifications = await read_maintenance_status(dr, repo) if repo else []
     last, job = status.track.last, status.job
+    is_billed = policy.continuous and repo is not None and not repo.value.location.startswith("/")
     return pb.BackupPolicyInfo(
         name=status.name,
         settings=build_policy_settings(status.policy, status.schedule),
@@ -121,5 +133,7 @@ async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.Backu
         rpo_seconds=status.rpo_seconds,
         recoverable_until_unix_ms=status.recoverable_unix_ms,
         held_bytes=status.held_bytes,
+        archive_every_seconds=archive_interval(policy) if policy.continuous else 0,
+        monthly_requests=estimate_monthly_requests(policy) if is_billed else 0,
         alarms=[*status.alarms, *(verification.alarm for verification in verifications if verification.alarm)],
     )

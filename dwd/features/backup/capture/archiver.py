@@ -18,6 +18,7 @@ from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS, MIB
 from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.capture.holds import Hold
+from dwd.features.backup.capture.intervals import MARKER_SECONDS, RELOAD_SECONDS, Collector, archive_interval
 from dwd.features.backup.capture.pace import Pace
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
@@ -51,6 +52,7 @@ from dwd.features.backup.repository.core.segments import Segment, archive_folder
 from dwd.features.backup.repository.core.values import ArchiveEnd
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import is_target_full
+from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.repository.writer import Writer, open_writer
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.state import Part
@@ -68,7 +70,7 @@ UNSCHEDULED_MS = DAY_MS
 Such a policy still needs backups, because archived changes can be pruned only once a newer backup exists.
 """
 HEARTBEAT_MS = 300_000
-"""How often an archive is marked as up to date while there are no changes to copy."""
+"""How often an archive is marked as up to date while there are no changes to copy, or three intervals if longer."""
 SEGMENT_BYTES = 8 * MIB
 SEGMENT_SECONDS = 10.0
 COPIED_AT_ONCE = 128
@@ -86,7 +88,7 @@ class _PolicyTask:
 
 
 class Archiver:
-    """A worker that copies changes to the repository every second, for each continuous policy that has a backup."""
+    """A worker that copies changes to the repository, for each continuous policy that has a backup."""
 
     name = "backup.archive"
     idle_seconds = 1.0
@@ -212,6 +214,10 @@ class Shipper:
         self._opened: tuple[int, Repository] | None = None
         self._shipped: tuple[Stamp, SavedControl] | None = None
         self._marked: ArchiveEnd | None = None
+        self._unmarked: tuple[Repository, ArchiveEnd] | None = None
+        self._collector = Collector(policy)
+        self._heartbeat_ms = 3_000 * archive_interval(policy)
+        self._next_marker = self._next_reload = 0.0
 
     async def archive_changes(self, last_backup: Stamp, wanted: int = 0) -> bool:
         """Archives pending changes if that is due, and returns whether a backlog remains.
@@ -229,14 +235,18 @@ class Shipper:
         elif not self._hold.is_intact(rows):
             reason = "pending changes exceeded the policy's --hold-bytes"
         elif (
-            not any(row.newest for row in rows.values())
-            and since >= wanted
+            since >= wanted
             and self._shipped == (last_backup, self._watcher.control)
-            and self._dr.clock.unix_ms() - stamp_ms(since) < HEARTBEAT_MS
+            and self._dr.clock.unix_ms() - stamp_ms(since) < max(HEARTBEAT_MS, self._heartbeat_ms)
+            and not await self._collector.is_due(self._hold, rows, self._dr.clock.monotonic())
         ):
-            self._watcher.forget_deleted()
+            if not any(row.newest for row in rows.values()):
+                self._watcher.forget_deleted()
+            await self._mark_end()
             return False
         else:
+            if since < wanted:
+                self._next_marker = 0.0
             try:
                 return await self._ship_all(rows, last_backup)
             except WrongShard:
@@ -253,11 +263,9 @@ class Shipper:
     async def _ship_all(self, rows: dict[GroupId, HoldRow], last_backup: Stamp) -> bool:
         dr, repo, before = self._dr, self._policy.repo, self._watcher.revision
         shipped, self._shipped = self._shipped, None  # after a failure nobody knows which shards have got how far
+        began = dr.clock.monotonic()
         async with repo_lock.repo_lease(dr, repo, f"{self._name}@{dr.node}") as lease:
-            if self._opened is None or self._opened[0] != lease.generation or shipped is None:
-                self._opened = (lease.generation, await open_named_repo(dr, repo))
-            await finish_pending_prune(dr, repo, self._opened[1])
-            writer = await open_writer(self._opened[1], dr.cluster, refresh=False)
+            writer = await self._open_writer(lease, reopen=shipped is None)
             cut = await self._hold.take_watermark()
             record = await policy_cursors(dr).find(self._name)
             if record is None or record.value.archive != self._track.archive:
@@ -274,8 +282,8 @@ class Shipper:
                 reached |= dict.fromkeys(shards, await self._ship_stream(lease, writer, stream, shards, since, cut))
             end = ArchiveEnd(hold=self._track.archive, stamp=min(reached.values()))
             lease.shipped[archive_folder_path(self._name, end.hold)] = end.stamp
-            await write_end_marker(writer.repository, self._name, end, self._marked)
-            self._marked = end
+            self._unmarked = (writer.repository, end)
+            await self._mark_end()
         for through in set(reached.values()):
             shards = tuple(shard for shard, stamp in reached.items() if stamp == through)
             await self._hold.send(TrimHistory(hold=self._hold.name, through=through), shards)
@@ -286,7 +294,30 @@ class Shipper:
         self._shipped, behind = (last_backup, control), min(reached.values()) < cut
         if not behind and before == self._watcher.revision:
             self._watcher.forget_deleted()
+        self._collector.restart(began, has_backlog=behind)
         return behind
+
+    async def _open_writer(self, lease: repo_lock.RepoLease, *, reopen: bool) -> Writer:
+        dr, repo = self._dr, self._policy.repo
+        if self._opened is None or self._opened[0] != lease.generation or reopen:
+            self._opened = (lease.generation, await open_named_repo(dr, repo))
+            self._next_reload = self._postpone(self._opened[1], RELOAD_SECONDS)
+        repository = self._opened[1]
+        await finish_pending_prune(dr, repo, repository)
+        if reload := dr.clock.monotonic() >= self._next_reload:
+            self._next_reload = self._postpone(repository, RELOAD_SECONDS)
+        return await open_writer(repository, dr.cluster, refresh=False, reload=reload)
+
+    async def _mark_end(self) -> None:
+        """Replaces the archive's end marker, if it is outdated and not too young."""
+        if self._unmarked is not None and self._dr.clock.monotonic() >= self._next_marker:
+            repository, end = self._unmarked
+            await write_end_marker(repository, self._name, end, self._marked)
+            self._marked, self._unmarked, self._next_marker = end, None, self._postpone(repository, MARKER_SECONDS)
+
+    def _postpone(self, repository: Repository, seconds: float) -> float:
+        """Returns when a request may be repeated. Only S3 servers bill requests."""
+        return self._dr.deadline(seconds if isinstance(repository.target, S3Target) else 0.0)
 
     async def _ship_stream(
         self,

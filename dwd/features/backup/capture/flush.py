@@ -1,18 +1,23 @@
 """Makes continuous backup copy all changes up to a given timestamp to its archive immediately.
 
-Without this, an archive that has no changes to copy is marked as up to date only every few minutes.
+Without this, changes wait for the policy's archive interval, and an archive that has no changes to copy is marked as up
+to date only every few minutes.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 
+from dwd.base.errors import Conflict, DwError, Unavailable
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.features.backup.capture.holds import SKEW_SECONDS_MAX
+from dwd.features.backup.capture.intervals import archive_interval
 from dwd.features.backup.capture.policy_cursors import PolicyCursor, policy_cursors, read_cursor_hold, update_cursor
-from dwd.features.backup.catalogue.entries import policies
+from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.context import DrContext
+from dwd.meta.records import Kept
 from dwd.runtime.concurrency import for_each_concurrent
 
 WAIT_SECONDS = 20.0
@@ -34,13 +39,42 @@ async def force_flush(dr: DrContext, policy: str, track: PolicyCursor, stamp: St
         await asyncio.sleep(LOOK_SECONDS)
 
 
+async def flush_policy(dr: DrContext, name: str, policy: Policy) -> None:
+    """Archives every change that was acknowledged before the call. Raises Conflict or Unavailable."""
+    record = await policy_cursors(dr).find(name)
+    if not policy.continuous or record is None or not (track := record.value).archive:
+        message, hint = f"policy {name} is not archiving changes", f"run `dwctl backup run {name}`"
+        raise Conflict("backup.not_archiving", message, hint=hint)
+    stamp = await (await read_cursor_hold(dr, track))[0].take_watermark()
+    if await force_flush(dr, name, track, stamp) < stamp:
+        message = f"policy {name} has not archived all changes yet" + (f": {track.trouble}" if track.trouble else "")
+        raise Unavailable("backup.flush_pending", message, hint=f"see `dwctl backup status {name}`, and try again")
+
+
+async def flush_collected(dr: DrContext, repo: str) -> None:
+    """Tries to archive the changes that wait for the archive interval of a policy with this repository."""
+
+    async def flush(record: Kept[Policy]) -> None:
+        with suppress(DwError):  # the repository's earlier states can still be restored
+            track = await policy_cursors(dr).find(record.name)
+            if track and any(row.newest for row in (await read_cursor_hold(dr, track.value))[1].values()):
+                await flush_policy(dr, record.name, record.value)
+
+    collecting = [
+        record
+        async for record in policies(dr).each()
+        if record.value.repo == repo and archive_interval(record.value) > 1
+    ]
+    await for_each_concurrent(collecting, flush, at_once=len(collecting) or 1)
+
+
 async def force_flush_all(dr: DrContext, repo: str, stamp: Stamp) -> None:
     """Brings every archive that this cluster keeps in a repository up to the timestamp `stamp`.
 
     Does nothing if that timestamp is in the future.
     """
 
-    async def flush_policy(policy: str) -> None:
+    async def flush(policy: str) -> None:
         record = await policy_cursors(dr).find(policy)
         if record is not None and 0 < record.value.archive < stamp:
             await force_flush(dr, policy, record.value, stamp)
@@ -49,4 +83,4 @@ async def force_flush_all(dr: DrContext, repo: str, stamp: Stamp) -> None:
         record.name async for record in policies(dr).each() if record.value.continuous and record.value.repo == repo
     ]
     if names and stamp_ms(stamp) <= dr.clock.unix_ms() + SKEW_SECONDS_MAX * 1000:
-        await for_each_concurrent(names, flush_policy, at_once=len(names))
+        await for_each_concurrent(names, flush, at_once=len(names))

@@ -6,6 +6,7 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.ids import job_name
 from dwd.base.limits import KEY_BYTES_MAX
 from dwd.base.units import KIB, MIB
+from dwd.features.backup.capture.intervals import check_interval
 from dwd.features.backup.capture.policy_cursors import RUN_KIND, PolicyCursor, live_runs, policy_cursors
 from dwd.features.backup.catalogue.entries import Policy, check_name, policies
 from dwd.features.backup.catalogue.lookup import require_repo
@@ -78,6 +79,7 @@ async def remove_policy(dr: DrContext, name: str) -> None:
 
 
 def check_policy(policy: Policy) -> None:
+    check_interval(policy)
     scope = policy.scope
     if scope.prefix and (not scope.bucket or len(scope.prefix.encode()) > KEY_BYTES_MAX):
         message = f"a prefix requires a bucket and must be at most {KEY_BYTES_MAX} bytes long"

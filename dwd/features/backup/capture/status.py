@@ -15,6 +15,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import format_duration
+from dwd.features.backup.capture.intervals import CONTINUOUS_RPO_SECONDS
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
     RUN_KIND,
@@ -35,8 +36,6 @@ from dwd.meta.core.control.job_rows import JobRow, JobState
 from dwd.runtime.observability.metrics import Audience, gauge
 from dwd.runtime.worker import Progress
 
-CONTINUOUS_RPO_SECONDS = 60
-"""The default recovery point objective (RPO) of a continuous policy."""
 OVERDUE_MS = 3_600_000
 UNSCHEDULED_MS_MAX = 7 * 86_400_000
 JOBS_LOOKED_AT = 100

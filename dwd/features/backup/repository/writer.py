@@ -62,13 +62,15 @@ It receives the segment's path and the paths of the files to keep.
 """
 
 
-async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True) -> Writer:
+async def open_writer(repository: Repository, cluster: str, *, refresh: bool = True, reload: bool = True) -> Writer:
     """Returns a writer. Raises SafetyRefused for a cluster that does not own the repository.
 
     Without `refresh`, the writer does not list the existing packs, so it may store a blob a second time. Continuous
-    backup accepts that, because it opens a writer for every small batch of changes.
+    backup accepts that, because it opens a writer for every small batch of changes. Without `reload`, the
+    configuration is not read again until a segment is written.
     """
-    await repository.check_owner(cluster)
+    if reload or repository.config.owner != cluster:
+        await repository.check_owner(cluster)
     return Writer(repository, cluster, BlobWriter(repository, refresh=refresh))
 
 

@@ -75,12 +75,18 @@ class RestoreKind:
 
     name = KIND
 
-    def __init__(self, sources: Sources, flush: Callable[[str, Stamp], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        sources: Sources,
+        flush: Callable[[str, Stamp], Awaitable[None]],
+        flush_collected: Callable[[str], Awaitable[None]] | None = None,
+    ) -> None:
         """Creates the job kind.
 
         `flush` takes a repository and a timestamp. It waits a limited time for this cluster's continuous backups to
-        that repository to reach the timestamp.
+        that repository to reach the timestamp. `flush_collected` archives the changes that wait for an interval.
         """
+        self._flush_collected = flush_collected
         self._sources, self._dr, self._flush = sources, sources.dr, flush
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
@@ -113,6 +119,8 @@ class RestoreKind:
     async def _open_view(self, spec: RestoreSpec) -> View:
         """Opens the requested backup state. If continuous backup is not that far yet, waits for it and tries again."""
         reader = await self._sources.reader(spec.repo)
+        if spec.restores_latest and self._flush_collected:
+            await self._flush_collected(spec.repo)
         try:
             return await requested_view(reader, spec)
         except NotFound as error:

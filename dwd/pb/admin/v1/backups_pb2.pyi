@@ -39,6 +39,7 @@ class BackupSettings(_message.Message):
     KEEP_MONTHLY_FIELD_NUMBER: _builtins.int
     KEEP_YEARLY_FIELD_NUMBER: _builtins.int
     KEEP_POINT_IN_TIME_DAYS_FIELD_NUMBER: _builtins.int
+    ARCHIVE_INTERVAL_SECONDS_FIELD_NUMBER: _builtins.int
     repo: _builtins.str
     bucket: _builtins.str
     """The bucket to back up. Empty means the whole cluster."""
@@ -66,6 +67,10 @@ class BackupSettings(_message.Message):
     keep_monthly: _builtins.int
     keep_yearly: _builtins.int
     keep_point_in_time_days: _builtins.int
+    archive_interval_seconds: _builtins.int
+    """The seconds for which a continuous policy collects changes. 0 means a third of the recovery point objective, and at
+    most 300. If omitted, a new policy gets 0 if it has an objective, and 1 otherwise.
+    """
     def __init__(
         self,
         *,
@@ -86,11 +91,14 @@ class BackupSettings(_message.Message):
         keep_monthly: _builtins.int | None = ...,
         keep_yearly: _builtins.int | None = ...,
         keep_point_in_time_days: _builtins.int | None = ...,
+        archive_interval_seconds: _builtins.int | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds", "_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "archive_interval_seconds", b"archive_interval_seconds", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds", "_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "archive_interval_seconds", b"archive_interval_seconds", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__archive_interval_seconds: _TypeAlias = _typing.Literal["archive_interval_seconds"]  # noqa: Y015
+    _WhichOneofArgType__archive_interval_seconds: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds"]  # noqa: Y015
     _WhichOneofReturnType__bucket: _TypeAlias = _typing.Literal["bucket"]  # noqa: Y015
     _WhichOneofArgType__bucket: _TypeAlias = _typing.Literal["_bucket", b"_bucket"]  # noqa: Y015
     _WhichOneofReturnType__bytes_per_second: _TypeAlias = _typing.Literal["bytes_per_second"]  # noqa: Y015
@@ -125,6 +133,8 @@ class BackupSettings(_message.Message):
     _WhichOneofArgType__window_seconds: _TypeAlias = _typing.Literal["_window_seconds", b"_window_seconds"]  # noqa: Y015
     _WhichOneofReturnType__zone: _TypeAlias = _typing.Literal["zone"]  # noqa: Y015
     _WhichOneofArgType__zone: _TypeAlias = _typing.Literal["_zone", b"_zone"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__archive_interval_seconds) -> _WhichOneofReturnType__archive_interval_seconds | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__bucket) -> _WhichOneofReturnType__bucket | None: ...
     @_typing.overload
@@ -176,6 +186,8 @@ class BackupPolicyInfo(_message.Message):
     RECOVERABLE_UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
     HELD_BYTES_FIELD_NUMBER: _builtins.int
     ALARMS_FIELD_NUMBER: _builtins.int
+    ARCHIVE_EVERY_SECONDS_FIELD_NUMBER: _builtins.int
+    MONTHLY_REQUESTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     last_backup: _builtins.str
     last_backup_unix_ms: _builtins.int
@@ -185,6 +197,12 @@ class BackupPolicyInfo(_message.Message):
     """The age in seconds of the oldest change that is not in the repository, or 0. Absent before the first backup."""
     recoverable_until_unix_ms: _builtins.int
     held_bytes: _builtins.int
+    archive_every_seconds: _builtins.int
+    """The archive interval in effect. 0 if the policy is not continuous."""
+    monthly_requests: _builtins.int
+    """The uploads and listings that the archive needs in 30 days if small writes never pause. 0 unless the policy is
+    continuous and its repository is on an S3 server.
+    """
     @_builtins.property
     def settings(self) -> Global___BackupSettings: ...
     @_builtins.property
@@ -202,16 +220,37 @@ class BackupPolicyInfo(_message.Message):
         recoverable_until_unix_ms: _builtins.int = ...,
         held_bytes: _builtins.int = ...,
         alarms: _abc.Iterable[_builtins.str] | None = ...,
+        archive_every_seconds: _builtins.int = ...,
+        monthly_requests: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "rpo_seconds", b"rpo_seconds", "settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "alarms", b"alarms", "held_bytes", b"held_bytes", "last_backup", b"last_backup", "last_backup_unix_ms", b"last_backup_unix_ms", "name", b"name", "next_unix_ms", b"next_unix_ms", "recoverable_until_unix_ms", b"recoverable_until_unix_ms", "rpo_seconds", b"rpo_seconds", "running_job", b"running_job", "settings", b"settings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "alarms", b"alarms", "archive_every_seconds", b"archive_every_seconds", "held_bytes", b"held_bytes", "last_backup", b"last_backup", "last_backup_unix_ms", b"last_backup_unix_ms", "monthly_requests", b"monthly_requests", "name", b"name", "next_unix_ms", b"next_unix_ms", "recoverable_until_unix_ms", b"recoverable_until_unix_ms", "rpo_seconds", b"rpo_seconds", "running_job", b"running_job", "settings", b"settings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rpo_seconds) -> _WhichOneofReturnType__rpo_seconds | None: ...
 
 Global___BackupPolicyInfo: _TypeAlias = BackupPolicyInfo  # noqa: Y015
+
+@_typing.final
+class FlushBackupPolicyRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___FlushBackupPolicyRequest: _TypeAlias = FlushBackupPolicyRequest  # noqa: Y015
 
 @_typing.final
 class SetBackupPolicyRequest(_message.Message):

@@ -45,6 +45,11 @@ class BackupsStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ListBackupPoliciesRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ListBackupPoliciesReply.FromString,
                 _registered_method=True)
+        self.FlushBackupPolicy = channel.unary_unary(
+                '/dwd.admin.v1.Backups/FlushBackupPolicy',
+                request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.FlushBackupPolicyRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.BackupPolicyInfo.FromString,
+                _registered_method=True)
         self.RemoveBackupPolicy = channel.unary_unary(
                 '/dwd.admin.v1.Backups/RemoveBackupPolicy',
                 request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyRequest.SerializeToString,
@@ -71,6 +76,14 @@ class BackupsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def FlushBackupPolicy(self, request, context):
+        """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
+        NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def RemoveBackupPolicy(self, request, context):
         """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running).
         """
@@ -90,6 +103,11 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.ListBackupPolicies,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ListBackupPoliciesRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ListBackupPoliciesReply.SerializeToString,
+            ),
+            'FlushBackupPolicy': grpc.unary_unary_rpc_method_handler(
+                    servicer.FlushBackupPolicy,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.FlushBackupPolicyRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.BackupPolicyInfo.SerializeToString,
             ),
             'RemoveBackupPolicy': grpc.unary_unary_rpc_method_handler(
                     servicer.RemoveBackupPolicy,
@@ -152,6 +170,33 @@ class Backups:
             '/dwd.admin.v1.Backups/ListBackupPolicies',
             dwd_dot_admin_dot_v1_dot_backups__pb2.ListBackupPoliciesRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_backups__pb2.ListBackupPoliciesReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def FlushBackupPolicy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Backups/FlushBackupPolicy',
+            dwd_dot_admin_dot_v1_dot_backups__pb2.FlushBackupPolicyRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_backups__pb2.BackupPolicyInfo.FromString,
             options,
             channel_credentials,
             insecure,

@@ -39,6 +39,10 @@ class BackupsStub:
     """
     ListBackupPolicies: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ListBackupPoliciesRequest, _backups_pb2.ListBackupPoliciesReply]
     """Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound."""
+    FlushBackupPolicy: _grpc.UnaryUnaryMultiCallable[_backups_pb2.FlushBackupPolicyRequest, _backups_pb2.BackupPolicyInfo]
+    """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
+    NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+    """
     RemoveBackupPolicy: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RemoveBackupPolicyRequest, _backups_pb2.RemoveBackupPolicyReply]
     """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
 
@@ -53,6 +57,10 @@ class BackupsAsyncStub(BackupsStub):
     """
     ListBackupPolicies: _aio.UnaryUnaryMultiCallable[_backups_pb2.ListBackupPoliciesRequest, _backups_pb2.ListBackupPoliciesReply]  # type: ignore[assignment]
     """Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound."""
+    FlushBackupPolicy: _aio.UnaryUnaryMultiCallable[_backups_pb2.FlushBackupPolicyRequest, _backups_pb2.BackupPolicyInfo]  # type: ignore[assignment]
+    """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
+    NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+    """
     RemoveBackupPolicy: _aio.UnaryUnaryMultiCallable[_backups_pb2.RemoveBackupPolicyRequest, _backups_pb2.RemoveBackupPolicyReply]  # type: ignore[assignment]
     """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
 
@@ -76,6 +84,16 @@ class BackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.ListBackupPoliciesReply, _abc.Awaitable[_backups_pb2.ListBackupPoliciesReply]]:
         """Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound."""
+
+    @_abc_1.abstractmethod
+    def FlushBackupPolicy(
+        self,
+        request: _backups_pb2.FlushBackupPolicyRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.BackupPolicyInfo, _abc.Awaitable[_backups_pb2.BackupPolicyInfo]]:
+        """Archives all changes that were acknowledged before the call, without waiting for the archive interval. Errors:
+        NotFound, Conflict (the policy is not archiving), Unavailable (the archive did not get that far in 20 seconds).
+        """
 
     @_abc_1.abstractmethod
     def RemoveBackupPolicy(

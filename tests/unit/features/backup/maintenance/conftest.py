@@ -27,6 +27,7 @@ from dwd.meta.jobs.runner import JobRunner
 from dwd.objects.bodies import GivenBody
 from dwd.objects.values import ObjectHeaders
 from dwd.pb.admin.v1 import repositories_pb2 as pb
+from tests.support.fakes.cloud import serve_cloud
 from tests.support.fakes.dr_node import DrNode, backup_kinds, dr_node
 from tests.support.fakes.features import FakeContext
 from tests.support.fakes.meta_nodes import soon
@@ -125,3 +126,15 @@ async def keep(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
         await node.node.service.create_bucket(USER, BUCKET, deadline=soon())
         await made.retain(last=1)
         yield made
+
+
+@pytest.fixture
+async def cloud(keep, monkeypatch, request):
+    """Moves the repository to the cloud. The parameter says whether that has conditional writes."""
+    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    async with serve_cloud(monkeypatch, conditions=getattr(request, "param", False), versioned=True) as served:
+        await policies(keep.parts).remove("p")
+        await keep.call("RemoveRepository")
+        await keep.call("AddRepository", location="cloud:far/r", recipients=[keep.identity.recipient])
+        await keep.retain(last=1, continuous=True)
+        yield served

@@ -8,20 +8,7 @@ import random  # noqa: TID251 - seeded, in a test
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.features.backup.catalogue.entries import policies
-from tests.support.fakes.cloud import DENIED, FAULTS, LATE, serve_cloud
-
-
-@pytest.fixture
-async def cloud(keep, monkeypatch, request):
-    """Moves the repository to the cloud. The parameter says whether that has conditional writes."""
-    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
-    async with serve_cloud(monkeypatch, conditions=getattr(request, "param", False), versioned=True) as served:
-        await policies(keep.parts).remove("p")
-        await keep.call("RemoveRepository")
-        await keep.call("AddRepository", location="cloud:far/r", recipients=[keep.identity.recipient])
-        await keep.retain(last=1, continuous=True)
-        yield served
+from tests.support.fakes.cloud import DENIED, FAULTS, LATE
 
 
 class Faults:
