@@ -49,6 +49,8 @@ def set_(
     request = client.lifecycle_pb.SetStorageClassRequest(name=name, profile=wanted, depot=remote)
     reply = client.change(client.lifecycle.SetStorageClass, request)
     _print_storage_classes(sink, reply)
+    for warning in reply.warnings:
+        sink.note(f"warning: {warning}")
 
 
 def _print_storage_classes(sink: Output, reply: lifecycle_pb2.ListStorageClassesReply) -> None:

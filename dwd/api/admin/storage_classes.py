@@ -6,11 +6,13 @@ external S3 server (a remote), to which the blocks of the class are moved.
 
 from __future__ import annotations
 
+import asyncio
+
 from dwd.api.admin import profiles
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.api.admin.version_wait import await_version
-from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import Policy
@@ -25,6 +27,7 @@ from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.shard.classes import DEPOTS_VERSION
 from dwd.meta.core.shard.commands import GetSchemeUse
 
+ASK_SECONDS = 5.0
 ON_THEIR_WAY_SECONDS = 120
 """The grace period for block transfers that began before a storage class stopped using a remote tier."""
 
@@ -84,6 +87,16 @@ async def set_remote_tier(context: AdminContext, name: str, text: str, *, by: st
     await context.depots.check(remote_tier, deadline=context.deadline())
     await _store_setting(context, remote_tier.scheme, str(remote_tier))
     await change(context, [parse_edit(CLASS_PLACES[name], remote_tier.scheme)], by=by)
+
+
+async def list_tier_warnings(context: AdminContext, text: str) -> list[str]:
+    """Returns a warning if deleting objects frees no space in the remote tier, or if the server does not say."""
+    try:
+        async with asyncio.timeout(ASK_SECONDS):
+            warning = await context.depots.describe_kept_versions(parse_remote_tier(text))
+    except (DwError, TimeoutError):
+        warning = f"cannot tell whether {text} keeps deleted objects; run `dwctl doctor`"
+    return [warning] if warning else []
 
 
 async def require_unused_tiers(context: AdminContext, remote: str) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration, join_first_few
+from dwd.features.backup import kept_versions
 from dwd.features.backup.api.backups import describe_policies
 from dwd.features.backup.capture.intervals import AUTOMATIC_SECONDS_MAX, archive_interval
 from dwd.features.backup.catalogue.entries import Policy
@@ -131,7 +132,11 @@ def check_metadata_copy(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 CHECKS = FeatureChecks(
-    checks=(no_backup, backup_late, backup_requests, check_metadata_copy),
+    checks=(no_backup, backup_late, backup_requests, kept_versions.kept_versions, check_metadata_copy),
     after="survival-goal",
-    sources={SOURCE: _gather_policies, COPY_SOURCE: _get_copy_status},
+    sources={
+        SOURCE: _gather_policies,
+        COPY_SOURCE: _get_copy_status,
+        kept_versions.SOURCE: kept_versions.gather_findings,
+    },
 )

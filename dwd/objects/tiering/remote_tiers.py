@@ -22,7 +22,7 @@ from dwd.base import backoff
 from dwd.base.blocks import Owner, StoredBlock
 from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock
-from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
+from dwd.base.errors import Corrupt, DwError, Unavailable
 from dwd.base.ids import BlockId, ClusterId
 from dwd.blocks.placement.core.remote_tiers import RemoteTier, parse_remote_tier
 from dwd.blocks.remote_tiers import AWAY, LOST
@@ -34,6 +34,8 @@ from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.core.records import RecordSeal
 from dwd.objects.deleted_keys import DeletedKeys
+from dwd.objects.s3client import old_versions
+from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.ports import RemoteBucket, RemoteObject
 from dwd.objects.tiering.recent_keys import RecentKeys
 from dwd.objects.transfer.lookup import read_first_page
@@ -52,6 +54,10 @@ LIST_SECONDS_MAX = 60.0
 REST_SECONDS_MIN = 15.0
 REST_SECONDS_MAX = 600.0
 """The longest pause in writes and deletions after a tier has failed. The pause doubles with each failure."""
+PUT_TRIES = 3
+"""The attempts for an upload that the server answers with a 5xx error. Clouds return such errors occasionally."""
+VERSIONING_SECONDS = 3_600.0
+"""How long a node remembers whether it has to delete versions in a tier."""
 CHECKED = "check"
 """The name of the object that tests whether a tier is usable."""
 _LOSS_CODES = frozenset({"remote.no_such_key", "remote.no_such_range", "remote.damaged"})
@@ -72,6 +78,7 @@ class RemoteTiers:
         """Parsed tiers by storage scheme name. A name always refers to the same tier, so entries never expire."""
         self.resting: dict[str, tuple[float, float]] = {}
         """The backoff of each failed tier, by scheme name: its monotonic end time and its duration, in seconds."""
+        self._deletes_versions: dict[str, tuple[float, bool]] = {}
 
     async def write(self, data: Buffer, stored: StoredBlock, *, owner: Owner, deadline: float) -> None:
         """Encrypts a block and stores it in its tier."""
@@ -132,22 +139,43 @@ class RemoteTiers:
         objects = [RemoteObject(key=key, size=0, etag="", modified_unix_ms=0) for key in keys]
         async with self._guard_write(tier, self._clock.monotonic() + CALL_SECONDS_MAX):
             try:
-                undeleted = await (await self._open_bucket(tier)).delete(objects)
-            except NotFound as error:
+                if versioned := await self._open_if_versions_deletable(tier):
+                    undeleted = await old_versions.delete_all_versions(versioned, tuple(keys))
+                else:
+                    undeleted = {entry.key for entry in await (await self._open_bucket(tier)).delete(objects)}
+            except DwError as error:
+                _ = self._deletes_versions.pop(scheme, None)  # the permissions may have changed
                 if error.code != "remote.no_such_bucket":
                     raise
                 return frozenset()
-        return frozenset(keys[entry.key] for entry in undeleted)
+        return frozenset(keys[key] for key in undeleted)
 
     async def list_names(self, scheme: str, after: str) -> tuple[str, ...]:
-        """Lists a page of this cluster's objects after the name `after`. Raises Unavailable AWAY."""
+        """Lists a page of this cluster's objects after the name `after`. Raises Unavailable AWAY.
+
+        It includes the objects of which only old versions remain, if `remove` can delete those.
+        """
         tier = self.find(scheme)
         prefix = self.object_key(tier, "")
         async with self._guard_call(tier, self._clock.monotonic() + LIST_SECONDS_MAX):
-            page = await read_first_page(
-                await self._open_bucket(tier), prefix=prefix, after=prefix + after if after else ""
-            )
-        return tuple(entry.key.removeprefix(prefix) for entry in page)
+            start = prefix + after if after else ""
+            if versioned := await self._open_if_versions_deletable(tier):
+                keys = await old_versions.list_keys_of_versions(versioned, prefix=prefix, after=start)
+            else:
+                page = await read_first_page(await self._open_bucket(tier), prefix=prefix, after=start)
+                keys = tuple(entry.key for entry in page)
+        return tuple(key.removeprefix(prefix) for key in keys)
+
+    async def describe_kept_versions(self, tier: RemoteTier) -> str:
+        """Returns a warning if deleted blocks keep using space in the tier. Raises the server's errors."""
+        bucket, prefix = await self._open_bucket(tier), self.object_key(tier, "")
+        if not isinstance(bucket, HttpBucket) or not await old_versions.keeps_versions_forever(bucket, prefix):
+            return ""
+        why = await old_versions.explain_undeletable_versions(bucket, prefix)
+        return why and (
+            f"deleting objects frees no space at {tier}, because the bucket keeps old versions and {why}; "
+            "add a lifecycle rule there that expires only noncurrent versions"
+        )
 
     async def check(self, depot: RemoteTier, *, deadline: float) -> None:
         """Raises unless blocks can be stored, read and deleted in the tier."""
@@ -180,6 +208,18 @@ class RemoteTiers:
     async def _open_bucket(self, depot: RemoteTier) -> RemoteBucket:
         return await self._remotes.bucket(depot.remote, depot.bucket)
 
+    async def _open_if_versions_deletable(self, tier: RemoteTier) -> HttpBucket | None:
+        """Returns the tier's bucket if it keeps old versions, and this cluster may delete them."""
+        bucket, prefix = await self._open_bucket(tier), self.object_key(tier, "")
+        if not isinstance(bucket, HttpBucket):
+            return None
+        until, deletes = self._deletes_versions.get(tier.scheme, (0.0, False))
+        if self._clock.monotonic() >= until:
+            is_versioned = await old_versions.is_versioned(bucket, prefix)
+            deletes = is_versioned and not await old_versions.explain_undeletable_versions(bucket, prefix)
+            self._deletes_versions[tier.scheme] = (self._clock.monotonic() + VERSIONING_SECONDS, deletes)
+        return bucket if deletes else None
+
     async def _read_encrypted(self, tier: RemoteTier, stored: StoredBlock, span: ByteRange) -> bytearray:
         """Reads a range of the encrypted block. Raises Corrupt LOST."""
         try:
@@ -191,7 +231,7 @@ class RemoteTiers:
 
     async def _put(self, bucket: RemoteBucket, key: str, data: Buffer) -> None:
         """Uploads the data and verifies it, by ETag or by reading it back. Raises Corrupt on a mismatch."""
-        etag = await bucket.put(key, GivenBody(data))
+        etag = await _put_with_retries(bucket, key, data)
         if etag == (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).hexdigest():
             return
         if await _read_range(bucket, key, ByteRange(start=0, end=len(data))) != data:
@@ -235,6 +275,17 @@ class RemoteTiers:
                 raise
             reason = error.message if isinstance(error, DwError) else "it did not respond in time"
             raise Unavailable(AWAY, f"remote {tier.remote} is unavailable: {reason}") from error
+
+
+async def _put_with_retries(bucket: RemoteBucket, key: str, data: Buffer) -> str:
+    for failures in range(1, PUT_TRIES):
+        try:
+            return await bucket.put(key, GivenBody(data))
+        except DwError as error:
+            if not (isinstance(bucket, HttpBucket) and error.retryable and "http_status" in error.fields):
+                raise
+            await bucket.executor.pause(failures)
+    return await bucket.put(key, GivenBody(data))
 
 
 async def _read_range(bucket: RemoteBucket, key: str, wanted: ByteRange) -> bytearray:

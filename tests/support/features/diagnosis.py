@@ -10,6 +10,7 @@ from dwd.base.units import DAY_MS, GIB, MIB
 from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.alerting.doctor import Alerting
 from dwd.features.backup.doctor import Backup
+from dwd.features.diagnosis.core.check import advice
 from dwd.features.diagnosis.core.facts import (
     Bucket,
     Certificate,
@@ -62,7 +63,7 @@ SOUND = Facts(
 def sound(**changes: Any) -> Facts:
     added = {
         source: changes.pop(source)
-        for source in ("alerts", "backups", "upgrade", "metadata_copy", "readiness")
+        for source in ("alerts", "backups", "kept_versions", "upgrade", "metadata_copy", "readiness")
         if source in changes
     }
     return replace(SOUND, of_features={**SOUND.of_features, **added}, **changes)
@@ -243,6 +244,12 @@ FIRING = [
         "advice",
         "up to 5,486,400 uploads",
         sound(backups=(Backup(name="p", interval_seconds=1, monthly_requests=5_486_400),)),
+    ),
+    (
+        "kept-versions",
+        "advice",
+        "keeps old",
+        sound(kept_versions=(advice("r", "it keeps old ones", "dwctl remote list"),)),
     ),
     ("backup-late", "advice", "only manually", sound(backups=(Backup(name="p", automatic=False),))),
     ("metadata-copy", "critical", "no writable device", with_copy(60)),

@@ -174,6 +174,8 @@ def exit_on_alarms(sink: Output, alarms: Iterable[str]) -> None:
 
 def _print_repository(sink: Output, info: RepositoryInfo, *more: str) -> None:
     sink.print_result(as_document(info), "\n".join((*_describe_repository(info), *more)))
+    for warning in info.warnings:
+        sink.note(f"warning: {warning}")
 
 
 def _describe_repository(info: RepositoryInfo) -> Iterator[str]:

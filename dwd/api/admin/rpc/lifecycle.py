@@ -5,7 +5,13 @@ from __future__ import annotations
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
-from dwd.api.admin.storage_classes import ClassView, set_remote_tier, set_storage_class, storage_classes
+from dwd.api.admin.storage_classes import (
+    ClassView,
+    list_tier_warnings,
+    set_remote_tier,
+    set_storage_class,
+    storage_classes,
+)
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -79,7 +85,10 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
             await set_remote_tier(self._context, request.name, request.depot, by=str(peer_of(context)))
         else:
             await set_storage_class(self._context, request.name, request.profile, by=str(peer_of(context)))
-        return await self.ListStorageClasses(pb.ListStorageClassesRequest(), context)
+        reply = await self.ListStorageClasses(pb.ListStorageClassesRequest(), context)
+        if request.depot:
+            reply.warnings.extend(await list_tier_warnings(self._context, request.depot))
+        return reply
 
     async def ShowQuota(self, request: pb.ShowQuotaRequest, context: Context) -> pb.QuotaInfo:
         return _describe_quota(

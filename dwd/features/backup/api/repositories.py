@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import grpc
@@ -14,6 +16,7 @@ from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import dr_context
+from dwd.features.backup.kept_versions import ASK_SECONDS, describe_repository_versions
 from dwd.features.backup.maintenance import registry
 from dwd.features.backup.maintenance.legal_holds import read_legal_hold, set_legal_hold
 from dwd.features.backup.maintenance.status import MaintenanceStatus, read_maintenance_status, schedule_maintenance
@@ -183,6 +186,10 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
                 (info.escrows if entry.escrow else info.recipients).append(entry.recipient)
             if not repo.read_only and config.owner != self._context.cluster:
                 info.alarms.append(f"cluster {config.owner} has taken over {name}")
+            with suppress(DwError, TimeoutError):  # `dwctl doctor` asks again, and reports a failure
+                async with asyncio.timeout(ASK_SECONDS):
+                    if not repo.read_only and (warning := await describe_repository_versions(self._dr, repo.location)):
+                        info.warnings.append(warning)
         return info
 
 

@@ -223,6 +223,32 @@ def read_deletion(data: bytes) -> Work[tuple[Undeleted, ...]]:
     )
 
 
+def read_deletion_codes(data: bytes) -> Work[dict[str, str]]:
+    """Returns the S3 error code of each key that DeleteObjects failed to delete."""
+    errors = map(child_texts_by_name, children((yield from parse_response(data, "DeleteResult")), "Error"))
+    codes = [(error.get("Key", ""), error.get("Code", "")) for error in errors]
+    return {key: code for key, code in codes if code not in {"NoSuchKey", "NoSuchVersion"}}
+
+
+def read_versioning(data: bytes) -> Work[bool]:
+    """Reads GetBucketVersioning, and returns whether versioning has ever been enabled."""
+    tree = yield from parse_response(data, "VersioningConfiguration")
+    return (find_child_text(tree, "Status") or "").strip() in {"Enabled", "Suspended"}
+
+
+def read_expiring_prefixes(data: bytes) -> Work[tuple[str, ...]]:
+    """Reads GetBucketLifecycleConfiguration, and returns the prefixes under which all old versions expire."""
+    prefixes = []
+    for rule in children((yield from parse_response(data, "LifecycleConfiguration")), "Rule"):
+        conditions = [condition for group in children(rule, "Filter") for condition in group.children]
+        expires = any(
+            not children(action, "NewerNoncurrentVersions") for action in children(rule, "NoncurrentVersionExpiration")
+        )
+        if expires and find_child_text(rule, "Status") == "Enabled" and all(c.name == "Prefix" for c in conditions):
+            prefixes.append(find_child_text(next(iter(children(rule, "Filter")), rule), "Prefix") or "")
+    return tuple(prefixes)
+
+
 def encode_completion(parts: Iterable[CompletedPart]) -> bytes:
     """Builds the body of a CompleteMultipartUpload request."""
     rows = (
@@ -237,6 +263,12 @@ def encode_deletion(objects: Sequence[RemoteObject]) -> bytes:
         f"<Object>{element('Key', entry.key)}{element('ETag', quote_etag(entry.etag)) if entry.etag else ''}</Object>"
         for entry in objects
     )
+    return document("Delete", element("Quiet", True), *rows)
+
+
+def encode_version_deletion(versions: Sequence[tuple[str, str]]) -> bytes:
+    """Builds a DeleteObjects body in quiet mode from keys and version IDs."""
+    rows = (f"<Object>{element('Key', key)}{element('VersionId', version)}</Object>" for key, version in versions)
     return document("Delete", element("Quiet", True), *rows)
 
 

@@ -79,6 +79,7 @@ class RepositoryInfo(_message.Message):
     RECIPIENTS_FIELD_NUMBER: _builtins.int
     ESCROWS_FIELD_NUMBER: _builtins.int
     LOCK_DAYS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     location: _builtins.str
     read_only: _builtins.bool
@@ -98,6 +99,10 @@ class RepositoryInfo(_message.Message):
     def recipients(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def escrows(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Why pruning frees no space on the target. Not set if the target was not contacted."""
+
     def __init__(
         self,
         *,
@@ -113,10 +118,11 @@ class RepositoryInfo(_message.Message):
         recipients: _abc.Iterable[_builtins.str] | None = ...,
         escrows: _abc.Iterable[_builtins.str] | None = ...,
         lock_days: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_by", b"added_by", "added_unix_ms", b"added_unix_ms", "alarms", b"alarms", "escrows", b"escrows", "fingerprint", b"fingerprint", "location", b"location", "lock_days", b"lock_days", "name", b"name", "owner", b"owner", "read_only", b"read_only", "recipients", b"recipients", "upkeep", b"upkeep"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added_by", b"added_by", "added_unix_ms", b"added_unix_ms", "alarms", b"alarms", "escrows", b"escrows", "fingerprint", b"fingerprint", "location", b"location", "lock_days", b"lock_days", "name", b"name", "owner", b"owner", "read_only", b"read_only", "recipients", b"recipients", "upkeep", b"upkeep", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

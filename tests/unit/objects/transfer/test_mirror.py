@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import random  # noqa: TID251 - seeded, in a test
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from unittest.mock import AsyncMock
 
 import pytest
 from structlog.testing import capture_logs
 
-from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unavailable
+from dwd.base.errors import Busy, DwError, InvalidArgument, PermissionDenied, Unavailable
+from dwd.objects.s3client.core.features import is_probe
 from dwd.objects.transfer.core.progress import MirrorStatus, OpenUpload, SweepProgress, decode_status, encode_status
 from dwd.objects.transfer.mirror_job import MirrorKind
+from tests.support.fakes.cloud import FAULTS, serve_cloud
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.solo_job import SoloJob
 from tests.support.fakes.two_sides import TwoSides, fill, held
@@ -167,3 +171,35 @@ async def test_source_counts_as_empty_when_only_a_probe_is_there(sides: TwoSides
     await fill(sides.near, {"a": b"1"})
     with pytest.raises(Unavailable, match="empty_source"):
         await follow(sides, 1, AsyncMock(), delete="yes")
+
+
+@pytest.mark.parametrize("conditions", [True, False])
+async def test_outward_mirror_catches_up_when_requests_fail_or_arrive_late(sides, monkeypatch, conditions) -> None:
+    async def run_pass() -> None:
+        job = SoloJob(plan, arguments)
+
+        async def stop_after_the_pass(_seconds: float) -> None:
+            if job.cursor and decode_status(job.cursor).next_ms:
+                raise Stopped
+
+        job.wait = stop_after_the_pass
+        with suppress(Stopped):
+            await kind.run(job)
+
+    rng, arguments, kind = random.Random(1), {**ARGUMENTS, "outward": "yes", "delete": "yes"}, MirrorKind(sides)
+    monkeypatch.setattr("dwd.objects.s3client.executor.TRIES_MAX", 2)
+    async with serve_cloud(monkeypatch, conditions=conditions, versioned=True) as cloud:
+        sides.far = cloud.bucket
+        plan = await kind.plan(arguments, force=False)
+        cloud.fault = lambda *_: rng.choice(FAULTS) if rng.random() < 0.25 else None
+        for _ in range(12):
+            await fill(sides.near, {key: rng.randbytes(9) for key in rng.sample("abcdef", 3)})
+            await sides.near.delete(list(filter(None, [await sides.near.find(rng.choice("abcdef"))])))
+            with suppress(Unavailable, Busy):
+                await run_pass()
+        cloud.fault = lambda *_: None
+        assert cloud.late
+        cloud.deliver()
+        await run_pass()
+        mirrored = {key: version.data for key, version in cloud.current().items() if not is_probe(key)}
+        assert mirrored == await held(sides.near)

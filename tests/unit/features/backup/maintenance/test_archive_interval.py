@@ -15,10 +15,13 @@ from dwd.features.backup.capture import intervals
 from dwd.features.backup.capture.archiver import Archiver, Shipper
 from dwd.features.backup.capture.flush import flush_policy
 from dwd.features.backup.capture.policy_cursors import policy_cursors
+from dwd.features.backup.capture.status import BackupWatch
+from dwd.features.backup.capture.sweeper import HoldSweeper
 from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.context import DrContext, dr_context
 from dwd.features.backup.kind_handlers import BackupPolicyEntry, BackupPolicyHandler
+from dwd.features.backup.maintenance.watch import VerifyWatch
 from dwd.features.backup.repository.chain import read_end_markers
 from dwd.pb.admin.v1 import backups_pb2 as pb
 from dwd.runtime.pacing import PACE_FULL
@@ -93,21 +96,31 @@ def test_cluster_file_keeps_the_interval_when_it_names_none(stored, written, wan
 
 
 @pytest.mark.parametrize("cloud", [True, False], indirect=True)
-@pytest.mark.parametrize(("interval", "step", "a_minute"), [(0, 20, 1), (1, 1, 130)])
+@pytest.mark.parametrize(
+    ("interval", "step", "steps"), [(0, 20, 30), (1, 1, 12), pytest.param(0, 1, 600, marks=pytest.mark.slow)]
+)
 async def test_requests_match_the_estimate_when_small_writes_never_pause(
-    keep, cloud, archive, set_policy, interval, step, a_minute
+    keep, cloud, archive, set_policy, interval, step, steps
 ):
+    """With `-s`, this prints the uploads and listings a minute. The other workers and the status run too."""
     info = await set_policy(rpo_objective_seconds=900, archive_interval_seconds=interval)
     await archive.start()
+    workers = [worker(keep.parts) for worker in (BackupWatch, VerifyWatch, HoldSweeper)]
     cloud.requests.clear()
-    began, steps = archive.skipped + CLOCK.monotonic(), 30 if interval == 0 else 12
-    for number in range(steps):
-        await keep.put(str(number), bytes([number]) * 32 * KIB)
-        await archive.step(step)
-    seconds, billed = archive.skipped + CLOCK.monotonic() - began, cloud.requests["PUT"] + cloud.requests["LIST"]
-    assert billed <= a_minute * seconds / 60
+    began = archive.skipped + CLOCK.monotonic()
+    for number in range(1, steps + 1):
+        await keep.put(str(number), number.to_bytes(2) * 16 * KIB)
+        archive.skipped = began + number * step - CLOCK.monotonic()
+        await archive.step(0.0)
+        if number % 10 == 0:
+            for worker in workers:
+                await worker.work()
+            assert not (await backups.describe_policies(keep.parts))[0].alarms
+    billed = cloud.requests["PUT"] + cloud.requests["LIST"]
+    print(f"{billed * 60 / (steps * step):.1f} uploads and listings a minute; {dict(cloud.requests)}")  # noqa: T201
     assert abs(billed - info.monthly_requests * steps * step / MONTH_SECONDS) <= 4
-    assert {str(number) for number in range(steps // 2)} <= await archive.saved_keys()
+    assert interval or billed <= steps * step / 60
+    assert {str(number) for number in range(1, steps // 2)} <= await archive.saved_keys()
 
 
 async def test_end_marker_catches_up_and_then_nothing_is_sent_when_writes_stop(keep, cloud, archive):

@@ -8,7 +8,10 @@ import random  # noqa: TID251 - seeded, in a test
 import pytest
 
 from dwd.base.errors import DwError
+from dwd.features.backup import kept_versions
+from dwd.features.backup.context import dr_context
 from tests.support.fakes.cloud import DENIED, FAULTS, LATE
+from tests.support.fakes.features import FakeContext
 
 
 class Faults:
@@ -122,3 +125,18 @@ async def test_status_names_the_unlock_command_when_release_1_3_left_the_configu
     assert (await keep.call("UnlockRepository")).removed == 1
     await keep.done("backup.prune", repo="r")
     assert not (await keep.call("ShowRepository")).alarms
+
+
+async def test_prune_keeps_old_versions_and_operators_are_told(keep, cloud):
+    context = FakeContext(components={dr_context: keep.parts})
+    await keep.back_up("a")
+    await keep.back_up("a")
+    before = cloud.stored_bytes()
+    await keep.done("backup.prune", repo="r")
+    assert "r/manifests/0000000001" not in cloud.current()
+    assert cloud.stored_bytes() > before
+    (finding,) = await kept_versions.gather_findings(context)
+    assert "keeps old versions" in finding.evidence
+    assert (await keep.call("ShowRepository")).warnings == [finding.evidence]
+    cloud.versioned = False
+    assert not await kept_versions.gather_findings(context)
