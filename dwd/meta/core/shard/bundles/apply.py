@@ -60,12 +60,19 @@ def add_to_bundle(shard: Shard, command: PutObject, member: BundleMember, at: At
 
 
 def add_member(
-    shard: Shard, command: PutObject | MergeRemote, stored: StoredBlock, member: BundleMember, at: At, *, first: bool
+    shard: Shard,
+    command: PutObject | MergeRemote,
+    stored: StoredBlock,
+    member: BundleMember,
+    at: At,
+    *,
+    first: bool,
+    number: int = 0,
 ) -> BlockId:
     """Adds an object that passed `check_new_member` to the bundle `stored`. Returns the new member's ID."""
     if first:
         _create_bundle(shard, stored, command.bucket, command.bundle_key)
-    name = members.new_member_id(stored.block, at)
+    name = members.new_member_id(stored.block, at, number)
     members.add(shard, name, members.MemberRow(member, stored.block, 1, command.bucket, command.key.encode(), ""))
     return name
 

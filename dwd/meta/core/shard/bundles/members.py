@@ -34,12 +34,13 @@ class MemberRow(NamedTuple):
     storage_class: str
 
 
-def new_member_id(bundle: BlockId, at: At) -> BlockId:
+def new_member_id(bundle: BlockId, at: At, number: int = 0) -> BlockId:
     """Returns an ID for a new bundle member.
 
     The log index makes it unique within the shard. The random half of the bundle's ID makes it unique across shards.
+    `number`, which is below 256, tells apart the members that one command adds.
     """
-    return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:])
+    return BlockId(_MARK + at.index.to_bytes(7) + bundle[8:-1] + bytes([bundle[-1] ^ number]))
 
 
 def is_member_name(name: BlockId) -> bool:

@@ -103,11 +103,17 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
             raise make_content_needed_error()
 
 
-def attach_data(shard: Shard, command: MergeRemote, content: Content, at: At) -> objects.NewObject:
-    """Takes ownership of the received data, and returns the object row to write. `check` must have passed."""
+def attach_data(
+    shard: Shard, command: MergeRemote, content: Content, at: At, *, number: int = 0, inline_id: int = 0
+) -> objects.NewObject:
+    """Takes ownership of the received data, and returns the object row to write. `check` must have passed.
+
+    A command that writes several versions gives each its own `number`, below 256, and its own `inline_id`.
+    """
     name, stored = None, command.block
     if stored is not None and command.member is not None:
-        name = bundles.add_member(shard, command, stored, command.member, at, first=not bundles.is_open(shard, stored))
+        first = not bundles.is_open(shard, stored)
+        name = bundles.add_member(shard, command, stored, command.member, at, first=first, number=number)
     elif stored is not None:
         blocks.add(shard, (stored,), command.bucket, command.key.encode(), command.storage_class)
         name = stored.block
@@ -121,6 +127,7 @@ def attach_data(shard: Shard, command: MergeRemote, content: Content, at: At) ->
         inline=command.inline,
         blocks=name,
         manifest=_make_manifest(shard, command, content, at) if _is_staged(command, content) else None,
+        inline_id=inline_id,
     )
 
 

@@ -97,10 +97,11 @@ def replace_version(
     versioning: Versioning,
     keep_as: int,
     notifies: bool = True,
+    is_vacant: bool = False,
 ) -> None:
     """Replaces the slot's version with `coming`, or deletes it, and updates the key's latest version.
 
-    With `notifies`, it also emits a bucket notification event.
+    With `notifies`, it also emits a bucket notification event. `is_vacant` promises that the key has no version.
     """
     key = slot.key.encode()
     shard.trackers.record_change(bucket, key, slot.name, deleted=coming is None)
@@ -108,7 +109,7 @@ def replace_version(
     versioned = visible and versioning is not Versioning.OFF
     if versioned:
         versions.preserve_null_version(shard, bucket, key)
-    existing = find(shard.tx, bucket, slot)
+    existing = None if is_vacant else find(shard.tx, bucket, slot)
     if existing is not None:
         remove_version(shard, bucket, slot, existing, at, keep_as=keep_as)
     if coming is not None:

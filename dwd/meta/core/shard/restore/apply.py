@@ -9,16 +9,17 @@ Invariants:
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
-from itertools import compress
 from typing import assert_never
 
+from dwd.base.blocks import StoredBlock
 from dwd.base.crdt.notes import UNEDITED
 from dwd.base.crdt.register import Register
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import Stamp
 from dwd.base.strong_buckets import strong_unsupported_error
-from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning
+from dwd.base.versions import LATEST, NULL_VERSION, UNLOCKED, Versioning, is_hidden_version
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import blocks, objects, read_objects, references, versions
 from dwd.meta.core.shard.queries import HeadObject
@@ -38,7 +39,7 @@ from dwd.meta.core.shard.restore.commands import (
     VersionPlacement,
     make_staging_id,
 )
-from dwd.meta.core.shard.restore.read import find_existing_version
+from dwd.meta.core.shard.restore.read import find_existing_version, read_known_keys
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At
 
@@ -71,38 +72,86 @@ def _check_can_restore(shard: Shard, job: int, bucket: str) -> None:
 
 def _restore_versions(shard: Shard, command: PlaceVersions, at: At) -> Receipt:
     placements = command.placements
-    if len(placements) > PLACEMENTS_MAX:
-        raise InvalidArgument("restore.malformed", f"at most {PLACEMENTS_MAX} versions are placed at a time")
-    blocks.check_new(shard, [placement.block for placement in placements if placement.block is not None], at)
-    for placement in placements:
-        _check(shard, command, placement, at)
-    due = [_should_restore(shard, command, placement) for placement in placements]
-    for placement in compress(placements, due):
-        inbound.check(shard, _build_merge_command(command, placement), placement.content, at)
+    bundles = _check_command(shard, command, at)
+    vacant = _find_vacant_keys(shard, command)
+    due = {
+        number: _build_merge_command(command, placement, bundles)
+        for number, placement in enumerate(placements)
+        if (
+            not placement.over and not placement.repairs
+            if placement.slot.key in vacant
+            else _should_restore(shard, command, placement)
+        )
+    }
+    for number, merge in due.items():
+        inbound.check(shard, merge, placements[number].content, at)
 
     count, shard.trackers.placing = 0, command.job
     changed: set[str] = set()
+    unused = dict(bundles)
     try:
         for number, placement in enumerate(placements):
             key = placement.slot.key
-            if due[number] and (
+            if number in due and (
                 key not in changed or (not placement.over and _should_restore(shard, command, placement))
             ):
-                _restore_version(shard, command, placement, -(at.index * PLACEMENTS_MAX + number), at)
+                inline_id = -(at.index * PLACEMENTS_MAX + number)
+                new = inbound.attach_data(shard, due[number], placement.content, at, number=number, inline_id=inline_id)
+                _restore_version(shard, command, placement, new, at, is_vacant=key in vacant and key not in changed)
                 changed.add(key)
                 count += 1
-            elif placement.block is not None:
-                blocks.add(shard, (placement.block,), command.bucket, key.encode(), placement.storage_class)
-                references.release(shard, placement.block.block, at)
+                if placement.block is not None:
+                    unused.pop(placement.block, None)
+            elif placement.block is not None and placement.member is None:
+                _collect_block(shard, command.bucket, key, placement.block, placement.storage_class, at)
     finally:
         shard.trackers.placing = 0
+    for bundle, key in unused.items():
+        _collect_block(shard, command.bucket, key, bundle, "", at)
     return Receipt(index=at.index, stamp=at.stamp, count=count)
 
 
-def _check(shard: Shard, command: PlaceVersions, placement: VersionPlacement, at: At) -> None:
+def _check_command(shard: Shard, command: PlaceVersions, at: At) -> dict[StoredBlock, str]:
+    """Validates the blocks and placements. Returns the command's bundles, each with the key that it belongs to."""
+    placements = command.placements
+    if len(placements) > PLACEMENTS_MAX:
+        raise InvalidArgument("restore.malformed", f"at most {PLACEMENTS_MAX} versions are placed at a time")
+    own = [placement.block for placement in placements if placement.block is not None and placement.member is None]
+    bundles: dict[StoredBlock, str] = {}
+    for placement in placements:
+        if placement.block is not None and placement.member is not None:
+            bundles.setdefault(placement.block, placement.slot.key)
+    blocks.check_new(shard, [*own, *bundles], at)
+    valid_headers: set[bytes] = set()
+    for placement in placements:
+        _check(shard, command, placement, at, valid_headers)
+    return bundles
+
+
+def _find_vacant_keys(shard: Shard, command: PlaceVersions) -> set[str]:
+    """Returns the keys that have no version, and that nobody has changed. Their placements need no lookups."""
+    slots_wanted = [placement.slot for placement in command.placements]
+    known = read_known_keys(shard.tx, command.job, command.bucket, [slot.key.encode() for slot in slots_wanted])
+    hidden = {slot.key for slot in slots_wanted if is_hidden_version(slot.name)}
+    return {slot.key for slot in slots_wanted if known.is_vacant(slot.key.encode())} - hidden
+
+
+def _collect_block(shard: Shard, bucket: str, key: str, block: StoredBlock, storage_class: str, at: At) -> None:
+    """Hands a block that no version needs to garbage collection."""
+    blocks.add(shard, (block,), bucket, key.encode(), storage_class)
+    references.release(shard, block.block, at)
+
+
+def _check(
+    shard: Shard, command: PlaceVersions, placement: VersionPlacement, at: At, valid_headers: set[bytes]
+) -> None:
     content = placement.content
     shard.check_local_write(command.bucket, placement.slot.key.encode(), command.bucket_epoch)
-    version_notes.check(content.headers, UNEDITED)
+    if content.headers not in valid_headers:
+        version_notes.check(content.headers, UNEDITED)
+        valid_headers.add(content.headers)
+    if placement.member is not None and placement.block is None:
+        raise InvalidArgument("restore.malformed", "a member lies in a block")
     if placement.slot.name not in {NULL_VERSION, content.modified} or content.modified <= LATEST:
         raise InvalidArgument("restore.malformed", "a version is named by the stamp that it was written at")
     if placement.repairs and (placement.over or content.marker):
@@ -138,11 +187,16 @@ def _should_restore(shard: Shard, command: PlaceVersions, placement: VersionPlac
     return latest is not None and latest.stamp == placement.over
 
 
-def _restore_version(shard: Shard, command: PlaceVersions, placement: VersionPlacement, inline_id: int, at: At) -> None:
+def _restore_version(
+    shard: Shard,
+    command: PlaceVersions,
+    placement: VersionPlacement,
+    new: objects.NewObject,
+    at: At,
+    *,
+    is_vacant: bool,
+) -> None:
     bucket, key, content = command.bucket, placement.slot.key.encode(), placement.content
-    new = replace(
-        inbound.attach_data(shard, _build_merge_command(command, placement), content, at), inline_id=inline_id
-    )
     if not placement.over or command.versioning is Versioning.OFF:
         slots.replace_version(
             shard,
@@ -153,6 +207,7 @@ def _restore_version(shard: Shard, command: PlaceVersions, placement: VersionPla
             versioning=command.versioning,
             keep_as=0,
             notifies=not placement.repairs,
+            is_vacant=is_vacant,
         )
         if placement.repairs:  # other regions have this version already
             return
@@ -167,7 +222,9 @@ def _restore_version(shard: Shard, command: PlaceVersions, placement: VersionPla
         versions.write(shard, bucket, key, new, old, at, versioning=Versioning.ENABLED, lock=content.lock)
 
 
-def _build_merge_command(command: PlaceVersions, placement: VersionPlacement) -> MergeRemote:
+def _build_merge_command(
+    command: PlaceVersions, placement: VersionPlacement, bundles: Mapping[StoredBlock, str]
+) -> MergeRemote:
     """Wraps a restored version in a MergeRemote, so that `inbound` can store its data like replicated data."""
     return MergeRemote(
         bucket=command.bucket,
@@ -182,4 +239,6 @@ def _build_merge_command(command: PlaceVersions, placement: VersionPlacement) ->
         inline=placement.inline,
         block=placement.block,
         storage_class=placement.storage_class,
+        member=placement.member,
+        bundle_key=bundles[placement.block] if placement.block and placement.member else "",
     )

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from dwd.base.blocks import StoredBlock
-from dwd.base.frozen import frozen
+from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import JobId, Stamp
 from dwd.base.versions import Versioning
 from dwd.meta.core.query import ShardQuery
@@ -19,6 +19,7 @@ from dwd.meta.core.shard.rows import PlacedBlock
 
 NO_TRACKER = "meta.no_vigil"
 REPAIR_VERSION = 19
+BUNDLES_VERSION = 21
 PLACEMENTS_MAX = 256
 """The most versions that one command restores. It must never change, because inline data IDs derive from it."""
 
@@ -58,11 +59,13 @@ class StageSaved:
     piece: StageRemote
 
 
-@frozen
+@fast_dataclass
 class VersionPlacement:
     """A version to restore under an unused version ID.
 
-    Its data is in `inline`, is in one `block`, or was sent with StageSaved.
+    Its data is in `inline`, is in one `block`, or was sent with StageSaved. With `member`, the block is a new bundle
+    that it shares with other versions of the command, and belongs to the key of the first of them. That requires
+    BUNDLES_VERSION.
 
     If `over` is set, the version instead supersedes the key's latest version, whose timestamp must still equal `over`.
     A versioned bucket then gets a new version, so nothing is lost.
@@ -78,6 +81,7 @@ class VersionPlacement:
     storage_class: str = ""
     over: int = 0
     repairs: bool = False
+    member: BundleMember | None = None
 
 
 @frozen
@@ -95,7 +99,7 @@ class PlaceVersions:
     placements: tuple[VersionPlacement, ...]
 
 
-@frozen
+@fast_dataclass
 class SoughtVersion:
     """Identifies a version to look up. The version ID in `slot` may be LATEST.
 
@@ -106,7 +110,7 @@ class SoughtVersion:
     modified: int = 0
 
 
-@frozen
+@fast_dataclass
 class InspectedVersion:
     """The result of looking up one version."""
 
