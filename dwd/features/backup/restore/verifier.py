@@ -7,30 +7,35 @@ and its data is unreadable, the data is rewritten from the backup.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
-from dataclasses import replace
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import fields, replace
+from operator import attrgetter
 
 import structlog
 
+from dwd.base.blocks import Owner
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError, NotFound, Unavailable
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, BlockId
 from dwd.base.limits import SLOW_LINK_SECONDS
+from dwd.blocks.batch_reads import read_many
 from dwd.blocks.reader import KNOWN_DOWN
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedBlock, SavedVersion
 from dwd.features.backup.repository.core.content_root import content_root
-from dwd.features.backup.restore.core.items import Item, look_alike
+from dwd.features.backup.restore.core.items import Item, look_alike, split_by_size
 from dwd.features.backup.restore.history import Proof
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import (
     BLOCK_SECONDS,
     BLOCKS_AT_ONCE,
+    GROUP_BYTES,
     VERSIONS_AT_ONCE,
     VersionWriter,
 )
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import GetObject
-from dwd.meta.core.shard.restore.commands import REPAIR_VERSION, InspectedVersion, SoughtVersion
+from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX, REPAIR_VERSION, InspectedVersion, SoughtVersion
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.at_rest import encryption_context
@@ -41,6 +46,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 _log = structlog.get_logger("dwd.dr")
 
 BLOCKS_A_LOOK = 64
+_BLOCK_FACTS = attrgetter(*(field.name for field in fields(SavedBlock) if field.name != "blob"))
 
 
 class RestoreVerifier:
@@ -58,7 +64,7 @@ class RestoreVerifier:
     async def prove(self, items: Sequence[Item], proof: Proof) -> Proof:
         """Compares the restored items with the backup, and returns `proof` with their counts and digests added."""
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items], whole=True)
-        proven: list[SavedVersion] = []
+        proven, others = await self._prove_small(items, inspected)
         kept: list[Item] = []
 
         async def verify_item(pair: tuple[Item, InspectedVersion]) -> None:
@@ -80,7 +86,7 @@ class RestoreVerifier:
                     item, "is missing" if actual.content is None else "has metadata that differs from the backup"
                 )
 
-        await for_each_concurrent(zip(items, inspected, strict=True), verify_item, at_once=VERSIONS_AT_ONCE)
+        await for_each_concurrent(others, verify_item, at_once=min(len(others), VERSIONS_AT_ONCE))
         if self._source.spec.overwrite:
             await self._verify_latest([item for item in items if item.resume])
         return replace(
@@ -92,6 +98,59 @@ class RestoreVerifier:
             spared=proof.spared + len(items) - len(proven) - len(kept),
             restored_root=content_root(proven, proof.restored_root),
         )
+
+    async def _prove_small(
+        self, items: Sequence[Item], inspected: Sequence[InspectedVersion]
+    ) -> tuple[list[SavedVersion], list[tuple[Item, InspectedVersion]]]:
+        """Reads back the small versions in bulk. Returns those that equal the backup, as read, and all other items."""
+        pairs = list(zip(items, inspected, strict=True))
+        blocks = await self._read_small_blocks(
+            {
+                number: actual.blocks[0]
+                for number, (item, actual) in enumerate(pairs)
+                if item.is_one_small_block and len(actual.blocks) == 1
+            }
+        )
+        proven, others = [], []
+        for number, (item, actual) in enumerate(pairs):
+            back = None
+            if not actual.touched and actual.name == item.slot.name and (number in blocks or not actual.blocks):
+                with suppress(Corrupt):
+                    back = self._decrypt(item, actual, (blocks[number],) if number in blocks else ())
+            if back is not None and back.content == item.content and _has_saved_data(item, back):
+                proven.append(back)
+            else:
+                others.append((item, actual))
+        return proven, others
+
+    async def _read_small_blocks(self, wanted: Mapping[int, PlacedBlock]) -> dict[int, SavedBlock]:
+        """Reads small objects' blocks from the devices in batches, and describes what it read.
+
+        It omits what cannot be read, and the objects whose blocks consist mostly of other objects.
+        """
+        dr, read = self._dr, dict[int, SavedBlock]()
+        by_block: dict[BlockId, list[int]] = {}
+        for number, placed in wanted.items():
+            if not placed.length:
+                by_block.setdefault(placed.owned.stored.block, []).append(number)
+        worthwhile = [
+            (owned, numbers)
+            for numbers in by_block.values()
+            if (owned := wanted[numbers[0]].owned).stored.length <= 2 * sum(wanted[n].content.length for n in numbers)
+        ]
+        for group in split_by_size(
+            worthwhile, lambda entry: entry[0].stored.length, bytes_max=GROUP_BYTES, count_max=PLACEMENTS_MAX
+        ):
+            rows = [(owned.stored, Owner(bucket=owned.bucket, key=owned.key)) for owned, _ in group]
+            size = sum(stored.length for stored, _ in rows)
+            async with self._budget.hold(size, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
+                results = await read_many(dr.objects.blocks, rows, deadline=dr.deadline(BLOCK_SECONDS))
+                for (_, numbers), views in zip(group, results, strict=True):
+                    if isinstance(views, list):
+                        data = memoryview(b"".join(views))
+                        read |= {number: _describe_extent(wanted[number], data) for number in numbers}
+            await self._job.report()
+        return read
 
     async def _verify_latest(self, heads: Sequence[Item]) -> None:
         inspected = await self._source.inspect(self._row.name, [item.latest_lookup for item in heads], whole=True)
@@ -110,8 +169,7 @@ class RestoreVerifier:
         unreadable = False
         try:
             back = await self._read_back(item, there)
-            saved = tuple(replace(block, blob=b"") for block in item.saved.blocks)
-            if (back.inline, back.blocks, back.content.sealing) == (item.saved.inline, saved, item.content.sealing):
+            if _has_saved_data(item, back):
                 return back
             what = "has data that differs from the backup"
         except (Corrupt, NotFound, Unavailable) as error:
@@ -145,13 +203,19 @@ class RestoreVerifier:
         self._repaired += 1
         return await self._verify_data(item, item.version_lookup, after)
 
-    async def _read_back(self, item: Item, actual: InspectedVersion) -> SavedVersion:
+    def _decrypt(self, item: Item, actual: InspectedVersion, blocks: tuple[SavedBlock, ...]) -> SavedVersion:
+        """Returns the cluster's version in the form that a backup has. Raises Corrupt."""
         keys, row, key = self._source.keys, self._row, item.slot.key
         content, inline = actual.content, actual.inline
         if content is None:
             raise _make_mismatch_error(item, "is missing")
         if inline is not None:
             inline = bytes(keys.bucket(row).inline.open(inline, context=encryption_context(row.name, key)))
+        content = payload_codec.unwrap_content_key(keys, row, key, content)
+        return SavedVersion(name=item.saved.name, content=content, inline=inline, blocks=blocks)
+
+    async def _read_back(self, item: Item, actual: InspectedVersion) -> SavedVersion:
+        row, key, size = self._row, item.slot.key, actual.content.size if actual.content else 0
         blocks: dict[int, SavedBlock] = {}
 
         async def read(placed: PlacedBlock) -> None:
@@ -161,16 +225,11 @@ class RestoreVerifier:
         while page:
             await for_each_concurrent(page, read, at_once=min(len(page), BLOCKS_AT_ONCE))
             await self._job.report()
-            if page[-1].end >= content.size:
+            if page[-1].end >= size:
                 break
             query = GetObject(bucket=row.name, key=key, version=actual.name, offset=page[-1].end, limit=BLOCKS_A_LOOK)
             page = (await self._dr.meta.read(query, deadline=self._dr.deadline())).blocks
-        return SavedVersion(
-            name=item.saved.name,
-            content=payload_codec.unwrap_content_key(keys, row, key, content),
-            inline=inline,
-            blocks=tuple(blocks[offset] for offset in sorted(blocks)),
-        )
+        return self._decrypt(item, actual, tuple(blocks[offset] for offset in sorted(blocks)))
 
     async def _read_block(self, placed: PlacedBlock) -> SavedBlock:
         dr = self._dr
@@ -185,6 +244,28 @@ class RestoreVerifier:
                 within=placed.within,
                 salt=placed.salt,
             )
+
+
+def _describe_extent(placed: PlacedBlock, block: memoryview) -> SavedBlock:
+    """Describes an object's bytes within a whole block, with the length and checksum of what was read."""
+    member, content = placed.member, placed.content
+    data = block if member is None else block[member.start : member.start + member.length]
+    return SavedBlock(
+        blob=b"",
+        length=len(data),
+        crc32c=crc32c(data),
+        plain=content.plain,
+        packing=content.packing,
+        within=placed.within,
+        salt=placed.salt,
+    )
+
+
+def _has_saved_data(item: Item, back: SavedVersion) -> bool:
+    saved = item.saved
+    if (back.inline, back.content.sealing) != (saved.inline, item.content.sealing):
+        return False
+    return list(map(_BLOCK_FACTS, back.blocks)) == list(map(_BLOCK_FACTS, saved.blocks))
 
 
 def _is_saved_version(item: Item, actual: InspectedVersion) -> bool:
@@ -205,6 +286,10 @@ def _make_mismatch_error(item: Item, what: str) -> DwError:
     return Corrupt("restore.unproven", f"{item} {what}", hint=hint)
 
 
+def _as_restored(item: Item) -> SavedVersion:
+    return item.saved if item.content is item.saved.content else replace(item.saved, content=item.content)
+
+
 def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
     """Adds a batch's saved versions to the digest and counts in `proof`, and logs those that lack their data."""
     unsaved = [item for item in batch if item.saved.lacks_data and not item.is_conflict_record]
@@ -212,7 +297,7 @@ def add_saved_versions(proof: Proof, batch: Sequence[Item]) -> Proof:
         _log.error("a version was backed up without its data", bucket=item.bucket, key=item.slot.key)
     return replace(
         proof,
-        saved_root=content_root((replace(item.saved, content=item.content) for item in batch), proof.saved_root),
+        saved_root=content_root(map(_as_restored, batch), proof.saved_root),
         left_out=proof.left_out + sum(item.is_conflict_record for item in batch),
         unsaved=proof.unsaved + len(unsaved),
         unsaved_names=(*proof.unsaved_names, *(str(item.saved.name) for item in unsaved))[:UNSAVED_NAMES_MAX],

@@ -13,22 +13,32 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 
-from dwd.base.blocks import StoredBlock
+from dwd.base.blocks import BundleMember, StoredBlock
+from dwd.base.checksum import crc32c
 from dwd.base.errors import Conflict, DwError, Unavailable
-from dwd.base.ids import GroupId, Stamp
-from dwd.base.limits import SLOW_LINK_SECONDS
+from dwd.base.ids import CONTROL_GROUP, GroupId, Stamp
+from dwd.base.limits import BLOCK_BYTES, SLOW_LINK_SECONDS
+from dwd.base.units import MIB
 from dwd.base.versions import CURRENT, LATEST
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion
-from dwd.features.backup.restore.core.items import Chooser, Item, iter_block_offsets
+from dwd.features.backup.restore.core.items import Chooser, Item, iter_block_offsets, split_by_size
 from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED, MEMBERS_MAX
 from dwd.meta.core.shard.commands import ShardCommand
 from dwd.meta.core.shard.replication.commands import StageRemote
 from dwd.meta.core.shard.replication.queries import GetArrived
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
-from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved, VersionPlacement, make_staging_id
+from dwd.meta.core.shard.restore.commands import (
+    BUNDLES_VERSION,
+    PLACEMENTS_MAX,
+    PlaceVersions,
+    StageSaved,
+    VersionPlacement,
+    make_staging_id,
+)
 from dwd.meta.jobs.kinds import LeaseLost
 from dwd.objects.at_rest import encryption_context
 from dwd.objects.core.headers import decode_if_extended
@@ -36,16 +46,23 @@ from dwd.objects.upload import Target, may_take_effect
 from dwd.regions.replication import payload_codec
 from dwd.regions.replication.messages import Piece
 from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import map_concurrent
 from dwd.runtime.request_window import RequestWindow
 
 VERSIONS_A_LOOK = 128
 VERSIONS_AT_ONCE, VERSIONS_AT_ONCE_MAX = 8, 48
 BLOCKS_AT_ONCE, BLOCKS_AT_ONCE_MAX = 4, 12
 """The minimum and maximum concurrency, for the versions in one batch and for the blocks in one version."""
+GROUP_BYTES, GROUPS_AT_ONCE, GROUPS_AT_ONCE_MAX = 8 * MIB, 2, 4
+"""Small blocks are read in groups of this size, from the repository and from the devices."""
 BLOCK_SECONDS = 120.0
-_TRANSIENT_CODES = frozenset({"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE})
+_TRANSIENT_CODES = frozenset(
+    {"meta.bucket_stale", "meta.layout_fenced", "meta.block_too_old", KEY_ELSEWHERE, BUNDLE_CLOSED}
+)
 
 Propose = Callable[[GroupId, ShardCommand], Awaitable[Receipt]]
+Due = tuple[Item, int]
+"""A version to write, and the timestamp of the version that it supersedes, or 0."""
 
 
 class VersionWriter:
@@ -61,6 +78,12 @@ class VersionWriter:
 
     async def fill(self, items: Sequence[Item]) -> None:
         """Restores the versions that do not exist in the cluster, unless a client has changed or deleted them."""
+        if len(items) > 2 and not self._source.earlier.tracker and not any(item.saved.blocks for item in items):
+            # The shard skips what it must not restore. Looking at each version could only shorten the command.
+            ends = await self._source.inspect(self._row.name, [items[0].version_lookup, items[-1].version_lookup])
+            if all(slot.content is None and not slot.touched for slot in ends):
+                await self._write_versions([(item, 0) for item in items])
+                return
         inspected = await self._source.inspect(self._row.name, [item.version_lookup for item in items])
         pairs = zip(items, inspected, strict=True)
         await self._write_versions([(item, 0) for item, slot in pairs if slot.content is None and not slot.touched])
@@ -79,22 +102,35 @@ class VersionWriter:
         """Rewrites an existing version's data. `item` must match the version's stored metadata exactly."""
         await self._write_versions([(item, 0)], repairs=True)
 
-    async def _write_versions(self, due: Sequence[tuple[Item, int]], *, repairs: bool = False) -> None:
+    async def _write_versions(self, due: Sequence[Due], *, repairs: bool = False) -> None:
         if not due:
             return
         row, placements = self._row, list[VersionPlacement]()
+        small, large = list[Due](), list[Due]()
+        for item, over in due:
+            if not item.saved.blocks:
+                placements.append(self._place(item, over))
+            else:
+                (small if item.is_one_small_block and not repairs else large).append((item, over))
 
-        async def prepare(entry: tuple[Item, int]) -> None:
-            placements.append(replace(await self._build_placement(*entry), repairs=repairs))
+        async def prepare_small(group: Sequence[Due]) -> None:
+            placements.extend(await self._build_small_placements(group))
+
+        async def prepare(entry: Due) -> None:
+            placements.append(await self._build_placement(*entry))
 
         try:
-            await RequestWindow(least=VERSIONS_AT_ONCE, most=VERSIONS_AT_ONCE_MAX).run(due, prepare)
+            groups = split_by_size(small, _measure_block, bytes_max=GROUP_BYTES, count_max=PLACEMENTS_MAX)
+            await RequestWindow(least=GROUPS_AT_ONCE, most=GROUPS_AT_ONCE_MAX).run(groups, prepare_small)
+            await RequestWindow(least=VERSIONS_AT_ONCE, most=VERSIONS_AT_ONCE_MAX).run(large, prepare)
             command = PlaceVersions(
                 job=self._source.job,
                 bucket=row.name,
                 bucket_epoch=row.epoch,
                 versioning=row.versioning,
-                placements=tuple(placements),
+                placements=tuple(replace(placed, repairs=True) for placed in placements)
+                if repairs
+                else tuple(placements),
             )
             await self._commit(due[0][0], command, {placed.block for placed in placements if placed.block})
         finally:
@@ -102,20 +138,71 @@ class VersionWriter:
                 self._dr.objects.blocks.discard(list(self._uncommitted))
                 self._uncommitted.clear()
 
-    async def _build_placement(self, item: Item, over: int) -> VersionPlacement:
+    def _place(
+        self, item: Item, over: int, block: StoredBlock | None = None, member: BundleMember | None = None
+    ) -> VersionPlacement:
         content, inline = encrypt_for_cluster(self._source, self._row, item)
-        target, blocks = (
-            Target(self._row, item.slot.key, decode_if_extended(content.headers).storage_class),
-            item.saved.blocks,
-        )
-        block = None
-        if len(blocks) == 1 and not content.parts and not blocks[0].salt:
-            block = await self._store(target, blocks[0])
-        elif blocks:
-            await self._stage(item, target, over=bool(over))
         return VersionPlacement(
-            slot=item.slot, content=content, inline=inline, block=block, storage_class=target.storage_class, over=over
+            slot=item.slot,
+            content=content,
+            inline=inline,
+            block=block,
+            member=member,
+            storage_class=_read_class(item),
+            over=over,
         )
+
+    async def _build_placement(self, item: Item, over: int) -> VersionPlacement:
+        target, blocks = Target(self._row, item.slot.key, _read_class(item)), item.saved.blocks
+        if len(blocks) == 1 and not item.content.parts and not blocks[0].salt:
+            return self._place(item, over, await self._store(target, blocks[0]))
+        await self._stage(item, target, over=bool(over))
+        return self._place(item, over)
+
+    async def _build_small_placements(self, group: Sequence[Due]) -> list[VersionPlacement]:
+        """Fetches the only blocks of small versions together, and stores them in bundles where clients' puts would."""
+        dr, placements = self._dr, list[VersionPlacement]()
+        batcher, has_bundles = dr.objects.batcher, dr.meta.version(CONTROL_GROUP) >= BUNDLES_VERSION
+        bundled_bytes_max = batcher.object_bytes_max if batcher and has_bundles else 0
+
+        async def store(sharing: Sequence[tuple[Due, bytes]]) -> None:
+            placements.extend(await self._store_together(sharing))
+
+        async with self._budget.hold(
+            sum(map(_measure_block, group)), deadline=dr.deadline(SLOW_LINK_SECONDS), line=self
+        ):
+            fetched = await self._source.view.read_blocks([item.saved.blocks[0] for item, _ in group])
+            shared, alone = list[tuple[Due, bytes]](), list[list[tuple[Due, bytes]]]()
+            for (item, over), data in zip(group, fetched, strict=True):
+                if item.content.size <= bundled_bytes_max and not _read_class(item):
+                    shared.append(((item, over), data))
+                else:
+                    alone.append([((item, over), data)])
+            bundles = split_by_size(shared, lambda pair: len(pair[1]), bytes_max=BLOCK_BYTES, count_max=MEMBERS_MAX)
+            await map_concurrent([*bundles, *alone], store, at_once=VERSIONS_AT_ONCE_MAX)
+        return placements
+
+    async def _store_together(self, sharing: Sequence[tuple[Due, bytes]]) -> list[VersionPlacement]:
+        """Stores the data of small versions as one block, which is a bundle unless there is only one version."""
+        (first, first_over), data = sharing[0]
+        target = Target(self._row, first.slot.key, _read_class(first))
+        if len(sharing) == 1:
+            return [
+                self._place(
+                    first, first_over, await self._store_piece(target, _make_piece(first.saved.blocks[0], data))
+                )
+            ]
+        joined = b"".join([data for _, data in sharing])
+        piece = Piece(data=joined, wire_packing=0, length=len(joined), crc32c=crc32c(joined))
+        bundle, start, placements = await self._store_piece(target, piece), 0, []
+        for (item, over), _ in sharing:
+            (saved,) = item.saved.blocks
+            member = BundleMember(
+                start=start, length=saved.length, crc32c=saved.crc32c, plain=saved.plain, packing=saved.packing
+            )
+            placements.append(self._place(item, over, bundle, member))
+            start += saved.length
+        return placements
 
     async def _stage(self, item: Item, target: Target, *, over: bool) -> None:
         job, row = self._source.job, self._row
@@ -152,9 +239,13 @@ class VersionWriter:
     async def _store(self, target: Target, block: SavedBlock) -> StoredBlock:
         dr = self._dr
         async with self._budget.hold(block.length, deadline=dr.deadline(SLOW_LINK_SECONDS), line=self):
-            piece = await fetch_saved_block(self._source, block)
-            stored = await payload_codec.store_piece(dr.objects, target, piece, deadline=dr.deadline(BLOCK_SECONDS))
-            self._uncommitted.add(stored)
+            return await self._store_piece(target, await fetch_saved_block(self._source, block))
+
+    async def _store_piece(self, target: Target, piece: Piece) -> StoredBlock:
+        stored = await payload_codec.store_piece(
+            self._dr.objects, target, piece, deadline=self._dr.deadline(BLOCK_SECONDS)
+        )
+        self._uncommitted.add(stored)
         return stored
 
     async def _commit(self, item: Item, command: ShardCommand, blocks: set[StoredBlock]) -> None:
@@ -183,7 +274,18 @@ def encrypt_for_cluster(source: Source, row: BucketRow, item: Item) -> tuple[Con
 
 async def fetch_saved_block(source: Source, block: SavedBlock) -> Piece:
     """Reads a block from the repository. Raises Corrupt, and whatever the repository's storage raises."""
-    data = await source.view.read_block(block)
+    return _make_piece(block, await source.view.read_block(block))
+
+
+def _measure_block(due: Due) -> int:
+    return due[0].saved.blocks[0].length
+
+
+def _read_class(item: Item) -> str:
+    return decode_if_extended(item.content.headers).storage_class
+
+
+def _make_piece(block: SavedBlock, data: bytes) -> Piece:
     return Piece(
         data=data, wire_packing=0, length=block.length, crc32c=block.crc32c, plain=block.plain, packing=block.packing
     )

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from typing import TypeVar
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass
 from dwd.base.ids import Stamp
-from dwd.base.limits import KEY_BYTES_MAX
+from dwd.base.limits import BUNDLED_BYTES_MAX, KEY_BYTES_MAX
 from dwd.base.versions import DISPLACED, DRAFTED, LATEST, NULL_VERSION, UNLOCKED, Versioning, is_hidden_version
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
@@ -17,11 +18,13 @@ from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import SoughtVersion
 from dwd.objects.core.headers import decode_headers
 
+A = TypeVar("A")
+
 ROW_BYTES = 512
 PART_BYTES = 16
 
 
-@frozen
+@fast_dataclass
 class Item:
     """A saved object version and its destination. `slot` is the key and version ID that it gets in `bucket`."""
 
@@ -45,6 +48,12 @@ class Item:
         return not self.is_conflict_record and not self.saved.lacks_data
 
     @property
+    def is_one_small_block(self) -> bool:
+        """Whether the version's data is one block that is small enough to be handled in a batch."""
+        blocks = self.saved.blocks
+        return len(blocks) == 1 and blocks[0].length <= BUNDLED_BYTES_MAX and not (self.content.parts or blocks[0].salt)
+
+    @property
     def needs_versioning(self) -> bool:
         return self.slot.name != NULL_VERSION or self.content.marker or self.content.lock != UNLOCKED
 
@@ -61,7 +70,7 @@ class Item:
         """The item's approximate size in a command, in bytes."""
         content = self.content
         texts = len(self.slot.key.encode()) + len(content.headers) + len(content.sealing) + len(content.checksum)
-        parts = sum(PART_BYTES + len(part.checksum) for part in content.parts)
+        parts = sum(PART_BYTES + len(part.checksum) for part in content.parts) if content.parts else 0
         return ROW_BYTES + texts + parts + len(self.saved.inline or b"")
 
     def __str__(self) -> str:
@@ -97,7 +106,7 @@ class Chooser:
         """Yields the buffered version, which is the latest of its object key, if it is to be restored."""
         newest, self._newest = self._newest, None
         if newest and (self._spec.versions is VersionChoice.ALL or not newest.content.marker):
-            yield self._make_item(newest, replace(newest.name, version=DRAFTED))
+            yield self._make_item(newest, VersionName(bucket=newest.name.bucket, key=newest.name.key, version=DRAFTED))
 
     def _make_item(self, saved: SavedVersion, resume: VersionName | None = None) -> Item:
         bucket, key = self._spec.bucket_for(saved.name.bucket), self._spec.key_for(saved.name.key)
@@ -147,6 +156,18 @@ def look_alike(one: Content, other: Content) -> bool:
         return True
     left, right = (replace(decode_headers(c.headers), storage_class="", restored_until_ms=0) for c in (one, other))
     return left == right
+
+
+def split_by_size(values: Iterable[A], size_of: Callable[[A], int], *, bytes_max: int, count_max: int) -> list[list[A]]:
+    """Splits the values, in order, into groups within both limits. A value above `bytes_max` is a group of its own."""
+    groups, size = list[list[A]](), 0
+    for value in values:
+        size += (more := size_of(value))
+        if not groups or size > bytes_max or len(groups[-1]) == count_max:
+            groups.append([])
+            size = more
+        groups[-1].append(value)
+    return groups
 
 
 def iter_block_offsets(saved: SavedVersion) -> Iterator[tuple[int, int, SavedBlock]]:

@@ -58,7 +58,7 @@ async def test_restore_goes_on_when_a_cut_comes_between_the_keys_of_a_batch(
     assert (await fresh.restore()).proven == len(BODIES)
     assert len(fresh.meta.shards()) == 2
     assert {key: await fresh.get(key) for key in BODIES} == BODIES
-    assert len(fresh.shelf.held) == len(BODIES)
+    assert sum(map(len, fresh.shelf.held.values())) == sum(map(len, BODIES.values()))
 
 
 @pytest.mark.slow

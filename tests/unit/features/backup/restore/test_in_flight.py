@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import os
-
 import pytest
 
 from dwd.features.backup.restore import instant, version_writer
 from tests.support.fakes.in_flight import InFlight
 from tests.support.fakes.restore_site import Site
-from tests.support.fakes.short_blocks import DATA, SHORT_BYTES, force_short_blocks
+from tests.support.fakes.short_blocks import DATA, force_short_blocks
 
 
 @pytest.mark.slow
@@ -27,14 +25,3 @@ async def test_blocks_are_read_ahead_for_a_restore_and_for_its_clients(
     await site.proof(job)
     assert await site.get("k") == DATA
     assert (restore.peak, download.peak) == (12, 8)
-
-
-@pytest.mark.slow
-async def test_small_objects_are_restored_side_by_side(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
-    for number in range(90):
-        await site.put(f"k{number}", os.urandom(SHORT_BYTES))
-    await site.back_up()
-    for number in range(90):
-        await site.delete(f"k{number}")
-    reads = InFlight(monkeypatch, version_writer, "fetch_saved_block", after=40, expected=48)
-    assert ((await site.restore()).proven, reads.peak) == (90, 48)
