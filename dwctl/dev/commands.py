@@ -14,7 +14,14 @@ from typing import Annotated, Any
 
 import typer
 
-from dwctl.commands.features.backup.restore import KIND, AtOption, BackupOption, fetch_restore_record
+from dwctl.commands.features.backup.restore import (
+    KIND,
+    AtOption,
+    BackupOption,
+    SampleOption,
+    SeedOption,
+    fetch_restore_record,
+)
 from dwctl.context import describe_context_override, read_cluster, remove_contexts_of
 from dwctl.dev import cluster, environment, federation, link_commands, processes
 from dwctl.dev.cluster import SETTLE_POLL_SECONDS, SETTLE_SECONDS, Report
@@ -86,6 +93,8 @@ def up(
     backup: BackupOption = "",
     policy: Annotated[str, typer.Option(help="Use only backups of this policy.")] = "",
     drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
+    sample: SampleOption = "",
+    seed: SeedOption = "",
 ) -> None:
     """Start a new or stopped development cluster or federation. Waits until every node serves S3."""
     names = parse_region_names(regions, witness)
@@ -93,6 +102,7 @@ def up(
     folder = DevFolder(root=directory)
     at = prepare_job_arguments("backup.restore", {"at": at}, sink)["at"]
     fields = {"from-backup": from_backup, "identity": identity, "at": at, "backup": backup, "policy": policy}
+    fields |= {"sample": sample, "seed": seed}
     founding = build_restore_options(folder, fields, nodes=nodes or 6, federation=bool(names), drill=drill)
     supervision = parse_supervision(folder, slots, release)
     with lock_folder(folder), sink.report_steps() as report:
@@ -346,6 +356,7 @@ def format_restore_summary(document: Mapping[str, Any]) -> str:
     if (restore := document.get("restore")) is None:
         return ""
     notes = "".join(f"  note        {note}\n" for note in restore["notes"])
+    notes += f"  sample      only a sample of {restore['sample']} was restored\n" if restore.get("sample") else ""
     notes += "".join(f"  to do       {task}\n" for task in restore.get("remaining", ()))
     return f"  restored    state as of {restore['recovered']}; versions verified: {restore['proof']['proven']}\n{notes}"
 

@@ -92,6 +92,8 @@ def init(
     wait_for_nodes: Annotated[int, typer.Option(min=1, help="Start the restore once this many nodes store data.")] = 1,
     instant: Annotated[bool, typer.Option("--instant", help="Serve requests during the restore.")] = False,
     drill: Annotated[bool, typer.Option("--drill", help="Do not restore keys, access rules or frameworks.")] = False,
+    sample: Annotated[str, typer.Option(help="With --drill: restore only a sample, such as 50GiB or 1%.")] = "",
+    seed: Annotated[str, typer.Option(help="Determines the keys of the sample.")] = "",
     as_json: JsonFlag = False,
 ) -> None:
     """Create a cluster with its ID, CA, first operator and first access key. Does not start the daemon."""
@@ -104,6 +106,7 @@ def init(
     folder = operator_dir or settings.node.identity_dir.parent / "operator"
     order = b""
     options = {"at": at, "backup": backup, "policy": policy, "instant": "true" * instant, "drill": "true" * drill}
+    options |= {"sample": sample, "seed": seed}
     if from_backup or identity or any(options.values()):
         from dwd.base.instants import explain_parsed_time, normalize_restore_time
         from dwd.node.setup.from_backup import build_restore_request

@@ -77,6 +77,23 @@ def test_restores_pass_until_the_repository_is_damaged(make_cluster: Make, tmp_p
     assert "packs/" in report(cluster, start(cluster, "full-restore"), "failed")["failures"][0]
 
 
+def test_sample_passes_as_a_sample_until_the_repository_is_damaged(make_cluster: Make, tmp_path: Path) -> None:
+    cluster = make_cluster(1)
+    (vault := tmp_path / "vault").mkdir()
+    until("canaries are on", lambda: cluster.dwctl("drill", "canary", "on", "--every", "1s").good())
+    store(cluster, tmp_path)
+    cluster.dwctl("backup", "repo", "add", "vault", str(vault), "--recipient", new_identity().recipient).good()
+    cluster.dwctl("backup", "policy", "set", "all", "--repo", "vault").good()
+    cluster.dwctl("backup", "run", "all").good()
+    found = report(cluster, start(cluster, "full-restore", "--sample", "10%"))
+    assert (found["sample"]["size"], found["rto"]["projected"]) == ("10%", True)
+    assert "canary" in found["rpo"]["basis"]
+    assert found["sample"]["seed"] in cluster.dwctl("drill", "list").good().json["scenarios"][0]["runs"][0]["sample"]
+    shutil.rmtree(vault / "packs")
+    failed = report(cluster, start(cluster, "full-restore", "--sample=10%", "--seed=again"), "failed")
+    assert (failed["sample"]["seed"], "packs/" in failed["failures"][0]) == ("again", True)
+
+
 def test_real_node_is_taken_back_and_nothing_stays_when_the_runner_is_killed(
     make_cluster: Make, tmp_path: Path
 ) -> None:

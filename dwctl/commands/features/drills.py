@@ -65,6 +65,9 @@ class Conditions:
     rto: Annotated[str, typer.Option(help="Maximum recovery time for the drill to pass, such as 15m.")] = ""
     rpo: Annotated[str, typer.Option(help="Maximum window of lost writes for the drill to pass, such as 30s.")] = ""
     timeout: Annotated[str, typer.Option(help="Abort the drill after this time, such as 2h.")] = ""
+    sample: Annotated[
+        str, typer.Option(help="Restore only a random sample of the backup, such as 50GiB or 1%, and project the RTO.")
+    ] = ""
 
 
 @app.command("list", epilog="Example: dwctl drill list")
@@ -89,6 +92,11 @@ def list_(client: Client, sink: Output) -> None:
             for drill in listing["scenarios"]
             if drill["trouble"]
         ),
+        *(
+            f"{drill['name']} restored only {drill['runs'][-1]['sample']}"
+            for drill in listing["scenarios"]
+            if drill["runs"] and drill["runs"][-1]["sample"]
+        ),
         *(f"running: {job}" for job in listing["running"]),
         *(f"injected: {what}" for what in listing["injected"]),
         _describe_canaries(listing["canaries"]),
@@ -111,9 +119,10 @@ def run(
     conditions: Conditions = Conditions(),
     out: OutOption = None,
     context: ContextOption = None,
+    seed: Annotated[str, typer.Option(help="Repeat the sample with this seed, from an earlier report.")] = "",
 ) -> None:
     """Run a drill and print its report. Exits 1 unless it passes. Only --node and --region affect the real cluster."""
-    arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, at=at, **asdict(conditions))
+    arguments = drop_empty(scenario=scenario, repo=repo, policy=policy, at=at, seed=seed, **asdict(conditions))
     arguments = prepare_job_arguments(KIND, arguments, sink)
     if not flags.dry_run and (scenario == "key-loss") != (identity is not None):
         raise InvalidArgument(
@@ -212,9 +221,12 @@ def compare(
     """Compare the runs of a scenario. Each RTO is compared with the previous run on the same kind of cluster."""
     reply = client.ask(client.drills.ListDrills, client.drills_pb.ListDrillsRequest(scenario=scenario))
     runs = [as_document(result) for result in reply.scenarios[0].runs]
-    last_rtos: dict[tuple[bool, str], float] = {}
+    last_rtos: dict[tuple[bool, str, bool], float] = {}
     for result in runs:
-        previous_rto, rto = last_rtos.get(setup := (result["live"], result["repo"])), result["rto_seconds"]
+        previous_rto, rto = (
+            last_rtos.get(setup := (result["live"], result["repo"], bool(result["sample"]))),
+            result["rto_seconds"],
+        )
         result["rto_change"] = rto / previous_rto - 1 if rto and previous_rto else None
         last_rtos[setup] = rto or previous_rto or 0.0
     rows = (
@@ -301,6 +313,8 @@ def _show_and_save_report(client: Client, sink: Output, drill: str, files: Mappi
 def _format_report(document: Mapping[str, Any]) -> Iterator[str]:
     where = "the live cluster" if document["live"] else "a scratch cluster"
     yield f"{document['job']}  {document['scenario']} on {where}: {document['result'].upper()}"
+    if sample := document.get("sample"):
+        yield f"{'sample':>9}  ONLY {sample['size']} of the backup; to repeat it, pass --seed {sample['seed']}"
     for event in document["timeline"]:
         yield f"{(event['unix_ms'] - document['began_unix_ms']) / 1000:7.1f} s  {event['text']}"
     for proof in document["proof"]:
@@ -309,12 +323,14 @@ def _format_report(document: Mapping[str, Any]) -> Iterator[str]:
         if figure := document.get(field):
             basis = f": {figure['basis']}" if field == "client_rto" else ""
             objective = _format_seconds(figure["objective_seconds"])
-            yield f"{name:>9}  {_format_seconds(figure['seconds'])} (objective {objective}){basis}"
+            projected = ", projected" if figure.get("projected") else ""
+            yield f"{name:>9}  {_format_seconds(figure['seconds'])}{projected} (objective {objective}){basis}"
     yield from (f"{'why':>9}  {text}" for text in document["failures"])
 
 
 def _format_run(result: Mapping[str, Any]) -> tuple[str, ...]:
-    figures = _format_seconds(result["rto_seconds"]), _format_seconds(result["rpo_seconds"])
+    projected = " projected" if result["sample"] and result["rto_seconds"] else ""
+    figures = _format_seconds(result["rto_seconds"]) + projected, _format_seconds(result["rpo_seconds"])
     return (
         result["job"],
         format_utc(result["began_unix_ms"]),

@@ -117,6 +117,7 @@ def _describe_run(report: Report) -> pb.DrillRun:
         result=report.result,
         live=report.live,
         repo=report.repo,
+        sample=str(report.sample or ""),
         began_unix_ms=report.began_unix_ms,
         rto_seconds=report.rto.seconds,
         rpo_seconds=report.rpo.seconds,

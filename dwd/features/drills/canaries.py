@@ -19,6 +19,7 @@ from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.restore.core.sample import CANARY_BUCKET
 from dwd.features.drills.core.ring import SLOTS, canary_body
 from dwd.meta.records import zero_padded_name
 from dwd.objects.bodies import GivenBody
@@ -28,7 +29,7 @@ from dwd.objects.transfer.own_bucket import TRANSFER
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.runtime.worker import Progress
 
-BUCKET = "dwd-canary"
+BUCKET = CANARY_BUCKET
 PAGE = 100
 PAGES_KEPT = 1_000
 EVERY_SECONDS_MAX = 3_600

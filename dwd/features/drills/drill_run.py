@@ -11,7 +11,7 @@ from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
 from dwd.features.backup.context import DrContext
 from dwd.features.drills.archive import Archive
-from dwd.features.drills.core.report import Check, Event, Report, one_line
+from dwd.features.drills.core.report import Check, Event, Report, format_recovery_time, one_line
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.scratch.cluster import ScratchCluster
 from dwd.meta.jobs.kinds import RunningJob
@@ -76,9 +76,20 @@ class DrillRun:
         return round(self.dr.clock.monotonic() - self._declared, 3)
 
     def record_rto(self, basis: str) -> None:
-        """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified."""
-        if all(check.holds for check in self.report.proof):
-            self.report = replace(self.report, rto=replace(self.report.rto, seconds=self.elapsed(), basis=basis))
+        """Records the elapsed time as the RTO, unless a failed check leaves the recovery unverified.
+
+        After a sample, the projected time for the rest of the backup is added.
+        """
+        if not all(check.holds for check in self.report.proof):
+            return
+        rto = replace(self.report.rto, seconds=(seconds := self.elapsed()), basis=basis)
+        if sample := self.report.sample:
+            basis = (
+                f"projected from the versions and bytes of the whole backup; with the sample, it took "
+                f"{format_recovery_time(seconds)} {basis}"
+            )
+            rto = replace(rto, seconds=round(seconds + sample.remaining_seconds, 3), basis=basis, projected=True)
+        self.report = replace(self.report, rto=rto)
 
     def record_client_rto(self, seconds: float, basis: str) -> None:
         """Records the RTO that a client observed. It has the same objective as the overall RTO."""

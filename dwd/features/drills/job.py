@@ -35,7 +35,7 @@ from dwd.features.drills.core.report import (
     with_revert_result,
     with_verdict,
 )
-from dwd.features.drills.core.spec import KIND, DrillSpec, parse_spec
+from dwd.features.drills.core.spec import KIND, DrillSpec, parse_spec, scenario_info
 from dwd.features.drills.drill_run import DrillRun, Scenario
 from dwd.features.drills.injections import advance_fault_revert, injections
 from dwd.features.drills.scratch.cluster import ScratchCluster
@@ -110,7 +110,7 @@ class DrillKind:
             hint = "run `dwctl why cluster` and fix the problem first" + ("" if spec.live else ", or pass --force")
             raise SafetyRefused("drill.degraded", f"cannot run a drill on a degraded cluster: {trouble}", hint=hint)
         outline = await self._scenario_of(spec).outline(spec)
-        require_space(self._dr.scratch, outline.scratch_bytes)
+        require_space(self._dr.scratch, outline.scratch_bytes, advice=_advise_on_space(spec))
         alarms = "" if forced else "if this cluster degrades or its canaries fail, "
         return JobPlan(
             steps=(f"rehearse {spec.scenario}",),
@@ -146,9 +146,11 @@ class DrillKind:
         """Sets the job's result to the measured RTO and RPO. Raises DwError unless the drill passed."""
         report = await self._archive.get_report(job_name(job.id))
         if report.result is not Result.PASSED:
-            message = f"{report.scenario} {report.result}: {report.failures[0]}"
+            message = f"{report.scenario} {report.verdict}: {report.failures[0]}"
             raise DwError(f"drill.{report.result.name.lower()}", message, hint=f"see `dwctl drill report {report.job}`")
-        job.conclude(f"{report.scenario} passed: " + ", ".join(f"{name} {figure}" for name, figure in report.figures()))
+        job.conclude(
+            f"{report.scenario} {report.verdict}: " + ", ".join(f"{name} {figure}" for name, figure in report.figures())
+        )
 
     async def cancelled(self, job: RunningJob) -> None:
         """Cleans up after the job was canceled: reverts the injected faults and stores the report."""
@@ -201,7 +203,8 @@ class DrillKind:
         It first repeats the planning checks, because the cluster may have changed since the job was planned.
         """
         dr, scenario = self._dr, self._scenario_of(drill.spec)
-        require_space(dr.scratch, (await scenario.outline(drill.spec)).scratch_bytes)
+        needed = (await scenario.outline(drill.spec)).scratch_bytes
+        require_space(dr.scratch, needed, advice=_advise_on_space(drill.spec))
         if drill.spec.live:
             await self._require_health()
         async with scratch_dir(dr.scratch) as place, Server(clock=dr.clock, rng=SystemRng()) as server:
@@ -279,6 +282,13 @@ class DrillKind:
         return False
 
 
+def _advise_on_space(spec: DrillSpec) -> str:
+    if spec.sample:
+        return "pass a smaller --sample"
+    can_sample = "sample" in scenario_info(spec.scenario).takes
+    return "to restore only a part of the backup, pass --sample 50GiB or --sample 1%" if can_sample else ""
+
+
 async def _send_heartbeats(job: RunningJob, place: ScratchDirectory) -> None:
     while True:
         place.send_heartbeat()
@@ -292,13 +302,17 @@ def _build_verify_result(job: RunningJob, report: Report) -> VerifyResult:
     verified restore. The drill's objectives are ignored, because missing one does not mean that the backup is damaged.
     """
     proven = report.rto.seconds is not None and all(check.holds for check in report.proof)
+    summary = f"restored into a scratch cluster in {format_recovery_time(report.rto.seconds)}"
+    findings = report.failures
+    if sample := report.sample:
+        summary = f"restored only {sample}; projected for the whole backup: {format_recovery_time(report.rto.seconds)}"
+        findings = tuple(f"in {sample}: {failure}" for failure in findings)
     return VerifyResult(
         outcome=Outcome.SUCCESSFUL if proven else _OUTCOMES[report.result],
         job=job.id,
         started_unix_ms=report.began_unix_ms,
         ended_unix_ms=report.ended_unix_ms,
-        summary=f"restored into a scratch cluster in {format_recovery_time(report.rto.seconds)}"
-        if proven
-        else "the restore was not verified",
-        findings=() if proven else report.failures,
+        summary=summary if proven else "the restore was not verified",
+        findings=() if proven else findings,
+        sample=str(sample or ""),
     )

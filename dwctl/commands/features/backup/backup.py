@@ -10,10 +10,11 @@ import typer
 
 from dwctl.commands.features.backup import policy, repo, restore, standalone
 from dwctl.commands.features.backup.repo import TARGET_SECONDS, RepoArgument, exit_on_alarms
-from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, run_job
+from dwctl.jobs import ForcibleJobFlags, JobOptions, WaitFlag, drop_empty, run_job
 from dwctl.output import Output, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, format_utc, table
+from dwd.base.errors import InvalidArgument
 from dwd.base.units import counted, format_bytes, format_duration, format_instant
 
 app = typer.Typer(no_args_is_help=True)
@@ -128,14 +129,17 @@ def verify(
     ] = Depth.CATALOGUE,
     timeout: Annotated[str, typer.Option(help="Maximum run time; default: 12h, or 30d for --depth content.")] = "",
     wait: WaitFlag = True,
+    sample: Annotated[str, typer.Option(help="--depth restore: restore only a sample, such as 50GiB or 1%.")] = "",
 ) -> None:
     """Verify a repository. Exits 1 unless the result is SUCCESSFUL."""
+    if sample and depth is not Depth.RESTORE:
+        raise InvalidArgument("backup.arguments", "only a restore takes a sample", hint="add --depth restore")
     kind, how = (
         ("drill.run", {"scenario": "full-restore"})
         if depth is Depth.RESTORE
         else ("backup.verify", {"depth": depth.value})
     )
-    arguments = {"repo": name, **how, **({"timeout": timeout} if timeout else {})}
+    arguments = {"repo": name, **how, **drop_empty(timeout=timeout, sample=sample)}
     run_job(client, sink, kind, arguments, JobOptions(yes=True, wait=wait))
 
 

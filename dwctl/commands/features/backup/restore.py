@@ -20,6 +20,8 @@ AtOption = Annotated[
     str, typer.Option(help="The point in time to restore, such as 2026-11-30T21:40:05Z; default: latest.")
 ]
 BackupOption = Annotated[str, typer.Option(help="Restore this backup, such as b17, instead of a point in time.")]
+SampleOption = Annotated[str, typer.Option(help="With --drill: restore only a sample, such as 50GiB or 1%.")]
+SeedOption = Annotated[str, typer.Option(help="Determines the keys of the sample.")]
 
 
 def restore(
@@ -54,12 +56,22 @@ def restore(
     drill: Annotated[
         bool, typer.Option("--drill", help="Do not restore access keys, access rules or compliance frameworks.")
     ] = False,
+    sample: SampleOption = "",
+    seed: SeedOption = "",
     dry_run: DryRunFlag = False,
     yes: YesFlag = False,
     wait: WaitFlag = True,
 ) -> None:
     """Restore objects from a backup and verify them. Objects that clients write during the restore are kept."""
-    texts = {"repo": repo, "backup": backup, "at": at, "policy": policy, "versions": versions}
+    texts = {
+        "repo": repo,
+        "backup": backup,
+        "at": at,
+        "policy": policy,
+        "versions": versions,
+        "sample": sample,
+        "seed": seed,
+    }
     texts |= {"bucket": bucket, "prefix": prefix, "to_bucket": to_bucket, "prefix_map": prefix_map}
     flags = {"overwrite": overwrite, "instant": instant, "accounts": accounts, "connect": connect, "fresh": fresh}
     flags |= {"drill": drill}
@@ -97,7 +109,7 @@ def proof(
 ) -> None:
     """Show the point in time that a restore recovered, and its content proof."""
     document = fetch_restore_record(client, job)
-    facts = {name: document[name] for name in ("repo", "backup", "recovered")} | (
+    facts = {name: document[name] for name in ("repo", "backup", "recovered", "sample")} | (
         document.get("proof") or {"proof": "none"}
     )
     facts |= {name: ", ".join(value) for name, value in facts.items() if isinstance(value, list)}

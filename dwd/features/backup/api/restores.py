@@ -35,5 +35,7 @@ class RestoresServicer(restores_pb2_grpc.RestoresServicer):
             ended_unix_ms=record.ended_unix_ms,
             notes=record.notes,
             remaining=record.remaining,
+            settled_unix_ms=record.settled_unix_ms,
+            sample=record.sample,
             proof=None if proof is None else pb.RestoreProof(**asdict(proof), manifest_root=record.manifest_root),
         )

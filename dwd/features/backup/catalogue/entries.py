@@ -109,6 +109,8 @@ class VerifyResult:
     ended_unix_ms: int
     summary: str
     findings: tuple[str, ...] = ()
+    sample: str = ""
+    """How much of the backup was restored, if only a sample was."""
 
 
 def repos(dr: DrContext) -> Records[Repo]:

@@ -82,6 +82,10 @@ class Restoration:
     deleted_locked: int = 0
     """The number of versions that clients deleted during the restore although the backup has them under object lock."""
     earlier: Earlier = field(default_factory=Earlier)
+    settled_unix_ms: int = 0
+    """When the settings were restored, and the objects began."""
+    sample: str = ""
+    """The stated size of the sample, if only a sample was restored."""
 
 
 def restorations(dr: DrContext) -> Records[Restoration]:

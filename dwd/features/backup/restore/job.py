@@ -32,6 +32,7 @@ from dwd.features.backup.restore.planner import (
     SETTINGS,
     plan_restore,
     require_restorable,
+    require_samples,
     truncate_notes,
 )
 from dwd.features.backup.restore.progress import clear_pending_state, manual_steps, pending_restores
@@ -92,6 +93,8 @@ class RestoreKind:
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         del force
         spec, view = parse_spec(arguments), None
+        if spec.sample:
+            require_samples(self._dr)
         try:
             view = await self._open_view(spec)
             return await self._plan(spec, view)
@@ -193,6 +196,8 @@ class RestoreKind:
             f"restored the state as of {format_stamp_time(record.recovered)}; versions read back and verified: "
             f"{proof.proven:,} ({format_bytes(proof.proven_bytes)}), root {proof.restored_root}"
         )
+        if record.sample:
+            result = f"ONLY A SAMPLE of {record.sample}: {result}"
         if not whole:
             result += f"; changed by clients: {proof.spared:,}, existing versions kept: {proof.kept:,}"
             result += f", conflict records skipped: {proof.left_out:,}"
@@ -247,9 +252,10 @@ class RestoreKind:
             backup=manifest.id,
             recovered=view.stamp,
             started=(await dr.jobs.get(job.id, deadline=dr.deadline())).created,
-            manifest_root=manifest.content_root if entire and view.stamp == manifest.cut else "",
+            manifest_root=manifest.content_root if entire and not spec.sample and view.stamp == manifest.cut else "",
             accounts=spec.accounts and not spec.scope.bucket,
             earlier=await attempts.find_earlier_attempts(dr, spec, before=job.id),
+            sample=job.arguments.get("sample", ""),
         )
         await self._save_record(job, record)
 
@@ -271,8 +277,9 @@ class RestoreKind:
         ):
             await records.resume_paused_record(dr, job, record)
         tasks = truncate_notes((*await self._find_losses(spec), *manual_steps(source, control)))
+        restored = await history.read_restore_record(dr, job.id)
         await self._save_record(
-            job, replace(await history.read_restore_record(dr, job.id), remaining=tasks, settled=True)
+            job, replace(restored, remaining=tasks, settled=True, settled_unix_ms=dr.clock.unix_ms())
         )
 
     async def _find_losses(self, spec: RestoreSpec) -> tuple[str, ...]:
@@ -308,7 +315,7 @@ class RestoreKind:
         """Writes or verifies all selected object versions, depending on the job's step."""
         cursor = from_json(_Cursor, job.cursor) if job.cursor else _Cursor()
         done, proof, locked = cursor.done, cursor.proof, cursor.deleted_locked
-        async for batch in source.batches(cursor.after):
+        async for batch, resume in source.scan(cursor.after):
             items, deleted = [item for item in batch if item.is_restorable], list[Item]()
             if items and (row := await self._prepare_bucket(job, source, items)):
                 items = [fit_to_bucket(item, row, source.spec.versions) for item in items]
@@ -323,14 +330,16 @@ class RestoreKind:
                 proof = add_saved_versions(proof, batch)
                 locked += sum(item.content.lock.forbids_deletion(self._dr.clock.unix_ms()) for item in deleted)
             done += sum(item.content.size for item in items)
-            if batch[-1].resume:
-                cursor = _Cursor(after=batch[-1].resume, done=done, proof=proof, deleted_locked=locked)
+            if resume:
+                cursor = _Cursor(after=resume, done=done, proof=proof, deleted_locked=locked)
             await job.report(done=done, total=max(done, job.plan.total), cursor=to_json(cursor))
         if job.step_name == OBJECTS:
             await clear_pending_state(self._dr, job, source.spec)
         else:
             record = await history.read_restore_record(self._dr, job.id)
-            await self._save_record(job, replace(record, proof=proof, deleted_locked=locked))
+            missed = (f"bucket {name} is not in the sample: its objects are too large" for name in source.unsampled)
+            notes = truncate_notes(list(dict.fromkeys((*record.notes, *missed)))) if source.unsampled else record.notes
+            await self._save_record(job, replace(record, proof=proof, deleted_locked=locked, notes=notes))
 
     async def _write_items(self, job: RunningJob, source: Source, row: BucketRow, items: Sequence[Item]) -> None:
         async for first in iter_latest_pending(source, items):

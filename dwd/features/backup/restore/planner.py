@@ -14,15 +14,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused
-from dwd.base.ids import Stamp, job_name
+from dwd.base.ids import CONTROL_GROUP, Stamp, job_name
 from dwd.base.units import counted, format_bytes, format_duration
 from dwd.base.versions import Versioning
+from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedBlock, Scope
 from dwd.features.backup.restore.core.items import Item, check_destination_key, fit_to_bucket, look_alike
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice, format_stamp_time
 from dwd.features.backup.restore.settings import Settings
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import BLOCKS_AT_ONCE
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateBucket
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.jobs.kinds import JobPlan
@@ -35,6 +37,9 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 STEPS = BEGIN, SETTINGS, OBJECTS, PROVE = ("choose the instant", "restore settings", "restore objects", "read back")
 SURVEY_SECONDS = 15.0
+SURVEY_VERSIONS = 500
+"""How many versions a plan checks if the manifest has its totals, and the restore can meet no existing object."""
+SAMPLES_VERSION = 21
 SAMPLE_BLOCKS = 4
 NOTES_MAX = 40
 
@@ -48,6 +53,8 @@ class _Survey:
     """
 
     whole: bool = True
+    checked: int = 0
+    """If not 0, only this many versions were checked, and the totals come from the manifest."""
     versions: int = 0
     size: int = 0
     missing: int = 0
@@ -75,8 +82,9 @@ async def plan_restore(source: Source) -> JobPlan:
     for saved in control.buckets:
         require_restorable(source.dr.meta.view, spec.bucket_for(saved.name))
     new_buckets = sum(isinstance(command, CreateBucket) for command in settings.plan_commands(control))
-    survey = await _survey_backup(source)
-    empty = not survey.versions and not survey.unsaved and spec.versions is not VersionChoice.NONE
+    is_new = all(source.dr.meta.view.bucket(spec.bucket_for(saved.name)) is None for saved in control.buckets)
+    survey = await _survey_backup(source, from_manifest=is_new and _is_exactly_the_backup(source))
+    empty = survey.whole and not survey.versions and not survey.unsaved and spec.versions is not VersionChoice.NONE
     if spec.scope.bucket and empty and (spec.scope.prefix or not control.buckets):
         message = f"nothing to restore in {_format_scope(spec.scope)} as of {format_stamp_time(view.stamp)}"
         raise NotFound("restore.not_in_backup", message, hint="specify an earlier time with --at")
@@ -86,6 +94,7 @@ async def plan_restore(source: Source) -> JobPlan:
             f"from backup {view.manifest.id} of {_format_scope(view.manifest.scope)}"
         ),
         f"buckets to create: {new_buckets:,}",
+        *_describe_coverage(survey),
         *_describe_survey(spec, survey),
         *await _estimate_duration(source, survey),
         *truncate_notes(settings.notes),
@@ -99,6 +108,8 @@ async def plan_restore(source: Source) -> JobPlan:
         again = f"this resumes {job_name(source.earlier.jobs[0])}: client changes and deletions since then are kept"
         warnings = (*warnings, f"{again}, unless you pass --fresh")
     total = survey.size if survey.whole else view.manifest.object_bytes
+    if spec.sample and not survey.whole:
+        total = int(total * spec.sample.share_of(total))
     lines = tuple(_describe_restore(spec))
     return JobPlan(steps=STEPS, lines=lines, warnings=warnings, estimates=estimates, total=total, unit="bytes")
 
@@ -114,19 +125,45 @@ def require_restorable(view: ControlView, bucket: str) -> None:
         raise wrong_region_error(federation, settings, bucket)
 
 
+def require_samples(dr: DrContext) -> None:
+    """Raises Conflict until an upgrade is finalized. Earlier releases would present a sample as a full restore."""
+    if dr.meta.version(CONTROL_GROUP) < SAMPLES_VERSION:
+        raise version_needed_error("restoring a sample", SAMPLES_VERSION)
+
+
 def truncate_notes(notes: Sequence[str]) -> tuple[str, ...]:
     """Truncates the notes to fit into a plan or a record."""
     more = len(notes) - NOTES_MAX
     return (*notes[:NOTES_MAX], f"and {counted(more, 'more note', commas=True)}") if more > 0 else tuple(notes)
 
 
-async def _survey_backup(source: Source) -> _Survey:
-    survey, dr = _Survey(), source.dr
+def _is_exactly_the_backup(source: Source) -> bool:
+    """Returns whether the restore covers the versions that the manifest counts, under the same keys."""
+    spec, manifest = source.spec, source.view.manifest
+    is_entire = spec.versions is VersionChoice.ALL and spec.scope.covers(manifest.scope.bucket, manifest.scope.prefix)
+    is_plain = not spec.sample and not source.earlier.jobs and spec.target.prefix == spec.scope.prefix
+    return is_entire and is_plain and source.view.stamp == manifest.cut and not manifest.unsaved
+
+
+def _complete_from_manifest(survey: _Survey, source: Source) -> None:
+    manifest = source.view.manifest
+    survey.checked = survey.versions
+    survey.fetched_bytes = survey.fetched_bytes * manifest.object_bytes // max(1, survey.size)
+    survey.versions = survey.missing = manifest.versions
+    survey.size = survey.missing_bytes = manifest.object_bytes
+
+
+async def _survey_backup(source: Source, *, from_manifest: bool) -> _Survey:
+    survey, dr, is_first = _Survey(), source.dr, True
     until = dr.deadline(SURVEY_SECONDS)
-    async for batch in source.batches():
-        if survey.versions and dr.clock.monotonic() > until:
+    async for batch, _ in source.scan():
+        if from_manifest and survey.versions >= SURVEY_VERSIONS:
+            _complete_from_manifest(survey, source)
+            break
+        if not is_first and dr.clock.monotonic() > until:
             survey.whole = False
             break
+        is_first = False
         items = [item for item in batch if item.is_restorable]
         survey.conflicts += sum(item.is_conflict_record for item in batch)
         survey.unsaved += sum(item.saved.lacks_data for item in batch)
@@ -137,7 +174,7 @@ async def _survey_backup(source: Source) -> _Survey:
             survey.named_keys.add(encryption.named_key)
             survey.versions += 1
             survey.size += item.content.size
-        if row := dr.meta.view.bucket(batch[0].bucket):
+        if batch and (row := dr.meta.view.bucket(batch[0].bucket)):
             if not row.object_lock:
                 survey.unlocked += sum(item.content.lock.forbids_deletion(dr.clock.unix_ms()) for item in items)
             items = await _select_items_to_write(
@@ -215,6 +252,8 @@ async def _estimate_duration(source: Source, survey: _Survey) -> tuple[str, ...]
 def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
     where = "in place" if spec.target == spec.scope else f"to {_format_scope(spec.target)}"
     yield f"restore {_format_scope(spec.scope)} from repository {spec.repo} {where}; versions: {spec.versions}"
+    if spec.sample:
+        yield "ONLY A SAMPLE of the keys is restored"
     if spec.overwrite:
         yield "restored objects replace existing ones; versioned buckets keep the existing ones as older versions"
     else:
@@ -230,11 +269,16 @@ def _describe_restore(spec: RestoreSpec) -> Iterator[str]:
         )
 
 
-def _describe_survey(spec: RestoreSpec, survey: _Survey) -> Iterator[str]:
+def _describe_coverage(survey: _Survey) -> Iterator[str]:
     if not survey.whole:
         yield f"only the first {survey.versions:,} versions were checked: ALL FIGURES BELOW MAY BE HIGHER"
+    if survey.checked:
+        yield f"only the first {survey.checked:,} versions were checked for conflict records and encryption keys"
+
+
+def _describe_survey(spec: RestoreSpec, survey: _Survey) -> Iterator[str]:
     yield (
-        f"versions in the backup: {survey.versions:,} ({format_bytes(survey.size)}); "
+        f"versions in the {'sample' if spec.sample else 'backup'}: {survey.versions:,} ({format_bytes(survey.size)}); "
         f"to be written: {survey.missing:,} ({format_bytes(survey.missing_bytes)})"
     )
     if survey.lost:

@@ -99,7 +99,8 @@ async def clear_pending_state(dr: DrContext, job: RunningJob, spec: RestoreSpec)
     alone = all(row.job == job.id for row in _list_running(dr))
     if _restores_all_buckets(spec) or (spec.versions is VersionChoice.NONE and not spec.scope.bucket and alone):
         async for record in pending_restores(dr).each():
-            await pending_restores(dr).remove(record.name, fence=job.fence)
+            if not spec.sample or " --sample " in record.value.command:  # a sample completes only a drill's cluster
+                await pending_restores(dr).remove(record.name, fence=job.fence)
 
 
 def _list_running(dr: DrContext) -> list[JobRow]:

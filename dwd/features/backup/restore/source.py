@@ -9,18 +9,20 @@ from functools import partial
 from itertools import takewhile
 
 from dwd.base.errors import Conflict, NotFound
-from dwd.base.ids import JobId, Stamp, stamp_ms
+from dwd.base.ids import GroupId, JobId, Stamp, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.units import KIB, MIB
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import VersionName
+from dwd.features.backup.core.saved import SavedVersion, VersionName
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.core.items import Chooser, Item, look_alike
+from dwd.features.backup.restore.core.sample import SampleSize
 from dwd.features.backup.restore.core.spec import RestoreSpec, VersionChoice
 from dwd.features.backup.restore.history import Earlier
+from dwd.features.backup.restore.sampler import Sampler
 from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.shard.restore.commands import (
     NO_TRACKER,
@@ -33,8 +35,10 @@ from dwd.meta.core.shard.restore.commands import (
 from dwd.meta.view import ControlView
 from dwd.objects.at_rest import ObjectKeys
 
-COMMAND_BYTES = 512 * KIB
+COMMAND_BYTES = 896 * KIB
 BATCH_OBJECT_BYTES = 256 * MIB
+SCANNED_MAX = 10_000
+"""The most versions that are read for one batch, however few of them are to be restored."""
 
 
 class _EvenDisabled:
@@ -63,6 +67,8 @@ class Source:
         self._asked = started
         self.keys = ObjectKeys(dr.ring, _EvenDisabled(dr.meta.view), dr.objects.keys.vault)
         self._owners: dict[str, str] | None = None
+        self.unsampled: Sequence[str] = ()
+        """The buckets that the last complete scan of a sample could not include."""
 
     def was_running(self, at: Stamp) -> bool:
         """Returns whether this restore, or an earlier attempt at it, was under way at the timestamp `at`."""
@@ -87,20 +93,35 @@ class Source:
 
     async def batches(self, after: VersionName | None = None) -> AsyncIterator[list[Item]]:
         """Yields the versions to restore, in order. A batch has one bucket and one shard, and fits one Raft command."""
-        batch: list[Item] = []
-        place, weight, size = None, 0, 0
-        async for item in self._iter_items(after):
-            here, more = (item.bucket, self.dr.meta.view.group_of(item.bucket, item.slot.key)), item.command_bytes
-            full = len(batch) == PLACEMENTS_MAX or weight + more > COMMAND_BYTES or size >= BATCH_OBJECT_BYTES
-            # Ending early with a key keeps its versions in one command, and lets the cursor move.
-            enough = max(len(batch) / PLACEMENTS_MAX, weight / COMMAND_BYTES, size / BATCH_OBJECT_BYTES) > 3 / 4
-            if batch and (here != place or full or (enough and batch[-1].resume)):
+        async for batch, _ in self.scan(after):
+            if batch:
                 yield batch
-                batch, weight, size = [], 0, 0
-            batch.append(item)
-            place, weight, size = here, weight + more, size + item.content.size
-        if batch:
-            yield batch
+
+    async def scan(self, after: VersionName | None = None) -> AsyncIterator[tuple[list[Item], VersionName | None]]:
+        """Yields the same as `batches`, each with the name after which a scan can resume, if there is one.
+
+        Where few versions are to be restored, it also yields empty batches, so that the caller can save its progress.
+        """
+        if self.spec.versions is VersionChoice.NONE:
+            return
+        chooser, batcher, scanned = Chooser(self.spec), _Batcher(self.dr.meta.view), 0
+        sample = self.spec.sample
+        versions = self._iter_sample(sample, after) if sample else self.view.versions(self.spec.scope, after=after)
+        async for saved in versions:
+            for item in chooser.feed_version(saved):
+                if batch := batcher.add(item):
+                    yield batch, batch[-1].resume
+                    scanned = 0
+            if (scanned := scanned + 1) >= SCANNED_MAX and self.spec.versions is not VersionChoice.ALL:
+                # With `latest`, nothing of the current key has been chosen yet, so a new scan starts with that key.
+                is_decided = self.spec.versions is VersionChoice.CONFLICTS
+                yield batcher.take(), saved.name if is_decided else replace(saved.name, version=0)
+                scanned = 0
+        for item in chooser.finish():
+            if batch := batcher.add(item):
+                yield batch, batch[-1].resume
+        if batch := batcher.take():
+            yield batch, batch[-1].resume
 
     async def inspect(
         self, bucket: str, sought: Sequence[SoughtVersion], *, whole: bool = False
@@ -155,15 +176,38 @@ class Source:
         rewritten = row.versioning is Versioning.OFF and current.modified != item.content.modified
         return current.modified if rewritten or not look_alike(current, item.content) else None
 
-    async def _iter_items(self, after: VersionName | None) -> AsyncIterator[Item]:
-        if self.spec.versions is VersionChoice.NONE:
-            return
-        chooser = Chooser(self.spec)
-        async for saved in self.view.versions(self.spec.scope, after=after):
-            for item in chooser.feed_version(saved):
-                yield item
-        for item in chooser.finish():
-            yield item
+    async def _iter_sample(self, sample: SampleSize, after: VersionName | None) -> AsyncIterator[SavedVersion]:
+        """Yields the sample's versions after `after`. Each choice depends on the earlier ones, so it repeats those."""
+        sampler = Sampler(self.view, sample, self.spec.seed)
+        async for saved in sampler.versions(bucket.name for bucket in (await self.control()).buckets):
+            if after is None or saved.name > after:
+                yield saved
+        self.unsampled = sampler.missed
+
+
+class _Batcher:
+    """Gathers items into batches of one bucket and one shard, which fit one Raft command."""
+
+    def __init__(self, view: ControlView) -> None:
+        self._view = view
+        self._items: list[Item] = []
+        self._place: tuple[str, GroupId] | None = None
+        self._weight = self._size = 0
+
+    def add(self, item: Item) -> list[Item]:
+        """Adds an item. Returns the earlier items if it starts a new batch, and otherwise an empty list."""
+        place, more = (item.bucket, self._view.group_of(item.bucket, item.slot.key)), item.command_bytes
+        used = max(len(self._items) / PLACEMENTS_MAX, self._weight / COMMAND_BYTES, self._size / BATCH_OBJECT_BYTES)
+        # Ending early with a key keeps its versions in one command, and lets the cursor move.
+        is_full = used >= 1 or self._weight + more > COMMAND_BYTES or (used > 7 / 8 and self._items[-1].resume)
+        ended = self.take() if is_full or place != self._place else []
+        self._items.append(item)
+        self._place, self._weight, self._size = place, self._weight + more, self._size + item.content.size
+        return ended
+
+    def take(self) -> list[Item]:
+        items, self._items, self._weight, self._size = self._items, [], 0, 0
+        return items
 
 
 async def requested_view(reader: Reader, spec: RestoreSpec) -> View:

@@ -8,7 +8,8 @@ from enum import StrEnum
 
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
-from dwd.base.units import format_duration
+from dwd.base.units import format_bytes, format_duration
+from dwd.features.backup.restore.core.sample import VERSION_WORK_BYTES
 
 TEXT_CHARACTERS_MAX = 600
 
@@ -28,13 +29,47 @@ class Figure:
     objective_seconds: float
     seconds: float | None = None
     basis: str = ""
+    projected: bool = False
+    """Whether `seconds` was extrapolated from a sample."""
 
     @property
     def is_met(self) -> bool:
         return self.seconds is not None and self.seconds <= self.objective_seconds
 
     def __str__(self) -> str:
-        return f"{format_recovery_time(self.seconds)} (objective {format_recovery_time(self.objective_seconds)})"
+        seconds = format_recovery_time(self.seconds) + ", projected" * self.projected
+        return f"{seconds} (objective {format_recovery_time(self.objective_seconds)})"
+
+
+@frozen
+class Sample:
+    """The part of a backup that a drill restored. `size` is as the operator stated it.
+
+    `versions` and `object_bytes` count what was verified. They are 0 if the restore did not finish.
+    """
+
+    size: str
+    seed: str
+    backup_versions: int
+    backup_bytes: int
+    versions: int = 0
+    object_bytes: int = 0
+    seconds: float = 0.0
+    """The time that writing and reading back the sample took."""
+
+    @property
+    def remaining_seconds(self) -> float:
+        """The projected time for the rest of the backup. It weighs both the versions and their bytes."""
+        whole = self.backup_bytes + self.backup_versions * VERSION_WORK_BYTES
+        done = self.object_bytes + self.versions * VERSION_WORK_BYTES
+        return self.seconds * max(0.0, whole / max(1, done) - 1)
+
+    def __str__(self) -> str:
+        verified = (
+            f"{self.versions:,} of {self.backup_versions:,} versions, "
+            f"{format_bytes(self.object_bytes)} of {format_bytes(self.backup_bytes)}, "
+        )
+        return f"a sample of {self.size} ({verified if self.versions else ''}seed {self.seed})"
 
 
 @frozen
@@ -59,6 +94,8 @@ class Point:
     result: Result
     rto_seconds: float | None
     rpo_seconds: float | None
+    sample: str = ""
+    """Describes the sample, if the drill restored only a sample. Its RTO is then projected."""
 
 
 @frozen
@@ -88,6 +125,13 @@ class Report:
     timeline: tuple[Event, ...] = ()
     proof: tuple[Check, ...] = ()
     trend: tuple[Point, ...] = ()
+    sample: Sample | None = None
+    """Set if the drill restored only a sample of the backup."""
+
+    @property
+    def verdict(self) -> str:
+        """The result in words, which say so if it holds only for a sample."""
+        return f"{self.result} on {self.sample}" if self.sample else self.result
 
     def figures(self) -> list[tuple[str, Figure]]:
         """Returns the RTO and RPO measurements, each with its display name."""
@@ -106,6 +150,7 @@ class Report:
             result=self.result,
             rto_seconds=self.rto.seconds,
             rpo_seconds=self.rpo.seconds,
+            sample=str(self.sample or ""),
         )
 
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.quantities import parse_duration
+from dwd.features.backup.restore.core.sample import check_seed, parse_sample
 
 KIND = "drill.run"
 _COMMON = ("scenario", "rto", "rpo", "timeout")
@@ -24,10 +25,11 @@ class ScenarioInfo:
 
 
 _FROM = ("repo", "policy")
+_SAMPLED = (*_FROM, "sample", "seed")
 SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
-    "full-restore": ScenarioInfo(does="restores the newest backup", rto="4h", rpo="25h", timeout="12h", takes=_FROM),
+    "full-restore": ScenarioInfo(does="restores the newest backup", rto="4h", rpo="25h", timeout="12h", takes=_SAMPLED),
     "point-in-time": ScenarioInfo(
-        does="restores to a point in time", rto="4h", rpo="5m", timeout="12h", takes=(*_FROM, "at")
+        does="restores to a point in time", rto="4h", rpo="5m", timeout="12h", takes=(*_SAMPLED, "at")
     ),
     "region-failover": ScenarioInfo(
         does="moves clients to another region and back", rto="5m", rpo="1m", takes=("region",)
@@ -42,7 +44,7 @@ SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
     ),
     "corruption": ScenarioInfo(does="corrupts bytes, then checks that they are detected and repaired", rto="15m"),
     "key-loss": ScenarioInfo(
-        does="restores using only the escrow key", rto="4h", rpo="25h", timeout="12h", takes=_FROM
+        does="restores using only the escrow key", rto="4h", rpo="25h", timeout="12h", takes=_SAMPLED
     ),
     "quorum-loss": ScenarioInfo(
         does="recovers after two of three voters are lost", rto="15m", rpo="5m", timeout="12h", takes=_FROM
@@ -63,6 +65,9 @@ class DrillSpec:
     at: str = ""
     node: str = ""
     region: str = ""
+    sample: str = ""
+    """How much of the backup to restore, such as 50GiB or 1%. It is empty for the whole backup."""
+    seed: str = ""
 
     @property
     def live(self) -> bool:
@@ -86,6 +91,8 @@ def parse_spec(arguments: Mapping[str, str]) -> DrillSpec:
         raise InvalidArgument(
             "drill.arguments", f"{scenario} does not accept the argument {unknown[0][:32]!r}", hint=hint
         )
+    _ = parse_sample(arguments.get("sample", ""))
+    check_seed(arguments.get("seed", ""), arguments.get("sample", ""))
     return DrillSpec(
         scenario=scenario,
         rto_seconds=parse_duration(arguments.get("rto", info.rto)),

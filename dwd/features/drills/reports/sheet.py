@@ -42,7 +42,7 @@ def lay_out_drill_report(report: Report, signer: str) -> Sheet:
                     format_time(p.began_unix_ms),
                     p.result,
                     format_recovery_time(p.rpo_seconds),
-                    format_recovery_time(p.rto_seconds),
+                    format_recovery_time(p.rto_seconds) + (", projected" if p.sample and p.rto_seconds else ""),
                 )
                 for p in report.trend
             ],
@@ -58,7 +58,7 @@ def lay_out_drill_report(report: Report, signer: str) -> Sheet:
             ],
         ),
     ]
-    title = f"Recovery drill {report.scenario}"
+    title = f"Recovery drill {report.scenario}" + (", sample only" if report.sample else "")
     return Sheet(title=title, verdict=report.result, summary=_format_summary(report), sections=sections)
 
 
@@ -69,7 +69,7 @@ def _format_summary(report: Report) -> str:
     return (
         f"Drill {report.job} ran in {where} {report.cluster}. It was requested by {report.asked_by}, started "
         f"at {format_time(report.began_unix_ms)} and took {took}."
-    )
+    ) + (f" It restored only {report.sample}, and proves nothing about the other objects." if report.sample else "")
 
 
 def _build_bars(report: Report) -> list[Bar]:
@@ -82,7 +82,7 @@ def _format_figure(name: str, figure: Figure) -> tuple[str, ...]:
     verdict = "" if figure.seconds is None else "met" if figure.is_met else "missed"
     return (
         name,
-        format_recovery_time(figure.seconds),
+        format_recovery_time(figure.seconds) + ", projected" * figure.projected,
         format_recovery_time(figure.objective_seconds),
         verdict,
         figure.basis,

@@ -13,6 +13,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope
 from dwd.features.backup.repository.identities import Identity, parse_identity
 from dwd.features.backup.restore.core.spec import parse_at
+from dwd.features.backup.restore.planner import require_samples
 from dwd.features.drills import canaries
 from dwd.features.drills.core.ring import SLOTS, verify_canary_ring
 from dwd.features.drills.core.spec import DrillSpec
@@ -44,6 +45,9 @@ class Restore:
             if not (await canaries.Canaries(self._dr).read_latest_page()).count:
                 hint = "run `dwctl drill canary on`, then wait until some canaries are archived"
                 raise Conflict("drill.no_canaries", "no canaries exist to verify a point-in-time restore", hint=hint)
+        if spec.sample:
+            require_samples(self._dr)
+            what = f"a random sample of {spec.sample} of {what}"
         does = f"{what} in repository {repo} is restored into a scratch node, using {key}"
         scope = (does, f"the repository is not modified, and {UNTOUCHED}")
         return DrillPlan(scope=scope, scratch_bytes=DAEMON_BYTES + size, repo=repo)

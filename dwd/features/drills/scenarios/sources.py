@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import os
+import secrets
+from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -16,7 +20,9 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.identities import Identity
 from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.restore.core.sample import EXCESS, parse_sample
 from dwd.features.backup.restore.core.spec import format_stamp_time, parse_at
+from dwd.features.drills.core.report import Sample
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import DrillRun
 from dwd.features.drills.scratch.cluster import ScratchCluster
@@ -38,7 +44,7 @@ class Source:
 
 
 async def plan_restore_source(dr: DrContext, spec: DrillSpec) -> tuple[str, int]:
-    """Returns the repository's name and the size of one restored copy in bytes. Raises NotFound or InvalidArgument.
+    """Returns the repository's name and the bytes of one restored copy or sample. Raises NotFound or InvalidArgument.
 
     A damaged or unreachable repository does not raise here. The drill should run, fail and report it.
     """
@@ -62,7 +68,14 @@ async def plan_restore_source(dr: DrContext, spec: DrillSpec) -> tuple[str, int]
         if error.code in _BAD_REQUEST_CODES:
             raise
         return repo.name, 0
-    return repo.name, manifest.object_bytes + manifest.versions * VERSION_BYTES
+    share = min(1.0, _find_share(spec, manifest) * (1 + EXCESS))
+    return repo.name, int(share * (manifest.object_bytes + manifest.versions * VERSION_BYTES))
+
+
+def _find_share(spec: DrillSpec, manifest: Manifest) -> float:
+    """Returns the share of the backup that the drill restores. A sample as large as the backup is a full restore."""
+    sample = parse_sample(spec.sample)
+    return sample.share_of(manifest.object_bytes) if sample else 1.0
 
 
 async def choose_restore_source(dr: DrContext, repo: str, spec: DrillSpec) -> Source:
@@ -105,6 +118,8 @@ async def restore_into(
     manifest, replays = source.manifest, source.stamp > source.manifest.cut
     scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
     chosen = f"backup {manifest.id} of {scope}{' with the changes archived after it' if replays else ''}"
+    if sampling := _choose_sample(drill, manifest):
+        chosen = f"{drill.report.sample} from {chosen}"
     await drill.note(f"selected {chosen}: state as of {format_stamp_time(source.stamp)}", then="the restore")
     which = (
         (f"--at={format_stamp_time(source.stamp)}", f"--policy={manifest.policy}")
@@ -117,8 +132,52 @@ async def restore_into(
     ) as memory:  # the identity touches no disk
         memory.write((identity or Identity(secret=repos(dr).decrypt_secret(repo))).text().encode())
         key = f"--identity=/proc/{os.getpid()}/fd/{memory.fileno()}"
-        await scratch.up(f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, variables=variables)
-    proof, notes = scratch.document["restore"]["proof"], scratch.document["restore"]["notes"]
+        await scratch.up(
+            f"--nodes={nodes}", f"--from-backup={location}", key, "--drill", *which, *sampling, variables=variables
+        )
+    record = scratch.document["restore"]
+    if sample := drill.report.sample:
+        _check_sample(drill, sample, manifest, record)
+    else:
+        _check_whole(drill, manifest, record["proof"], replays=replays)
+    await drill.note("; ".join(("a new scratch cluster was restored and read back", *record["notes"])))
+    return source
+
+
+def _choose_sample(drill: DrillRun, manifest: Manifest) -> tuple[str, ...]:
+    """Adds the drill's sample, if any, to its report. Returns the options that restore the sample."""
+    if _find_share(drill.spec, manifest) >= 1:
+        return ()
+    sample = Sample(
+        size=drill.spec.sample.strip(),
+        seed=drill.spec.seed or secrets.token_hex(4),
+        backup_versions=manifest.versions,
+        backup_bytes=manifest.object_bytes,
+    )
+    drill.report = replace(drill.report, sample=sample)
+    return f"--sample={sample.size}", f"--seed={sample.seed}"
+
+
+def _check_sample(drill: DrillRun, sample: Sample, manifest: Manifest, record: Mapping[str, Any]) -> None:
+    proof, seconds = record["proof"], max(0, record["ended_unix_ms"] - record["settled_unix_ms"]) / 1000
+    sample = replace(sample, versions=proof["proven"], object_bytes=proof["proven_bytes"], seconds=seconds)
+    drill.report = replace(drill.report, sample=sample)
+    drill.check(
+        "every version of the sample, read back from the devices, matches its checksum in the backup",
+        bool(proof["proven"]) and not (proof["spared"] or proof["kept"]),
+        str(sample) if proof["proven"] else "no version fits into the sample: pass a larger --sample",
+    )
+    if not proof["left_out"]:
+        matches = proof["restored_root"] == proof["saved_root"]
+        drill.check("the restored content root matches the sample's", matches, proof["restored_root"])
+    drill.check(
+        "the backup has the data of all its versions",
+        not manifest.unsaved,
+        f"versions that were unreadable at backup time: {manifest.unsaved:,}",
+    )
+
+
+def _check_whole(drill: DrillRun, manifest: Manifest, proof: Mapping[str, Any], *, replays: bool) -> None:
     left_out = (
         f"; {counted(proof['left_out'], 'conflict record is', 'conflict records are', commas=True)} not restored"
         if proof["left_out"]
@@ -135,8 +194,6 @@ async def restore_into(
         drill.check(
             f"the restored content root matches the {whose}", proof["restored_root"] == root, proof["restored_root"]
         )
-    await drill.note("; ".join(("a new scratch cluster was restored and read back", *notes)))
-    return source
 
 
 async def _resolve_repository_access(dr: DrContext, location: str, folder: Path) -> tuple[str, dict[str, str]]:

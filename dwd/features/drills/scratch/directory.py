@@ -114,13 +114,20 @@ def find_abandoned_directories(scratch: Path) -> list[Path]:
     return abandoned
 
 
-def require_space(scratch: Path, needed_bytes: int) -> None:
-    """Raises SafetyRefused if writing `needed_bytes` would leave less than KEPT_FREE_SHARE of the disk free."""
+def require_space(scratch: Path, needed_bytes: int, *, advice: str = "") -> None:
+    """Raises SafetyRefused if writing `needed_bytes` would leave less than KEPT_FREE_SHARE of the disk free.
+
+    `advice` goes into the message, because reports and schedules show no hint.
+    """
     usage = shutil.disk_usage(scratch if portable.exists(scratch) else scratch.parent)
     spare = usage.free - int(usage.total * KEPT_FREE_SHARE)
     if spare < needed_bytes:
         message = f"{scratch} needs {format_bytes(needed_bytes - spare)} more free space for the scratch cluster"
-        raise SafetyRefused("drill.no_room", message, hint="free up space, or mount a larger disk there")
+        raise SafetyRefused(
+            "drill.no_room",
+            f"{message}; {advice}" if advice else message,
+            hint="free up space, or mount a larger disk there",
+        )
 
 
 def _create_directory(scratch: Path) -> Path:

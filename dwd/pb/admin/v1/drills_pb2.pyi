@@ -127,6 +127,7 @@ class DrillRun(_message.Message):
     RTO_SECONDS_FIELD_NUMBER: _builtins.int
     RPO_SECONDS_FIELD_NUMBER: _builtins.int
     REPO_FIELD_NUMBER: _builtins.int
+    SAMPLE_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     result: _builtins.str
     """One of "passed", "failed", "timed out" or "stopped"."""
@@ -136,6 +137,8 @@ class DrillRun(_message.Message):
     rto_seconds: _builtins.float
     rpo_seconds: _builtins.float
     repo: _builtins.str
+    sample: _builtins.str
+    """How much was restored, if only a sample was. The RTO is then projected."""
     def __init__(
         self,
         *,
@@ -146,10 +149,11 @@ class DrillRun(_message.Message):
         rto_seconds: _builtins.float | None = ...,
         rpo_seconds: _builtins.float | None = ...,
         repo: _builtins.str = ...,
+        sample: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "began_unix_ms", b"began_unix_ms", "job", b"job", "live", b"live", "repo", b"repo", "result", b"result", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_rto_seconds", b"_rto_seconds", "began_unix_ms", b"began_unix_ms", "job", b"job", "live", b"live", "repo", b"repo", "result", b"result", "rpo_seconds", b"rpo_seconds", "rto_seconds", b"rto_seconds", "sample", b"sample"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015

@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/restores.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\" \n\x11GetRestoreRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\xe3\x01\n\x0bRestoreInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0c\n\x04repo\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x03 \x01(\t\x12\x11\n\trecovered\x18\x04 \x01(\t\x12\x19\n\x11recovered_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0fstarted_unix_ms\x18\x06 \x01(\x03\x12\x15\n\rended_unix_ms\x18\x07 \x01(\x03\x12\r\n\x05notes\x18\x08 \x03(\t\x12)\n\x05proof\x18\t \x01(\x0b\x32\x1a.dwd.admin.v1.RestoreProof\x12\x11\n\tremaining\x18\n \x03(\t\"\xe0\x01\n\x0cRestoreProof\x12\x0e\n\x06proven\x18\x01 \x01(\x03\x12\x14\n\x0cproven_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06spared\x18\x03 \x01(\x03\x12\x0c\n\x04kept\x18\x04 \x01(\x03\x12\x10\n\x08left_out\x18\x05 \x01(\x03\x12\x12\n\nsaved_root\x18\x06 \x01(\t\x12\x15\n\rrestored_root\x18\x07 \x01(\t\x12\x15\n\rmanifest_root\x18\x08 \x01(\t\x12\x0f\n\x07unsaved\x18\t \x01(\x03\x12\x15\n\runsaved_names\x18\n \x03(\t\x12\x10\n\x08repaired\x18\x0b \x01(\x03\x32t\n\x08Restores\x12h\n\nGetRestore\x12\x1f.dwd.admin.v1.GetRestoreRequest\x1a\x19.dwd.admin.v1.RestoreInfo\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/restores/{job}b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1b\x64wd/admin/v1/restores.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\" \n\x11GetRestoreRequest\x12\x0b\n\x03job\x18\x01 \x01(\t\"\x8c\x02\n\x0bRestoreInfo\x12\x0b\n\x03job\x18\x01 \x01(\t\x12\x0c\n\x04repo\x18\x02 \x01(\t\x12\x0e\n\x06\x62\x61\x63kup\x18\x03 \x01(\t\x12\x11\n\trecovered\x18\x04 \x01(\t\x12\x19\n\x11recovered_unix_ms\x18\x05 \x01(\x03\x12\x17\n\x0fstarted_unix_ms\x18\x06 \x01(\x03\x12\x15\n\rended_unix_ms\x18\x07 \x01(\x03\x12\r\n\x05notes\x18\x08 \x03(\t\x12)\n\x05proof\x18\t \x01(\x0b\x32\x1a.dwd.admin.v1.RestoreProof\x12\x11\n\tremaining\x18\n \x03(\t\x12\x17\n\x0fsettled_unix_ms\x18\x0b \x01(\x03\x12\x0e\n\x06sample\x18\x0c \x01(\t\"\xe0\x01\n\x0cRestoreProof\x12\x0e\n\x06proven\x18\x01 \x01(\x03\x12\x14\n\x0cproven_bytes\x18\x02 \x01(\x03\x12\x0e\n\x06spared\x18\x03 \x01(\x03\x12\x0c\n\x04kept\x18\x04 \x01(\x03\x12\x10\n\x08left_out\x18\x05 \x01(\x03\x12\x12\n\nsaved_root\x18\x06 \x01(\t\x12\x15\n\rrestored_root\x18\x07 \x01(\t\x12\x15\n\rmanifest_root\x18\x08 \x01(\t\x12\x0f\n\x07unsaved\x18\t \x01(\x03\x12\x15\n\runsaved_names\x18\n \x03(\t\x12\x10\n\x08repaired\x18\x0b \x01(\x03\x32t\n\x08Restores\x12h\n\nGetRestore\x12\x1f.dwd.admin.v1.GetRestoreRequest\x1a\x19.dwd.admin.v1.RestoreInfo\"\x1e\x82\xd3\xe4\x93\x02\x18\x12\x16/api/v1/restores/{job}b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -37,9 +37,9 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_GETRESTOREREQUEST']._serialized_start=75
   _globals['_GETRESTOREREQUEST']._serialized_end=107
   _globals['_RESTOREINFO']._serialized_start=110
-  _globals['_RESTOREINFO']._serialized_end=337
-  _globals['_RESTOREPROOF']._serialized_start=340
-  _globals['_RESTOREPROOF']._serialized_end=564
-  _globals['_RESTORES']._serialized_start=566
-  _globals['_RESTORES']._serialized_end=682
+  _globals['_RESTOREINFO']._serialized_end=378
+  _globals['_RESTOREPROOF']._serialized_start=381
+  _globals['_RESTOREPROOF']._serialized_end=605
+  _globals['_RESTORES']._serialized_start=607
+  _globals['_RESTORES']._serialized_end=723
 # @@protoc_insertion_point(module_scope)

@@ -51,6 +51,8 @@ class RestoreInfo(_message.Message):
     NOTES_FIELD_NUMBER: _builtins.int
     PROOF_FIELD_NUMBER: _builtins.int
     REMAINING_FIELD_NUMBER: _builtins.int
+    SETTLED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    SAMPLE_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     repo: _builtins.str
     backup: _builtins.str
@@ -59,6 +61,10 @@ class RestoreInfo(_message.Message):
     recovered_unix_ms: _builtins.int
     started_unix_ms: _builtins.int
     ended_unix_ms: _builtins.int
+    settled_unix_ms: _builtins.int
+    """When the settings were restored, and the objects began."""
+    sample: _builtins.str
+    """The stated size of the sample, if only a sample was restored."""
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The differences from the settings in the backup."""
@@ -82,10 +88,12 @@ class RestoreInfo(_message.Message):
         notes: _abc.Iterable[_builtins.str] | None = ...,
         proof: Global___RestoreProof | None = ...,
         remaining: _abc.Iterable[_builtins.str] | None = ...,
+        settled_unix_ms: _builtins.int = ...,
+        sample: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["proof", b"proof"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "ended_unix_ms", b"ended_unix_ms", "job", b"job", "notes", b"notes", "proof", b"proof", "recovered", b"recovered", "recovered_unix_ms", b"recovered_unix_ms", "remaining", b"remaining", "repo", b"repo", "started_unix_ms", b"started_unix_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["backup", b"backup", "ended_unix_ms", b"ended_unix_ms", "job", b"job", "notes", b"notes", "proof", b"proof", "recovered", b"recovered", "recovered_unix_ms", b"recovered_unix_ms", "remaining", b"remaining", "repo", b"repo", "sample", b"sample", "settled_unix_ms", b"settled_unix_ms", "started_unix_ms", b"started_unix_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

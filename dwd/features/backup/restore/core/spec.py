@@ -11,12 +11,13 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import format_instant
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.restore.core.sample import SampleSize, check_seed, parse_sample
 
 RESTORE_CONTEXT = b"restore order"
 KIND = "backup.restore"
 ATTEMPT_KIND = "restore.attempt"
 _FLAGS = ("overwrite", "accounts", "connect", "instant", "fresh", "drill")
-_TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions")
+_TEXTS = ("repo", "backup", "at", "policy", "bucket", "prefix", "to_bucket", "prefix_map", "versions", "sample", "seed")
 _TRUTHS = {"": False, "false": False, "no": False, "true": True, "yes": True}
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
@@ -59,6 +60,9 @@ class RestoreSpec:
 
     No saved access key, token, access rule or compliance framework is restored.
     """
+    sample: SampleSize | None = None
+    """If set, a drill restores only this much of the backup. `seed` determines which keys."""
+    seed: str = ""
 
     @property
     def restores_latest(self) -> bool:
@@ -68,7 +72,7 @@ class RestoreSpec:
         """Returns whether both restore the same state to the same destination."""
         return all(
             getattr(self, name) == getattr(other, name)
-            for name in ("repo", "backup", "at", "policy", "scope", "target")
+            for name in ("repo", "backup", "at", "policy", "scope", "target", "sample", "seed")
         )
 
     def bucket_for(self, saved: str) -> str:
@@ -96,7 +100,8 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
     if any(values[name].lower() not in _TRUTHS for name in _FLAGS):
         raise _invalid_argument(f"{', '.join(_FLAGS)} must each be true or false")
     scope, target = _parse_scopes(values)
-    return RestoreSpec(
+    check_seed(values["seed"], values["sample"])
+    spec = RestoreSpec(
         repo=values["repo"],
         backup=values["backup"],
         at=parse_at(values["at"]),
@@ -105,7 +110,12 @@ def parse_spec(arguments: Mapping[str, str]) -> RestoreSpec:
         target=target,
         versions=VersionChoice(values["versions"] or VersionChoice.ALL),
         **{name: _TRUTHS[values[name].lower()] for name in _FLAGS},
+        sample=parse_sample(values["sample"]),
+        seed=values["seed"],
     )
+    if spec.sample and (not spec.drill or scope.bucket or spec.overwrite or spec.versions is not VersionChoice.ALL):
+        raise _invalid_argument("a sample requires --drill, all buckets and all versions, and excludes --overwrite")
+    return spec
 
 
 def parse_at(text: str) -> Stamp | None:

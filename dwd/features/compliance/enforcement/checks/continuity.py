@@ -66,7 +66,12 @@ class ContinuityChecks:
         answer = await self.canary.call(
             "Drills/ScheduleDrill", {"scenario": _require_first(self.safeguards.list_scheduled_drills())}
         )
-        return answer.require(CheckId.DRILLS, "removing the last drill schedule")
+        samples = (
+            f"the last {name} drill restored only {point.sample}"
+            for name, point in Archive(self.dr).latest_results().items()
+            if point.sample
+        )
+        return "; ".join((answer.require(CheckId.DRILLS, "removing the last drill schedule"), *samples))
 
     async def probe_availability(self, scope: Scope) -> CheckFinding | None:
         for slo in await SloReader(self.dr.meta, self.clock).read_current_statuses():
@@ -102,11 +107,11 @@ class ContinuityChecks:
         hint = f"run `dwctl backup verify {repo} --depth content`"
         if any(result.outcome is not Outcome.SUCCESSFUL for result in results.values()):
             return violation(f"verification of repository {repo} did not succeed", hint)
-        read_ms = max(
-            (result.ended_unix_ms for depth, result in results.items() if depth != Depth.CATALOGUE), default=0
-        )
+        whole = (result for depth, result in results.items() if depth != Depth.CATALOGUE and not result.sample)
+        read_ms = max((result.ended_unix_ms for result in whole), default=0)
         if self._is_older_than_days(read_ms, BACKUP_DAYS_MAX):
-            return violation(f"the content of repository {repo} was not verified in the last month", hint)
+            sampled = "".join(f"; a drill restored only {one.sample}" for one in results.values() if one.sample)
+            return violation(f"the content of repository {repo} was not verified in the last month{sampled}", hint)
         return None
 
     def _is_older_than_days(self, unix_ms: int, days: int) -> bool:

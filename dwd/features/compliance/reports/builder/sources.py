@@ -96,7 +96,7 @@ async def _collect_drills(context: FeatureContext, period: Period, path: str) ->
     for scenario in SCENARIO_INFO:
         for report in await Archive(dr_context(context)).history(scenario):
             if period.overlaps(report.began_unix_ms, max(report.began_unix_ms, report.ended_unix_ms)):
-                sample = Sample(unix_ms=report.began_unix_ms, text=f"{report.job} {scenario}: {report.result}")
+                sample = Sample(unix_ms=report.began_unix_ms, text=f"{report.job} {scenario}: {report.verdict}")
                 yield _build_json_member(f"{path}{report.job}.json", partial(_return_value, report), sample)
 
 

@@ -189,6 +189,13 @@ async def test_backups_and_drills_hold_while_they_are_verified_passed_and_in_dat
         "nightly", PolicyCursor(last=Run(backup=1, digest=b"", policy="nightly", cut=stamp_from_unix_ms(now)))
     )
     assert "was not verified" in await lacking()
+    times, sample = {"started_unix_ms": now, "ended_unix_ms": now}, "a sample of 1%"
+    sampled = VerifyResult(outcome=Outcome.SUCCESSFUL, job=JobId(1), summary="", sample=sample, **times)
+    await verification_records(dr, "vault").put("restore", sampled)
+    point = Point(job="j1", began_unix_ms=now, result=Result.PASSED, rto_seconds=1, rpo_seconds=1, sample=sample)
+    await dr.records("drill.verdict", Point).put("full-restore", point)
+    assert "was not verified in the last month; a drill restored only a sample of 1%" in await lacking()
+    assert "full-restore drill restored only a sample of 1%" in await checks.verify_drills(scope)
     await conclude(Outcome.FAILED, Result.FAILED)
     assert re.search("did not succeed.*did not pass", await lacking())
     await conclude(Outcome.SUCCESSFUL, Result.PASSED)
