@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import fields, replace
+from dataclasses import replace
 from operator import attrgetter
 
 import structlog
@@ -46,7 +46,7 @@ from dwd.runtime.concurrency import for_each_concurrent
 _log = structlog.get_logger("dwd.dr")
 
 BLOCKS_A_LOOK = 64
-_BLOCK_FACTS = attrgetter(*(field.name for field in fields(SavedBlock) if field.name != "blob"))
+_BLOCK_FACTS = attrgetter("length", "crc32c", "plain", "packing", "within", "salt")
 
 
 class RestoreVerifier:
