@@ -96,7 +96,7 @@ def measure_open_mib(store: FullStore, tree: Path | None) -> float:
 
 def measure_memory(store: FullStore, tree: Path | None, name: str) -> dict[str, float]:
     """Returns the peak MiB of each operation. Each has a newly started daemon, which is left running at the end."""
-    commands = {
+    commands: dict[str, list[tuple[str, ...]]] = {
         "backup": [("backup", "run", "all", "--full"), ("backup", "run", "all")],
         "verify": [("backup", "verify", "vault", "--depth", "content")],
         "prune": [("backup", "prune", "vault", "--yes")],
