@@ -8,7 +8,17 @@ from dataclasses import field, replace
 
 import structlog
 
-from dwd.base.errors import AlreadyExists, Busy, Conflict, Corrupt, DwError, NotFound, StorageFailed, VersionRefused
+from dwd.base.errors import (
+    AlreadyExists,
+    Busy,
+    Conflict,
+    Corrupt,
+    DwError,
+    NotFound,
+    StorageFailed,
+    Unavailable,
+    VersionRefused,
+)
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
@@ -154,8 +164,14 @@ class RestoreKind:
         source = await self._sources.get_source(job.id, job.arguments)
         if job.step_name == SETTINGS:
             await self._restore_control_state(job, source)
-        else:
+            return
+        try:
             await self._process_items(job, source)
+        except StorageFailed as error:
+            if error.retryable or "file" not in error.fields or source.spec.drill:
+                raise
+            # A network file system gives I/O errors during an outage, and a failed job would lose its position.
+            raise Unavailable(error.code, error.message, hint=error.hint, **error.fields) from error
 
     async def verify(self, job: RunningJob) -> None:
         if GIVE_UP in job.plan.steps:

@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import StorageFailed, Unavailable
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore import planner, source, version_writer
@@ -76,6 +76,24 @@ async def test_clients_win_within_a_batch(site, fresh, size):
         await fresh.delete("c")
     assert (await fresh.proof(job)).spared == 2
     assert [await fresh.get(key) for key in "abcd"] == [bytes(size), b"client", None, bytes(size)]
+
+
+@pytest.mark.parametrize("drill", ["false", "true"])
+async def test_io_errors_of_the_target_delay_a_restore_and_fail_a_drill(site, fresh, monkeypatch, drill):
+    await fill(site, {"k": bytes(17_000)})
+    read, failures = View.read_blocks, [StorageFailed("storage.failed", "EIO while reading", file="packs/1")] * 2
+
+    async def read_after_outage(view, blocks):
+        if failures:
+            raise failures.pop()
+        return await read(view, blocks)
+
+    monkeypatch.setattr(View, "read_blocks", read_after_outage)
+    monkeypatch.setattr("dwd.meta.jobs.runner.JobRunner._compute_backoff", lambda *_: 0.0)
+    row = await fresh.node.ended(await fresh.start(drill=drill))
+    assert (row.error_code, await fresh.get("k")) == (
+        ("storage.failed", None) if drill == "true" else ("", bytes(17_000))
+    )
 
 
 async def test_plan_for_new_buckets_takes_its_totals_from_the_manifest(site, fresh, monkeypatch):
