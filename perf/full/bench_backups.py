@@ -1,7 +1,8 @@
 """What a full backup and a verified restore cost for each small object, and how their memory grows with the store.
 
 One node has six devices and a repository in a directory. Keys are hashes. Objects of 4 KiB lie in their metadata rows,
-and those of 20 KiB in blocks. The processor time is that of the daemon and all its child processes.
+and those of 20 KiB in blocks. The processor time is that of the daemon and all its child processes, less what a job of
+two objects takes.
 
 `--grow 10` measures peak memory instead, first with `--objects` and then with ten times as many. Half of those objects
 lie in their rows. The memory is the sum over the daemon's processes, or that of dwctl for `backup open`.
@@ -56,16 +57,16 @@ def measure_cpu_ms(store: FullStore, *command: str) -> float:
     return 1000 * (store.cluster.cpu_seconds() - before)
 
 
-def measure_prefix(store: FullStore, name: str, objects: int) -> tuple[float, float]:
-    """Backs up the keys under `name`, and restores them into a new bucket. Returns the milliseconds of each."""
+def measure_prefix(store: FullStore, name: str, objects: int, bucket: str) -> list[float]:
+    """Backs up the keys under `name`, and restores them into the new `bucket`. Returns the milliseconds of each."""
     scope = ("--bucket", BUCKET, "--prefix", f"{name}/")
     store.dwctl("backup", "policy", "set", f"of-{name}", "--repo", "vault", *scope)
-    backup = measure_cpu_ms(store, "backup", "run", f"of-{name}")
-    restore = measure_cpu_ms(store, "restore", "vault", *scope, "--to-bucket", f"back-{name}", "--yes")
-    listed = store.cluster.client().list_objects_v2(Bucket=f"back-{name}", MaxKeys=1_000)["KeyCount"]
+    backup = measure_cpu_ms(store, "backup", "run", f"of-{name}", "--full")
+    restore = measure_cpu_ms(store, "restore", "vault", *scope, "--to-bucket", bucket, "--yes")
+    listed = store.cluster.client().list_objects_v2(Bucket=bucket, MaxKeys=1_000)["KeyCount"]
     if listed != min(objects, 1_000):
         sys.exit(f"the restored bucket lists {listed} of {objects} objects")
-    return backup, restore
+    return [backup, restore]
 
 
 def measure_tree(tree: Path | None, objects: int) -> dict[str, float]:
@@ -76,12 +77,14 @@ def measure_tree(tree: Path | None, objects: int) -> dict[str, float]:
         store.seed(dict.fromkeys(SIZES, objects))
         start_quietly(store)
         add_repository(store)
-        measure_prefix(store, "model", len(SIZES))  # the first job loads the code
+        measure_prefix(store, "model", len(SIZES), "first")  # the first jobs load the code
+        fixed = measure_prefix(store, "model", len(SIZES), "second")
         for size in SIZES:
-            for job, ms in zip(
-                ("full backup", "verified restore"), measure_prefix(store, str(size), objects), strict=True
-            ):
-                costs[f"{job}, {size_name(size)}"] = ms / objects
+            spent = measure_prefix(store, str(size), objects, f"back-{size}")
+            for job, ms, fixed_ms in zip(("full backup", "verified restore"), spent, fixed, strict=True):
+                if ms <= fixed_ms:
+                    sys.exit(f"{objects} objects are too few to measure a {job}")
+                costs[f"{job}, {size_name(size)}"] = (ms - fixed_ms) / objects
     print(f"{tree or 'this tree'}:", "; ".join(f"{job}: {ms:.3f} ms" for job, ms in costs.items()), flush=True)
     return costs
 
