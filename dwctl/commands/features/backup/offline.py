@@ -109,7 +109,7 @@ class Opened:
 
     async def list_objects(self, choice: Choice) -> list[str]:
         async with self._open_for_reading() as repository:
-            async for entry in extraction.current_objects(*await self._load_view(repository, choice)):
+            async for entry in extraction.current_objects(*await self._load_view(repository, choice), with_data=False):
                 name, size, modified = entry.name, entry.content.size, format_stamp_time(entry.content.modified)
                 document = {"bucket": name.bucket, "key": name.key, "size": size, "modified": modified}
                 self._sink.print_result(document, f"{modified}\t{size}\t{_format_name(name)}")
@@ -122,8 +122,12 @@ class Opened:
             view, scope = await self._load_view(repository, choice)
             extraction.create_empty_directory(directory)
             disabled = await self._read_disabled_keys(Reader(repository), view, required=skip_disabled_keys)
+            damage: dict[VersionName, Corrupt] = {}
+            view.on_damaged_body = damage.__setitem__
             async for entry in extraction.current_objects(view, scope):
                 try:
+                    if entry.name in damage:
+                        raise damage.pop(entry.name)
                     if (key := extraction.named_key_of(entry)) in disabled:
                         by_disabled_key[key] += 1
                         if skip_disabled_keys:

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, StorageFailed
-from dwd.base.ids import Stamp, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.units import format_instant
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
@@ -15,7 +15,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end, is_archive_pruned
 from dwd.features.backup.repository.chain import read_end_markers
 from dwd.features.backup.repository.reader import Reader
-from dwd.features.backup.repository.repository import Repository, open_repository, read_config
+from dwd.features.backup.repository.repository import FORMAT_2_VERSION, Repository, open_repository, read_config
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
 from dwd.features.backup.repository.targets.s3 import S3Target
@@ -41,9 +41,15 @@ async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -
     record = await require_repo(dr, name, writable=writable)
     target = await open_target_at(dr, record.value.location)
     repository = await open_repository(target, repos(dr).decrypt_secret(record), scratch=dr.scratch)
+    repository.newest_format = get_newest_format(dr)
     if writable:
         await repository.check_owner(dr.cluster)
     return repository
+
+
+def get_newest_format(dr: DrContext) -> int:
+    """Returns the newest repository format that every release to which the cluster can roll back reads."""
+    return 2 if dr.meta.version(CONTROL_GROUP) >= FORMAT_2_VERSION else 1
 
 
 def parse_location(location: str) -> tuple[str, str, str]:

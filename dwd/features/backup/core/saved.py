@@ -66,6 +66,8 @@ class SavedBlock:
     packing: int = 0
     within: int = 0
     salt: bytes = b""
+    place: bytes = field(default=b"", compare=False, repr=False)
+    """Where the repository stored the blob, if the backup says so. Only the repository's readers use it."""
 
 
 @frozen

@@ -32,10 +32,10 @@ ODD_KEYS = "_keys"
 DEPTH_MAX = 100
 
 
-async def current_objects(view: View, scope: Scope) -> AsyncIterator[SavedVersion]:
+async def current_objects(view: View, scope: Scope, *, with_data: bool = True) -> AsyncIterator[SavedVersion]:
     """Yields the current objects: the newest version of each key, unless that version is a delete marker."""
     newest = None
-    async for version in view.versions(scope):
+    async for version in view.versions(scope) if with_data else view.list_versions(scope):
         if newest is not None and (newest.name.bucket, newest.name.key) != (version.name.bucket, version.name.key):
             if not newest.content.marker:
                 yield newest

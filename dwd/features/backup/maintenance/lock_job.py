@@ -10,7 +10,7 @@ Invariants:
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from dwd.base.errors import Busy, Corrupt, InvalidArgument, NotFound
 from dwd.base.ids import job_name
@@ -22,9 +22,10 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, list_backup_numbers
 from dwd.features.backup.maintenance.repo_scan import BATCH, process_in_batches
 from dwd.features.backup.repository.core.values import numbered_path
-from dwd.features.backup.repository.inventory import list_needed_files
+from dwd.features.backup.repository.inventory import add_backup_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.tree_files import TreeFiles
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -90,35 +91,40 @@ class LockKind:
 
 async def _lock_files(job: RunningJob, repository: Repository, number: int) -> TargetLock:
     await repository.store(numbered_path("locks", number), repository.config.path.encode())
-    files = await _list_files(repository, number)
-    if missing_error := await _set_holds(job, repository, files, held=True):
+    files = await _list_files(job, repository, [number])
+    if missing_error := await _set_holds(job, repository, files, TreeFiles(repository), held=True):
         raise missing_error
-    return TargetLock(files=len(files))
+    return TargetLock(files=await files.count())
 
 
 async def _unlock_files(job: RunningJob, repository: Repository, number: int) -> None:
     target, mark = repository.target, numbered_path("locks", number)
     if await target.exists(mark) and await has_object_lock(repository):
         try:
-            files = await _list_files(repository, number)
+            files = await _list_files(job, repository, [number])
         except (Corrupt, NotFound) as error:
             await target.delete(mark)
             error.hint = "the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
             raise
-        for other in await list_backup_numbers(repository, "locks/") - {number}:
-            files -= await _list_files(repository, other)
-        await _set_holds(job, repository, files, held=False)
+        others = await _list_files(job, repository, await list_backup_numbers(repository, "locks/") - {number})
+        await _set_holds(job, repository, files, others, held=False)
     await target.delete(mark)
 
 
-async def _list_files(repository: Repository, number: int) -> set[str]:
-    """Returns every file that a restore of the backup reads."""
-    config = (await repository.load(numbered_path("locks", number))).decode()
-    return {config, *await list_needed_files(repository, await Reader(repository).manifest(f"b{number}"))}
+async def _list_files(job: RunningJob, repository: Repository, numbers: Iterable[int]) -> TreeFiles:
+    """Returns every file that a restore of one of the backups reads."""
+    files = TreeFiles(repository, job.report)
+    for number in numbers:
+        await files.add_paths([(await repository.load(numbered_path("locks", number))).decode()])
+        await add_backup_files(repository, files, await Reader(repository).manifest(f"b{number}"))
+    await files.expand()
+    return files
 
 
-async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *, held: bool) -> Corrupt | None:
-    """Sets or clears the files' holds, resuming after the job's cursor.
+async def _set_holds(
+    job: RunningJob, repository: Repository, files: TreeFiles, spared: TreeFiles, *, held: bool
+) -> Corrupt | None:
+    """Sets or clears the holds of the files that are not spared, resuming after the job's cursor.
 
     Missing files are skipped. Returns the error for one of them, or None if no file was missing.
     """
@@ -126,7 +132,7 @@ async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *
     if not job.cursor.startswith(sign):  # a successor must not skip the files that this pass changes
         await job.report(cursor=sign, flush=True)
     after = job.cursor[1:].decode()
-    left = sorted(path for path in files if path > after)
+    done, total = await files.count(after), await files.count()
 
     async def set_hold(path: str) -> None:
         nonlocal missing
@@ -135,8 +141,10 @@ async def _set_holds(job: RunningJob, repository: Repository, files: set[str], *
         except Corrupt as error:
             missing = error
 
-    for start in range(0, len(left), BATCH):
-        await process_in_batches(batch := left[start : start + BATCH], set_hold, job.report)
-        cursor = None if missing else sign + batch[-1].encode()
-        await job.report(done=len(files) - len(left) + start + len(batch), total=len(files), cursor=cursor)
+    async for listed in files.iter_batches(after):
+        for start in range(0, len(listed), BATCH):
+            batch = [file.path for file in listed[start : start + BATCH]]
+            await process_in_batches(sorted(set(batch) - await spared.intersect(batch)), set_hold, job.report)
+            done += len(batch)
+            await job.report(done=done, total=total, cursor=None if missing else sign + batch[-1].encode())
     return missing

@@ -51,16 +51,19 @@ from dwd.features.backup.maintenance.status import PRUNE
 from dwd.features.backup.repository.chain import Chain, delete_then_stub, read_chain, sweep_markers
 from dwd.features.backup.repository.core.segments import Segment, parse_archive_path
 from dwd.features.backup.repository.core.values import numbered_path, parse_path_number
+from dwd.features.backup.repository.index_files import IndexFiles
+from dwd.features.backup.repository.inventory import add_backup_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import CONDEMNED, Repository
 from dwd.features.backup.repository.targets.port import is_target_full
 from dwd.features.backup.repository.targets.s3 import finish_interrupted_writes
+from dwd.features.backup.repository.tree_files import TreeFiles
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
 _log = structlog.get_logger("dwd.dr")
 
 WAIT_SECONDS = 1.0
-_SWEPT = re.compile(r"(trees|pages|control|packs|partial)/[0-9a-f]{32,64}")
+_SWEPT = re.compile(r"(trees|pages|control|packs|partial)/[0-9a-f]{32,64}(\.(root|branch|log|run|bodies))?")
 _BACKUPS = re.compile(r"(b[0-9]{1,10}(,|$)){0,500}")
 
 
@@ -110,7 +113,7 @@ class PruneKind:
             unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
-            await _check_held_backups(repository)
+            await _check_held_backups(job, repository, scan)
             await self._retire_backups(job, repository, scan, pruning)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
@@ -127,6 +130,10 @@ class PruneKind:
         summary = await _delete_unused_files(job, repository, scan)
         await sweep_markers(repository)
         await repository.reserve_space()
+        if repository.config.format > 1:
+            await IndexFiles(repository, repairs=True, tick=job.report).tidy(
+                pruned_share=await scan.measure_unused_packs()
+            )
         _log.info("repository pruned", repo=name, backups=list(pruning.remove), files=summary)
         await self._record_result(job, started, Outcome.SUCCESSFUL, summary)
         await sync_legal_holds(dr, name, repository)
@@ -329,12 +336,14 @@ async def _delete_unused_files(job: RunningJob, repository: Repository, scan: Re
     return f"deleted {counted(deleted, 'file')} ({format_bytes(freed)}){left}"
 
 
-async def _check_held_backups(repository: Repository) -> None:
+async def _check_held_backups(job: RunningJob, repository: Repository, scan: RepoScan) -> None:
     """Checks that each backup under legal hold has a readable file list. Raises Corrupt, even with --force."""
-    reader = Reader(repository)
+    reader, files = Reader(repository), TreeFiles(repository, job.report)
     async for hold in repository.target.files("holds/"):
         with suppress(NotFound):
-            await reader.tree(await reader.manifest(f"b{parse_path_number(hold.path)}"))
+            await add_backup_files(repository, files, await reader.manifest(f"b{parse_path_number(hold.path)}"))
+    if scan.findings:  # otherwise the scan has read the rest
+        await files.expand()
 
 
 def _require_intact(scan: RepoScan, pruning: PrunePlan) -> None:

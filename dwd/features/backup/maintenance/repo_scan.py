@@ -27,26 +27,31 @@ from dwd.features.backup.repository.core.segments import (
     read_segment_packs,
     shard_folder,
 )
-from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
+from dwd.features.backup.repository.core.values import Manifest, Tree, numbered_path, parse_path_number
+from dwd.features.backup.repository.index_files import INDEX
 from dwd.features.backup.repository.inventory import (
+    add_backup_files,
     check_file,
     is_needed_after,
     list_archive_entries,
-    list_needed_files,
 )
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.spool import ScratchDatabase
+from dwd.features.backup.repository.tree_files import NeededFile, TreeFiles
 from dwd.runtime.concurrency import for_each_concurrent
 
 A = TypeVar("A")
 
 FINDINGS_MAX = 1_000
+OBJECTS_NAMED_MAX = 100
+"""Only this many findings name objects, because that takes requests."""
 BATCH = 500
 Tick = Callable[[], Awaitable[None]]
 """A callback that long work calls regularly. It may raise to abort the work."""
 _ALWAYS_NEEDED = ("config/", "stubs/", "holds/", "locks/", "ended/")
 _BESIDE_ARCHIVE = (*_ALWAYS_NEEDED, CONDEMNED, "manifests/", "trees/", "pages/", "control/", "packs/", "partial/")
 _SCHEMA = "CREATE TABLE files (path TEXT PRIMARY KEY, first TEXT, last TEXT, size INT) WITHOUT ROWID"
+_MARK = "INSERT INTO files VALUES (?1, ?2, ?3, NULL) ON CONFLICT DO UPDATE SET first = coalesce(first, ?2), last = ?3"
 
 
 @frozen
@@ -113,6 +118,8 @@ class RepoScan:
         self._walked: set[int] = set()
         self._oldest: list[Manifest] = []
         self._archive_listed = False
+        self._marked: set[int] = set()
+        self._trees = TreeFiles(repository, tick)
         self._database = ScratchDatabase(repository.scratch, _SCHEMA)
 
     async def scan_all(self, written: Mapping[int, str], shipped: Mapping[str, int] | None = None) -> Chain:
@@ -146,11 +153,11 @@ class RepoScan:
         """
         archives: dict[str, list[Manifest]] = {}
         promised, marked = dict(shipped), await read_end_markers(self._repository)
+        await self._mark_backups([manifest for manifest in manifests if manifest.number not in self._marked])
         for manifest in sorted(manifests, key=lambda backup: backup.cut):
             for end in filter(None, (*manifest.archived, marked.get(manifest.policy))):
                 folder = archive_folder_path(manifest.policy, end.hold)
                 promised[folder] = max(promised.get(folder, 0), end.stamp)
-            await self._mark_files_needed_by([manifest], manifest.id)
             if manifest.number not in ending and not await self._is_archive_pruned(manifest):
                 archives.setdefault(archive_folder_path(manifest.policy, manifest.hold), []).append(manifest)
         self._oldest = [bases[0] for bases in archives.values()]
@@ -171,17 +178,17 @@ class RepoScan:
 
         Damage to these files is ignored, because their writers detect it themselves.
         """
+        unfinished = TreeFiles(self._repository, self._tick)
         for path in files:
             paths = [path]
-            if path.startswith("trees/"):
-                with suppress(Corrupt):
-                    tree = await self._repository.tree(path)
-                    paths += [*tree.packs, *(page.path for page in tree.pages)]
-            elif path.startswith("partial/"):
+            if path.startswith("partial/"):
                 with suppress(Corrupt):
                     paths += read_segment_packs(await self._repository.load(path))
-            statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
-            await self._execute_sql(statement, ((needed, "an unfinished backup") for needed in paths))
+            await unfinished.add_paths(paths)
+        await unfinished.expand(_raise_if_too_new)
+        statement = "UPDATE files SET first = ?2, last = ?2 WHERE path = ?1 AND first IS NULL"
+        async for batch in unfinished.iter_batches():
+            await self._execute_sql(statement, ((needed.path, "an unfinished backup") for needed in batch))
 
     async def list_archive(self) -> None:
         """Lists the `archive/` folder in advance, because it is the slowest part of `list_and_record_missing`.
@@ -198,7 +205,12 @@ class RepoScan:
             await self._list_folder(folder)
         async for file in self._select_files("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):
             error = make_unlisted_error(file.path) if await target.exists(file.path) else make_missing_error(file.path)
-            self._record_finding(error, file.describe_damage(error))
+            self._record_finding(error, await self.describe_damage(file, error))
+
+    async def describe_damage(self, file: ScannedFile, error: DwError) -> str:
+        """Returns the error's message together with the backups and objects that need the file."""
+        objects = await self._trees.describe_objects(file.path) if len(self.findings) < OBJECTS_NAMED_MAX else ""
+        return file.describe_damage(error) + (f"; this affects {objects}" if objects else "")
 
     async def recheck_damaged_files(self) -> None:
         """Rereads the needed files that were marked as unusable, and reports those that are still damaged."""
@@ -211,7 +223,7 @@ class RepoScan:
         try:
             await check_file(self._repository, file.path)
         except (Corrupt, VersionRefused) as error:
-            self._record_finding(error, file.describe_damage(error))
+            self._record_finding(error, await self.describe_damage(file, error))
 
     def iter_needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
@@ -232,11 +244,18 @@ class RepoScan:
         )
         return rows[0][0], int(rows[0][1])
 
+    async def measure_unused_packs(self) -> float:
+        """Returns the share of the listed packs that nothing needs."""
+        statement = "SELECT total(first IS NULL) / max(1, count(*)) FROM files WHERE path GLOB 'packs/*'"
+        return float((await self._execute_sql(statement, [()]))[0][0])
+
     async def _list_folder(self, folder: str) -> None:
         statement = "INSERT INTO files VALUES (?1, ?2, ?2, ?3) ON CONFLICT DO UPDATE SET size = ?3"
         async for files in batches(self._repository.target.files(folder)):
             rows = []
-            for file in (entry for entry in files if entry.path != RESERVE and not entry.path.startswith(REACHED)):
+            for file in (
+                entry for entry in files if entry.path != RESERVE and not entry.path.startswith((REACHED, INDEX))
+            ):
                 user = (
                     "the repository" if file.path.startswith(_ALWAYS_NEEDED) and parse_path_number(file.path) else None
                 )
@@ -253,6 +272,28 @@ class RepoScan:
                 _ = await self._repository.load(numbered_path("ended", manifest.number))
                 return True
         return False
+
+    async def _mark_backups(self, manifests: Sequence[Manifest]) -> None:
+        damage: list[tuple[DwError, NeededFile]] = []
+
+        def note_damage(error: DwError, file: NeededFile) -> None:
+            if len(damage) < FINDINGS_MAX or isinstance(error, VersionRefused):
+                damage.append((error, file))
+
+        for manifest in manifests:
+            try:
+                await add_backup_files(self._repository, self._trees, manifest)
+            except (Corrupt, VersionRefused) as error:
+                self._record_finding(error, f"{error.message} (needed by {manifest.id})")
+                await self._trees.add_top(Tree(), manifest.number, [manifest.path, manifest.tree, manifest.control])
+        await self._trees.expand(note_damage)
+        async for batch in self._trees.iter_batches(only_new=True):
+            await self._execute_sql(_MARK, ((file.path, f"b{file.first}", f"b{file.last}") for file in batch))
+        self._marked.update(manifest.number for manifest in manifests)
+        for failure, file in damage:
+            users = _describe_users(f"b{file.first}", f"b{file.last}")
+            scanned = ScannedFile(path=file.path, size=0, users=users)
+            self._record_finding(failure, await self.describe_damage(scanned, failure))
 
     async def _mark_segments(self, base: Manifest, until: Stamp, promised: int) -> None:
         user, whole = f"the archive after {base.id}", True
@@ -291,8 +332,8 @@ class RepoScan:
         if (named := self._named.get(archive, 0)) > seen:
             self._record_finding(make_missing_error(f"{control}{named:016x}-*"))
 
-    async def _mark_files_needed_by(self, needers: Sequence[Manifest | Segment | ControlEntry], user: str) -> None:
-        repository, parameters = self._repository, [(source.path,) for source in needers]
+    async def _mark_files_needed_by(self, needers: Sequence[Segment | ControlEntry], user: str) -> None:
+        parameters = [(source.path,) for source in needers]
         known = {
             path
             for (path,) in await self._execute_sql(
@@ -301,23 +342,15 @@ class RepoScan:
         }
         paths: set[str] = set()
 
-        async def read(what: Manifest | Segment | ControlEntry) -> None:
+        async def read(what: Segment | ControlEntry) -> None:
+            paths.add(what.path)
             try:
-                paths.update(
-                    await (
-                        self._list_segment_files(what)
-                        if isinstance(what, Segment)
-                        else list_needed_files(repository, what)
-                    )
-                )
+                paths.update(await self._list_segment_files(what) if isinstance(what, Segment) else ())
             except (Corrupt, VersionRefused) as error:
                 self._record_finding(error, f"{error.message} (needed by {user})")
-                paths.update([what.path, what.tree, what.control] if isinstance(what, Manifest) else [what.path])
 
         await process_in_batches([source for source in needers if source.path not in known], read, self._tick)
-        update = "first = coalesce(first, ?2), last = ?2"
-        statement = f"INSERT INTO files VALUES (?1, ?2, ?2, NULL) ON CONFLICT DO UPDATE SET {update}"
-        await self._execute_sql(statement, ((path, user) for path in paths))
+        await self._execute_sql(_MARK, ((path, user, user) for path in paths))
 
     async def _list_segment_files(self, segment: Segment) -> list[str]:
         """Returns the files that a segment needs, and remembers which control state snapshot it references."""
@@ -330,9 +363,7 @@ class RepoScan:
         while rows := await self._execute_sql(statement, [(after, BATCH)]):
             after = rows[-1][0]
             for path, first, last, size in rows:
-                yield ScannedFile(
-                    path=path, size=size or 0, users=(first or "") if first == last else f"{first} to {last}"
-                )
+                yield ScannedFile(path=path, size=size or 0, users=_describe_users(first or "", last or ""))
 
     async def _execute_sql(self, statement: LiteralString, values: Iterable[Any]) -> list[Any]:
         await self._tick()
@@ -349,3 +380,12 @@ class RepoScan:
         self.blind |= isinstance(error, VersionRefused) or error.code == "repository.unlisted"
         if len(self.findings) < FINDINGS_MAX:
             self.findings.setdefault(str(error.fields.get("file", "")), line or error.message)
+
+
+def _describe_users(first: str, last: str) -> str:
+    return first if first == last else f"{first} to {last}"
+
+
+def _raise_if_too_new(error: DwError, _file: NeededFile) -> None:
+    if isinstance(error, VersionRefused):
+        raise error

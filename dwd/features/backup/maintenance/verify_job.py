@@ -12,7 +12,16 @@ from dataclasses import replace
 
 import structlog
 
-from dwd.base.errors import Corrupt, DeadlineExceeded, DwError, InvalidArgument, VersionRefused
+from dwd.base.errors import (
+    Corrupt,
+    DeadlineExceeded,
+    DwError,
+    InvalidArgument,
+    NoSpace,
+    PermissionDenied,
+    StorageFailed,
+    VersionRefused,
+)
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.quantities import parse_duration
@@ -31,6 +40,7 @@ from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
 from dwd.features.backup.maintenance.repo_scan import RepoScan, find_incomplete_backups
 from dwd.features.backup.repository.core.damage import MISSING
 from dwd.features.backup.repository.core.values import parse_path_number
+from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.inventory import check_file
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.meta.core.fencing import FENCED
@@ -145,6 +155,8 @@ class _Verification:
         self._listed = [*scan.findings.values(), *find_incomplete_backups(chain)]
         for finding in self._listed:
             _log.warning("repository is damaged", repo=self._repo, finding=finding)
+        if repository.config.format > 1 and await self._is_owned(repository):
+            await self._help_later_backups(repository, scan, deep=deep)
         (files, size), (spare, spare_size) = await scan.count_files(needed=True), await scan.count_files(needed=False)
         if deep:
             await self._job.report(total=size)
@@ -161,9 +173,20 @@ class _Verification:
             summary += f"; if a prune was interrupted, run `dwctl backup prune {self._repo}{forget}` to finish it"
         return summary + (f"; unreferenced files: {spare} ({format_bytes(spare_size)})" if spare else "")
 
-    async def _verify_contents(self, repository: Repository, scan: RepoScan) -> None:
+    async def _is_owned(self, repository: Repository) -> bool:
         repo = (await require_repo(self._dr, self._repo)).value
-        owned = not repo.read_only and repository.config.owner == self._dr.cluster
+        return not repo.read_only and repository.config.owner == self._dr.cluster
+
+    async def _help_later_backups(self, repository: Repository, scan: RepoScan, *, deep: bool) -> None:
+        """Marks the missing files, which a large incremental backup does not look for, and repairs the index."""
+        with suppress(NoSpace, PermissionDenied, StorageFailed):  # the verdict stands on a target that is not writable
+            for path in () if scan.blind else scan.findings:
+                await repository.mark_unusable(path)
+            if deep and not self._cursor.after:
+                await IndexFiles(repository, repairs=True, tick=self._heartbeat_or_time_out).rebuild()
+
+    async def _verify_contents(self, repository: Repository, scan: RepoScan) -> None:
+        owned = await self._is_owned(repository)
         condemned = {file.path async for file in scan.iter_unusable_files()}
         async for file in scan.iter_needed_files(self._cursor.after):
             await self._heartbeat_or_time_out()
@@ -172,8 +195,9 @@ class _Verification:
                 await check_file(repository, file.path)
             except (Corrupt, VersionRefused) as error:
                 if file.path not in scan.findings:
-                    _log.warning("repository is damaged", repo=self._repo, finding=file.describe_damage(error))
-                    findings = (*cursor.findings, file.describe_damage(error)[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
+                    finding = await scan.describe_damage(file, error)
+                    _log.warning("repository is damaged", repo=self._repo, finding=finding)
+                    findings = (*cursor.findings, finding[:LINE_CHARACTERS_MAX])[:NAMED_MAX]
                     cursor = replace(cursor, damaged=cursor.damaged + 1, findings=findings)
                 if owned:
                     await repository.mark_unusable(file.path)

@@ -24,9 +24,9 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB, format_bytes
 from dwd.features.backup.maintenance.repo_scan import RepoScan
+from dwd.features.backup.repository.core.authentication import authenticate_file
 from dwd.features.backup.repository.core.damage import make_damaged_error
 from dwd.features.backup.repository.core.keys import HEAD, SIGNATURE_BYTES, verify_signed_file
-from dwd.features.backup.repository.inventory import authenticate_file
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target

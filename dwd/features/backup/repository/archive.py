@@ -112,7 +112,10 @@ async def find_archive_end(
 
 async def read_segment(repository: Repository, segment: Segment) -> tuple[list[str], list[tuple[Stamp, Row]]]:
     """Returns the paths of the packs (data files) that a segment needs, and the segment's changes."""
-    return await asyncio.to_thread(decode_segment, await repository.load(segment.path))
+    packs, changes = await asyncio.to_thread(decode_segment, await repository.load(segment.path))
+    if repository.config.format > 1:
+        repository.index.archived_packs.update(packs)
+    return packs, changes
 
 
 async def load_segments(repository: Repository, segments: AsyncIterator[Segment]) -> AsyncIterator[bytes]:

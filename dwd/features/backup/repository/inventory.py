@@ -9,31 +9,37 @@ Related functions: `chain.read_chain` checks the manifests, `chain.replace_with_
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator
 
 from dwd.features.backup.repository.archive import read_segment
-from dwd.features.backup.repository.core.damage import make_damaged_error
-from dwd.features.backup.repository.core.keys import RepositoryKey, verify_signed_file
-from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, read_pack_table
 from dwd.features.backup.repository.core.segments import ControlEntry, Segment, parse_archive_path
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.tree_files import TreeFiles
 
 
 async def list_needed_files(repository: Repository, what: Manifest | Segment | ControlEntry) -> list[str]:
     """Returns the paths of the files that a backup's manifest, or a file of archived changes, depends on.
 
-    The path of `what` itself comes last. The backup's lists of object versions (pages) are not read.
+    The path of `what` itself comes last. For a large backup, use `add_backup_files`, which needs little memory.
     """
     if isinstance(what, Manifest):
-        tree = await Reader(repository).tree(what)
-        return [*tree.packs, *(page.path for page in tree.pages), what.tree, what.control, what.path]
+        files = TreeFiles(repository)
+        await add_backup_files(repository, files, what)
+        await files.expand()
+        paths = [file.path async for batch in files.iter_batches() for file in batch]
+        return [*(path for path in paths if path != what.path), what.path]
     if isinstance(what, Segment) and what.last > what.after:
         packs, _ = await read_segment(repository, what)
         return [*packs, what.path]
     return [what.path]
+
+
+async def add_backup_files(repository: Repository, files: TreeFiles, manifest: Manifest) -> None:
+    """Adds a backup to a set of files, which must then be expanded. Raises Corrupt or VersionRefused."""
+    top = await Reader(repository).read_top(manifest)
+    await files.add_top(top, manifest.number, [manifest.tree, manifest.control, manifest.path])
 
 
 async def list_archive_entries(
@@ -57,21 +63,4 @@ def is_needed_after(entry: Segment | ControlEntry, manifest: Manifest) -> bool:
 
 async def check_file(repository: Repository, path: str) -> int:
     """Reads a file of any kind and authenticates every byte. Returns its size. Raises Corrupt, VersionRefused."""
-    stored = await repository.target.get(path)
-    await asyncio.to_thread(authenticate_file, repository.key, path, stored)
-    return len(stored)
-
-
-def authenticate_file(key: RepositoryKey, path: str, stored: bytes) -> None:
-    """Raises Corrupt or VersionRefused unless the repository wrote these bytes under this path."""
-    if path.startswith(("config/", "manifests/", "stubs/")):
-        _ = verify_signed_file(key.public, path, stored)
-    elif path.startswith("packs/"):
-        end = 0
-        for place in read_pack_table(key, path, stored):
-            end = place.offset + place.length
-            _ = key.decrypt(path, memoryview(stored)[place.offset : end], context=BLOB_CONTEXT + place.blob)
-        if end != len(stored):
-            raise make_damaged_error(path, "has unexpected trailing bytes")
-    else:
-        _ = key.unseal(path, stored)
+    return await repository.check(path)

@@ -31,11 +31,14 @@ from dwd.features.backup.repository.archive import (
 )
 from dwd.features.backup.repository.chain import read_chain, read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error
-from dwd.features.backup.repository.core.rows import decode_row
+from dwd.features.backup.repository.core.nodes import ROOT, Root, merkle_root_of
+from dwd.features.backup.repository.core.placed_rows import decode_placed_row
+from dwd.features.backup.repository.core.rows import Row
 from dwd.features.backup.repository.core.segments import decode_segment, read_control_stamp
 from dwd.features.backup.repository.core.values import Gap, Manifest, Tree, Window, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
-from dwd.features.backup.repository.spool import Spool
+from dwd.features.backup.repository.spool import END, Spool
+from dwd.features.backup.repository.tree_reader import TreeReader
 from dwd.features.backup.repository.view import View
 from dwd.meta.core.control.rows import Standing
 
@@ -94,18 +97,28 @@ class Reader:
         ]
 
     async def tree(self, manifest: Manifest) -> Tree:
-        """Returns a backup's tree, the index of the files that list its objects, checked against its Merkle root."""
+        """Returns the tree of a backup in format 1, which lists its pages, checked against its Merkle root."""
         tree = await self.repository.tree(manifest.tree)
         if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
             raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
         return tree
 
+    async def read_top(self, manifest: Manifest) -> Root | Tree:
+        """Works like `tree` for a backup in either format."""
+        if not manifest.tree.endswith(ROOT):
+            return await self.tree(manifest)
+        if merkle_root_of(plain := await self.repository.load(manifest.tree)) != manifest.merkle_root:
+            raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
+        return await asyncio.to_thread(from_json, Root, plain)
+
     async def sample_unsaved(self, manifest: Manifest) -> list[SavedVersion]:
         """Returns the first versions that a backup saved without their data: at least one, if there are any."""
-        for page in (await self.tree(manifest)).pages:
-            if page.unsaved:
-                versions = (decode_row(*row) for row in await self.repository.rows(page.path))
-                return [version for version in versions if version.lacks_data]
+        reader = TreeReader(self.repository)
+        async for partition in reader.iter_partitions(await self.read_top(manifest), b"", END):
+            if partition.totals.unsaved:
+                async for rows, _ in reader.merge_runs(partition.runs, b"", partition.last):
+                    if unsaved := await asyncio.to_thread(_decode_unsaved, rows):
+                        return unsaved
         return []
 
     async def view(self, manifest: Manifest, stamp: Stamp | None = None) -> View:
@@ -120,8 +133,8 @@ class Reader:
             raise _make_not_covered_error(
                 f"the changes after backup {manifest.id} ({_format_stamp(manifest.cut)}) were pruned"
             )
-        tree, changes = await self.tree(manifest), Spool(self.repository.scratch)
-        packs, control, named = set(tree.packs), [manifest.control], Stamp(0)
+        tree, changes = await self.read_top(manifest), Spool(self.repository.scratch)
+        packs, control, named = set(tree.packs if isinstance(tree, Tree) else ()), [manifest.control], Stamp(0)
         if stamp > manifest.cut:
             for start in manifest.positions:
                 walk = SegmentWalk(self.repository, manifest, start)
@@ -214,6 +227,11 @@ async def read_named_key_states(reader: Reader, manifest: Manifest) -> dict[str,
             with suppress(Corrupt, NotFound, VersionRefused):
                 states.append(await read_states(last, (await find_archive_end(repository, last))[0]))
     return {name: state for _, keys in sorted(states, key=lambda entry: entry[0]) for name, state in keys}
+
+
+def _decode_unsaved(rows: Sequence[Row]) -> list[SavedVersion]:
+    versions = (decode_placed_row(key, row, {}) for key, row in rows if row)
+    return [version for version in versions if version.lacks_data]
 
 
 def _filter_manifests(manifests: Sequence[Manifest], policy: str, scope: Scope | None) -> list[Manifest]:

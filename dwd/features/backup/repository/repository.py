@@ -14,9 +14,9 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from pathlib import Path
 
@@ -36,9 +36,11 @@ from dwd.base.errors import (
 )
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB
+from dwd.features.backup.repository.core.authentication import authenticate_file
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.keys import (
     HEAD,
+    HEAD_2,
     KEY_BYTES,
     SALT_BYTES,
     SIGNATURE_BYTES,
@@ -47,6 +49,7 @@ from dwd.features.backup.repository.core.keys import (
     strip_file_header,
     verify_signed_file,
 )
+from dwd.features.backup.repository.core.nodes import BODIES, BRANCH, LOG, ROOT
 from dwd.features.backup.repository.core.packs import BlobPlace, parse_header_length, read_pack_table
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.core.rows import Row
@@ -65,6 +68,11 @@ FIRST_READ_BYTES = 16384
 PACKS_AT_ONCE = 1000
 READS_AT_ONCE, READS_AT_ONCE_MAX = 4, 32
 INDEXES_KEPT_MAX = 4
+FORMAT_2_VERSION = 21
+"""The active version from which a cluster writes format 2, because it can no longer roll back to release 1.3."""
+CHECKS_BEFORE_LISTING = 2_000
+IndexEntry = tuple[bytes, str, int, int]
+"""The name of a blob, and its pack, offset and length."""
 _SCHEMA = """
 CREATE TABLE blobs (blob BLOB, pack TEXT, start INT, length INT, PRIMARY KEY (blob, pack)) WITHOUT ROWID;
 CREATE TABLE packs (pack TEXT PRIMARY KEY) WITHOUT ROWID;
@@ -81,6 +89,8 @@ class Repository:
         self.scratch = scratch
         self.fingerprint = fingerprint_of(key.public)
         self.index = Index(target, key, scratch)
+        self.newest_format = 1
+        """The newest format that the cluster may write. Opening a writer upgrades the repository to it."""
 
     async def reload(self) -> Config:
         """Reads the newest configuration. Raises Corrupt if it is damaged, rolled back, or another repository's."""
@@ -132,6 +142,15 @@ class Repository:
         await self.check_owner(cluster)
         await self._write_next_config(self.config)
 
+    async def upgrade_format(self) -> None:
+        """Makes `newest_format` the format of later backups, unless it is already. Only the owner may call it."""
+        if self.config.format < self.newest_format:
+            try:
+                await self._write_next_config(replace(self.config, format=self.newest_format))
+            except Conflict:
+                await self.check_owner(self.config.owner)
+                await self.upgrade_format()
+
     async def add_recipient(self, recipient: str, *, escrow: bool = False) -> None:
         """Adds a public key (a recipient), whose private key can then open all backups, including earlier ones."""
         config = await self.reload()
@@ -158,11 +177,15 @@ class Repository:
     async def store(self, path: str, plain: bytes) -> int:
         """Encrypts and writes a file, and returns its size. Returns 0 if an intact file of that name exists."""
         sealed = await asyncio.to_thread(self.key.seal, path, plain, secrets.token_bytes(SALT_BYTES))
+        return await self.store_sealed(path, sealed)
+
+    async def store_sealed(self, path: str, sealed: bytes) -> int:
+        """Works like `store` for a file that is already encrypted."""
         if len(sealed) > FILE_BYTES_MAX:
             raise InvalidArgument("repository.too_large", f"{path} is too large", hint="back up smaller scopes")
         if not await self.target.put(path, [sealed]):
             try:
-                _ = await self.load(path)
+                _ = await self.check(path)
             except (Corrupt, VersionRefused):  # a new backup must not inherit the damage
                 await self.target.delete(path)
                 _ = await self.target.put(path, [sealed])
@@ -170,19 +193,27 @@ class Repository:
                 return 0
         return len(sealed)
 
+    async def check(self, path: str) -> int:
+        """Reads a file of any kind and authenticates every byte. Returns its size."""
+        stored = await self.target.get(path)
+        await asyncio.to_thread(authenticate_file, self.key, path, stored)
+        return len(stored)
+
     async def mark_unusable(self, path: str) -> None:
         """Marks a pack (a file of object data) or a page (a file of object metadata) as unusable.
 
         No later backup references the file. Readers still use its intact parts.
         """
-        if path.startswith(("packs/", "pages/")):
+        if path.startswith(("packs/", "pages/")) or path.endswith(BRANCH):
             _ = await self.store(CONDEMNED + path, b"")
 
     async def list_unusable(self) -> set[str]:
         return {file.path.removeprefix(CONDEMNED) async for file in self.target.files(CONDEMNED)}
 
     async def tree(self, path: str) -> Tree:
-        """Reads a tree, which is the index of a backup's pages. An empty path gives an empty tree."""
+        """Reads a tree, which is the index of a backup's pages in format 1. An empty path gives an empty tree."""
+        if path.endswith((ROOT, LOG)):
+            raise InvalidArgument("repository.format", f"{path} has format 2", hint="read the backup through a view")
         return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
 
     async def rows(self, page: str) -> list[Row]:
@@ -204,6 +235,7 @@ async def create_repository(
     escrow: Sequence[str] = (),
     secret: bytes = b"",
     lock_days: int = 0,
+    format_number: int = 1,
 ) -> Repository:
     """Creates a repository in an empty location. Raises AlreadyExists or InvalidArgument.
 
@@ -215,7 +247,9 @@ async def create_repository(
         Recipient(recipient=recipient, escrow=recipient in escrow, wrapped=wrap(recipient, key.secret))
         for recipient in dict.fromkeys([*recipients, *escrow])
     )
-    config = Config(generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days)
+    config = Config(
+        generation=1, owner=cluster, public=key.public, recipients=wrapped, lock_days=lock_days, format=format_number
+    )
     await require_empty(target)
     await _check_capabilities(target, lock_days)
     if not await _put_config(target, key, config):
@@ -303,8 +337,21 @@ async def _check_capabilities(target: Target, lock_days: int) -> None:
 async def _put_config(target: Target, key: RepositoryKey, config: Config) -> bool:
     if not 0 < len(config.recipients) <= RECIPIENTS_MAX:
         raise InvalidArgument("repository.recipients", f"a repository must have 1 to {RECIPIENTS_MAX} recipients")
-    signed = key.sign(config.path, HEAD + to_json(config))
+    signed = key.sign(config.path, (HEAD if config.format == 1 else HEAD_2) + to_json(config))
     return await target.put(config.path, [signed]) or await target.get(config.path) == signed
+
+
+@dataclass(slots=True)
+class IndexCache:
+    """What a process keeps of a repository's index between opens, because it takes many requests to learn."""
+
+    database: ScratchDatabase
+    index_files: list[str] = field(default_factory=list)
+    index_listed_seconds: float = 0.0
+    generation: int = 0
+    """The generation of the configuration to which the fields below apply."""
+    checks: int = 0
+    listed_packs: ScratchDatabase | None = None
 
 
 class Index:
@@ -318,7 +365,11 @@ class Index:
     def __init__(self, target: Target, key: RepositoryKey, scratch: Path) -> None:
         self._target = target
         self._key = key
-        self._database = _get_index_database(scratch, key.public)
+        self._scratch = scratch
+        self.cache = _get_index_cache(scratch, key.public)
+        self._database = self.cache.database
+        self.archived_packs: set[str] = set()
+        """The packs of the segments that were read. A writer that saves their rows takes them from here."""
 
     async def find(self, blobs: Collection[bytes]) -> list[BlobPlace]:
         """Returns the pack and byte range of every indexed copy of these blobs."""
@@ -332,13 +383,51 @@ class Index:
 
     async def note(self, places: list[BlobPlace]) -> None:
         """Adds one pack's whole table to the index."""
+        await self.note_file(places[0].pack, ((place.blob, place.pack, place.offset, place.length) for place in places))
+
+    async def note_file(self, path: str, entries: Iterable[IndexEntry]) -> None:
+        """Adds the entries of a pack or an index file, and remembers that the file was read."""
 
         def write(db: apsw.Connection) -> None:
-            rows = ((place.blob, place.pack, place.offset, place.length) for place in places)
-            _ = db.executemany("INSERT OR IGNORE INTO blobs VALUES (?, ?, ?, ?)", rows)
-            _ = db.execute("INSERT OR IGNORE INTO packs VALUES (?)", (places[0].pack,))
+            _ = db.executemany("INSERT OR IGNORE INTO blobs VALUES (?, ?, ?, ?)", entries)
+            _ = db.execute("INSERT OR IGNORE INTO packs VALUES (?)", (path,))
 
         await self._database.run(write)
+
+    async def filter_unread(self, paths: Collection[str]) -> list[str]:
+        """Returns the packs or index files whose entries were not added yet."""
+        return await self._database.run(lambda db: [path for path in paths if not _has_pack(db, path)])
+
+    async def filter_listed(self, packs: Collection[str], generation: int) -> list[str]:
+        """Returns those packs that a listing showed to exist without a mark, in this generation of the configuration.
+
+        The packs are listed only once so many were asked for that a request for each would cost more.
+        """
+        cache = self.cache
+        if cache.generation != generation:
+            cache.generation, cache.checks, cache.listed_packs = generation, 0, None
+        cache.checks += len(packs)
+        if (listed := cache.listed_packs) is None:
+            if cache.checks < CHECKS_BEFORE_LISTING:
+                return []
+            listed = await self._list_unmarked_packs()
+            if cache.generation == generation:
+                cache.listed_packs = listed
+        return await listed.run(lambda db: [pack for pack in packs if _has_pack(db, pack)])
+
+    async def _list_unmarked_packs(self) -> ScratchDatabase:
+        """Lists the marks first, because a prune deletes a pack before its mark."""
+        listed, paths = ScratchDatabase(self._scratch, _SCHEMA), []
+        statement = """INSERT OR IGNORE INTO packs SELECT ?1
+            WHERE NOT EXISTS (SELECT 1 FROM packs WHERE pack = 'condemned/' || ?1)"""
+        for folder in (CONDEMNED, "packs/"):
+            async for file in self._target.files(folder):
+                paths.append((file.path.encode(errors="replace").decode(),))
+                if len(paths) == PACKS_AT_ONCE:
+                    await listed.run(lambda db: db.executemany(statement, paths).fetchall())
+                    paths.clear()
+        await listed.run(lambda db: db.executemany(statement, paths).fetchall())
+        return listed
 
     async def index_packs(self, packs: Collection[str]) -> list[DwError]:
         """Indexes the packs that are not yet known, and returns errors for the damaged ones."""
@@ -350,19 +439,17 @@ class Index:
             except (Corrupt, VersionRefused) as error:
                 damage.append(error)
 
-        def list_unindexed(db: apsw.Connection) -> list[str]:
-            return [pack for pack in packs if not db.execute("SELECT 1 FROM packs WHERE pack=?", (pack,)).fetchall()]
-
         if packs:
             window = RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX)
-            await window.run(await self._database.run(list_unindexed), read)
+            await window.run(await self.filter_unread(packs), read)
         return damage
 
     async def refresh(self) -> None:
         """Indexes every intact pack that the target lists."""
         packs = []
         async for file in self._target.files("packs/"):
-            packs.append(file.path)
+            if not file.path.endswith(BODIES):
+                packs.append(file.path)
             if len(packs) == PACKS_AT_ONCE:
                 _ = await self.index_packs(packs)
                 packs = []
@@ -377,6 +464,9 @@ class Index:
 
 
 @lru_cache(maxsize=INDEXES_KEPT_MAX)
-def _get_index_database(scratch: Path, _public: bytes) -> ScratchDatabase:
-    """Returns the index database. It is cached across opens, because filling it costs one request per pack."""
-    return ScratchDatabase(scratch, _SCHEMA)
+def _get_index_cache(scratch: Path, _public: bytes) -> IndexCache:
+    return IndexCache(ScratchDatabase(scratch, _SCHEMA))
+
+
+def _has_pack(db: apsw.Connection, pack: str) -> bool:
+    return bool(db.execute("SELECT 1 FROM packs WHERE pack=?", (pack,)).fetchall())

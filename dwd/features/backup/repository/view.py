@@ -3,26 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-from bisect import bisect_right
-from collections.abc import AsyncIterator, Sequence
+from bisect import bisect_left
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from dwd.base.checksum import crc32c
 from dwd.base.errors import Corrupt, DwError
 from dwd.base.ids import Stamp
+from dwd.base.units import KIB, MIB
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, Scope, Span, VersionName
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, content_root
-from dwd.features.backup.repository.core.damage import make_damaged_error
+from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error
+from dwd.features.backup.repository.core.nodes import Root
 from dwd.features.backup.repository.core.packs import BLOB_CONTEXT, BlobPlace
+from dwd.features.backup.repository.core.placed_rows import decode_place, decode_placed_row, weigh
 from dwd.features.backup.repository.core.ranges import group_nearby
-from dwd.features.backup.repository.core.rows import Row, decode_row, decode_sort_key, sort_key, sort_prefix
+from dwd.features.backup.repository.core.rows import Row, decode_sort_key, sort_key, sort_prefix
 from dwd.features.backup.repository.core.values import Manifest, Page, Tree
+from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.merge import merge_changes
 from dwd.features.backup.repository.repository import READS_AT_ONCE, READS_AT_ONCE_MAX, Repository
 from dwd.features.backup.repository.spool import END, Spool
+from dwd.features.backup.repository.tree_reader import TreeReader
 from dwd.runtime.request_window import RequestWindow
 
 PAGES_KEPT_MAX = 4
+WINDOW_BYTES_MIN, WINDOW_BYTES_MAX = 64 * KIB, 8 * MIB
+"""The size of the rows whose bodies are read together. It grows as an iteration goes on."""
+DECODED_AT_ONCE = 1_024
 EVERYTHING = Scope()
 
 
@@ -39,7 +48,7 @@ class View:
         manifest: Manifest,
         *,
         stamp: Stamp,
-        tree: Tree,
+        tree: Root | Tree,
         changes: Spool,
         packs: set[str],
         control_paths: list[str],
@@ -47,11 +56,15 @@ class View:
         self.manifest = manifest
         self.stamp = stamp
         self._repository = repository
-        self._pages = tree.pages
+        self._top = tree
+        self._reader = TreeReader(repository)
+        self._index_files = IndexFiles(repository, repairs=False)
         self._changes = changes
         self._packs = packs
         self._control_paths = control_paths
-        self._kept: dict[str, list[Row]] = {}
+        self._recent_pages: list[Page] = []
+        self.on_damaged_body: Callable[[VersionName, Corrupt], None] | None = None
+        """If set, it is told of each damaged inline body, and the version is yielded without data."""
         self._index_lock = asyncio.Lock()
 
     async def control(self) -> bytes:
@@ -69,8 +82,14 @@ class View:
         self, scope: Scope = EVERYTHING, *, after: VersionName | None = None
     ) -> AsyncIterator[SavedVersion]:
         """Yields the versions in a scope in the order of their names, beginning after `after`."""
-        start = sort_prefix(scope.bucket, scope.prefix) if scope.bucket else b""
-        async for batch in self._iter_batches(max(start, b"" if after is None else sort_key(after)), start + END):
+        async for batch in self._iter_batches(*_bound(scope, after)):
+            for version in batch:
+                if scope.covers(version.name.bucket, version.name.key):
+                    yield version
+
+    async def list_versions(self, scope: Scope = EVERYTHING) -> AsyncIterator[SavedVersion]:
+        """Works like `versions`, but reads less: the bytes in `inline` may be left out."""
+        async for batch in self._iter_batches(*_bound(scope, None), with_bodies=False):
             for version in batch:
                 if scope.covers(version.name.bucket, version.name.key):
                     yield version
@@ -84,8 +103,19 @@ class View:
 
     async def spans(self) -> AsyncIterator[Span]:
         """Divides the backup into small ranges, in order, without reading its versions. The counts may be estimates."""
-        for page in self._pages:
-            yield Span(first=decode_sort_key(page.first), versions=page.versions, object_bytes=page.object_bytes)
+        async for partition in self._reader.iter_partitions(self._top, b"", END):
+            totals = partition.totals
+            pages = [page for run in partition.base if run.rows for page in await self._reader.list_pages(run)]
+            total, rows, versions, size = sum(page.rows for page in pages), 0, 0, 0
+            for page in pages:
+                first, rows = page.first if rows else partition.first, rows + page.rows
+                span = Span(
+                    first=decode_sort_key(first),
+                    versions=totals.versions * rows // total - versions,
+                    object_bytes=totals.object_bytes * rows // total - size,
+                )
+                versions, size = versions + span.versions, size + span.object_bytes
+                yield span
 
     async def content_root(self) -> str:
         """Computes the digest of all versions in the view. At a backup's timestamp, it equals that of the manifest."""
@@ -98,18 +128,26 @@ class View:
         """Returns a block's bytes as the cluster stored them, from any data file (pack) that has an intact copy."""
         index = self._repository.index
         failed: dict[str, DwError] = {}
+        own = [decode_place(block.blob, block.place)] if block.place else []
+        if (data := await self._read_from(own, block, failed)) is not None:
+            return data
         if (data := await self._read_indexed(block, failed)) is not None:
             return data
+        if self._repository.config.format > 1:
+            await self._index_files.load([block.blob])
+            if (data := await self._read_indexed(block, failed)) is not None:
+                return data
         unreadable: list[DwError] = []
-        nearby = {pack for page in self._pages if page.path in self._kept for pack in page.packs}
+        nearby = {pack for page in self._recent_pages for pack in page.packs}
         for packs in (nearby, self._packs):
             async with self._index_lock:
                 unreadable += await index.index_packs(packs)
             if (data := await self._read_indexed(block, failed)) is not None:
                 return data
-        await index.refresh()
-        if (data := await self._read_indexed(block, failed)) is not None:
-            return data
+        if not block.place:  # otherwise the index files name every other copy
+            await index.refresh()
+            if (data := await self._read_indexed(block, failed)) is not None:
+                return data
         nowhere = make_damaged_error(
             self.manifest.path, f"references blob {block.blob.hex()}, which is not in any pack"
         )
@@ -136,7 +174,9 @@ class View:
                 await asyncio.to_thread(decrypt, group, stored)
 
         while lacking := [blob for blob in wanted if blob not in read]:
-            places = {place.blob: place for place in await self._repository.index.find(lacking)}
+            unplaced = [blob for blob in lacking if not wanted[blob].place]
+            places = {place.blob: place for place in await self._repository.index.find(unplaced)}
+            places |= {blob: decode_place(blob, wanted[blob].place) for blob in lacking if wanted[blob].place}
             await RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX).run(group_nearby(places.values()), fetch)
             # `read_block` tries the other copies of a blob, and indexes the packs that are not known yet.
             unknown = [blob for blob in lacking if blob not in places]
@@ -145,7 +185,10 @@ class View:
         return [read[block.blob] for block in blocks]
 
     async def _read_indexed(self, block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
-        for place in await self._repository.index.find([block.blob]):
+        return await self._read_from(await self._repository.index.find([block.blob]), block, failed)
+
+    async def _read_from(self, places: list[BlobPlace], block: SavedBlock, failed: dict[str, DwError]) -> bytes | None:
+        for place in places:
             if place.pack not in failed:
                 try:
                     box = await self._repository.target.get(place.pack, place.offset, place.length)
@@ -163,21 +206,57 @@ class View:
             )
         return data
 
-    async def _iter_batches(self, after: bytes, last: bytes) -> AsyncIterator[list[SavedVersion]]:
-        index = bisect_right(self._pages, after, key=lambda page: page.last)
-        while after < last:
-            page = self._pages[index] if index < len(self._pages) and self._pages[index].first <= last else None
-            rows, end = ([], last) if page is None else (await self._load_rows(page), min(last, page.last))
-            async for batch in merge_changes(rows, self._changes, after, end):
-                yield await asyncio.to_thread(_decode_rows, batch)
-            after, index = end, index + 1
+    async def _iter_batches(
+        self, after: bytes, last: bytes, *, with_bodies: bool = True
+    ) -> AsyncIterator[list[SavedVersion]]:
+        async for rows in self._iter_windows(after, last):
+            bodies, errors = await self._reader.read_bodies(rows) if with_bodies else ({}, {})
+            for start in range(0, len(rows), DECODED_AT_ONCE):
+                batch = await asyncio.to_thread(_decode_rows, rows[start : start + DECODED_AT_ONCE], bodies)
+                if not errors:
+                    yield batch
+                    continue
+                for version in batch:
+                    error = errors.get(sort_key(version.name))
+                    yield [self._report_damage(version, error) if error else version]
 
-    async def _load_rows(self, page: Page) -> list[Row]:
-        rows = self._kept[page.path] = self._kept.pop(page.path, []) or await self._repository.rows(page.path)
-        if len(self._kept) > PAGES_KEPT_MAX:
-            del self._kept[next(iter(self._kept))]
-        return rows
+    def _report_damage(self, version: SavedVersion, error: Corrupt) -> SavedVersion:
+        if self.on_damaged_body is None:
+            raise add_affected_objects(error, f"{version.name} in backup {self.manifest.id}")
+        self.on_damaged_body(version.name, error)
+        return replace(version, inline=None)
+
+    async def _iter_windows(self, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
+        """Yields rows in lists that are large enough for the bodies of each pack to share a request."""
+        window, held, limit = list[Row](), 0, WINDOW_BYTES_MIN
+        async for rows in self._iter_rows(after, last):
+            for row in rows:
+                window.append(row)
+                held += weigh(row)
+                if held >= limit or (row is rows[-1] and isinstance(self._top, Tree)):
+                    yield window
+                    window, held, limit = [], 0, min(4 * limit, WINDOW_BYTES_MAX)
+        if window:
+            yield window
+
+    async def _iter_rows(self, after: bytes, last: bytes) -> AsyncIterator[list[Row]]:
+        try:
+            async for rows, end in self._reader.iter_rows(self._top, after, last):
+                if rows and isinstance(self._top, Tree):
+                    page = self._top.pages[bisect_left(self._top.pages, rows[0][0], key=lambda page: page.last)]
+                    self._recent_pages = [*self._recent_pages, page][-PAGES_KEPT_MAX:]
+                async for batch in merge_changes(rows, self._changes, after, end):
+                    yield batch
+                after = end
+        except Corrupt as error:
+            message = f"{error.message} in backup {self.manifest.id}"
+            raise Corrupt(error.code, message, hint=error.hint, **error.fields) from None
 
 
-def _decode_rows(rows: list[Row]) -> list[SavedVersion]:
-    return [decode_row(*row) for row in rows]
+def _bound(scope: Scope, after: VersionName | None) -> tuple[bytes, bytes]:
+    start = sort_prefix(scope.bucket, scope.prefix) if scope.bucket else b""
+    return max(start, b"" if after is None else sort_key(after)), start + END
+
+
+def _decode_rows(rows: list[Row], bodies: dict[bytes, bytes]) -> list[SavedVersion]:
+    return [decode_placed_row(key, row, bodies) for key, row in rows]

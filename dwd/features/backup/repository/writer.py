@@ -9,7 +9,8 @@
     manifest = await writer.commit(tree, policy=..., ...)
 
 A blob is the data of one block, and a pack is a file of many blobs. A tree is the list of all object versions in a
-backup, split into files called pages. A base is a full backup. A segment is a file of archived changes.
+backup. A base is a full backup. A segment is a file of archived changes. The repository's configuration says in which
+format trees are written. A tree that was saved in format 1 can be continued in format 2.
 
 Invariant: a file is written only after all files that it references are durable.
 
@@ -31,8 +32,20 @@ from dwd.base.units import DAY_MS
 from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.chain import append_manifest
-from dwd.features.backup.repository.core.content_root import content_root, sum_of_roots
+from dwd.features.backup.repository.checkpoints import extend_log, join_logs, make_overlap_error, open_log
+from dwd.features.backup.repository.compaction import Compactor
+from dwd.features.backup.repository.core.content_root import content_root
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
+from dwd.features.backup.repository.core.nodes import (
+    LOG,
+    ROOT,
+    Log,
+    LogEntry,
+    Totals,
+    earliest,
+    merkle_root_of,
+    partition_of_pages,
+)
 from dwd.features.backup.repository.core.pages import PAGE_BYTES, cut_pages, encode_page
 from dwd.features.backup.repository.core.rows import Row, decode_row, encode_row, sort_key
 from dwd.features.backup.repository.core.segments import (
@@ -45,8 +58,10 @@ from dwd.features.backup.repository.core.segments import (
 )
 from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Page, ShardPosition, Tree, numbered_path
 from dwd.features.backup.repository.merge import merge_changes
+from dwd.features.backup.repository.protection import check_files, lock_files
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.spool import END, Spool
+from dwd.features.backup.repository.tree_writer import RunBuilder, TreeWriter
 from dwd.runtime.concurrency import for_each_concurrent
 
 CALLS_AT_ONCE = 8
@@ -71,6 +86,7 @@ async def open_writer(repository: Repository, cluster: str, *, refresh: bool = T
     """
     if reload or repository.config.owner != cluster:
         await repository.check_owner(cluster)
+    await repository.upgrade_format()
     return Writer(repository, cluster, BlobWriter(repository, refresh=refresh))
 
 
@@ -83,6 +99,7 @@ class Writer:
     def __init__(self, repository: Repository, cluster: str, blobs: BlobWriter) -> None:
         self.repository = repository
         self.blobs = blobs
+        self.trees = TreeWriter(repository, blobs)
         self._cluster = cluster
         self._generation = repository.config.generation
         self._sealed_bytes = 0
@@ -90,20 +107,26 @@ class Writer:
 
     @property
     def written_bytes(self) -> int:
-        return self._sealed_bytes + self.blobs.written_bytes
+        return self._sealed_bytes + self.blobs.written_bytes + self.trees.written_bytes
+
+    def uses_format_2(self, *trees: str) -> bool:
+        """Returns whether what derives from these trees has format 2. Another node may have upgraded the repository."""
+        return self.repository.config.format > 1 or any(tree.endswith((ROOT, LOG)) for tree in trees)
 
     def draft(self, tree: str = "", *, page_bytes: int = PAGE_BYTES) -> Draft:
-        return Draft(self, tree, page_bytes)
+        return (LogDraft if self.uses_format_2(tree) else Draft)(self, tree, page_bytes)
 
     async def join(self, trees: Sequence[str]) -> str:
         """Combines saved trees, in any order, and returns the path of the result. An empty path is an empty tree.
 
         Raises InvalidArgument if the range from one tree's first key to its last overlaps that of another.
         """
+        if self.uses_format_2(*trees):
+            return await join_logs(self.trees, trees)
         parts = [pages for tree in trees if (pages := (await self.repository.tree(tree)).pages)]
         parts.sort(key=lambda pages: pages[0].first)
         if any(left[-1].last >= right[0].first for left, right in pairwise(parts)):
-            raise InvalidArgument("repository.overlap", "cannot join trees whose key ranges overlap")
+            raise make_overlap_error()
         joined = [replace(page, closed=True) for pages in parts[:-1] for page in pages]
         joined += parts[-1] if parts else ()
         return await self.store("trees", await asyncio.to_thread(to_json, Tree(pages=tuple(joined))))
@@ -131,15 +154,8 @@ class Writer:
         Raises Corrupt if a file is missing or marked as damaged.
         """
         _ = archive_folder_path(policy, hold)
-        tree = tree or await self.draft().save()
-        state = await self.repository.tree(tree)
-        pages, packs = [page.path for page in state.pages], state.packs
-        await self._check_present("pages/", pages)
-        await self._check_present("packs/", packs)
-        for path in (await self.repository.list_unusable()).intersection([*pages, *packs]):
-            if path.startswith("packs/"):
-                raise make_damaged_error(path, "was marked as damaged by a verification")
-            _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
+        finish = self._finish_root if self.uses_format_2(tree) else self._finish_pages
+        tree, totals, merkle_root = await finish(tree, cut)
         await self.repository.check_owner(self._cluster)
         draft = Manifest(
             number=0,
@@ -154,16 +170,16 @@ class Writer:
             ),
             tree=tree,
             control=await self.store("control", control),
-            versions=sum(page.versions for page in state.pages),
-            object_bytes=sum(page.object_bytes for page in state.pages),
-            merkle_root=await asyncio.to_thread(lambda: state.merkle_root),
-            content_root=sum_of_roots(page.content_root for page in state.pages),
+            versions=totals.versions,
+            object_bytes=totals.object_bytes,
+            merkle_root=merkle_root,
+            content_root=totals.content_root,
             locked_until_unix_ms=self._locked_until(cut),
-            unsaved=sum(page.unsaved for page in state.pages),
+            unsaved=totals.unsaved,
             automatic=automatic,
             archived=archived,
         )
-        await self._apply_object_lock([self.repository.config.path, tree, draft.control, *pages, *packs], cut)
+        await self._apply_object_lock([self.repository.config.path, tree, draft.control], cut)
         manifest = await append_manifest(self.repository, draft, newest)
         await self._apply_object_lock([manifest.path], cut)
         return manifest
@@ -217,6 +233,41 @@ class Writer:
         await self._store_at(path, plain)
         return path
 
+    async def _finish_root(self, tree: str, cut: Stamp) -> tuple[str, Totals, str]:
+        """Completes, checks and locks a tree in format 2. Returns its path, its totals and its Merkle root."""
+        compactor, now = Compactor(self.trees), stamp_ms(cut)
+        root = await compactor.drop_expired_rows(await compactor.settle(tree), now)
+        await check_files(self.repository, root)
+        if until := self._locked_until(cut):
+            await self.repository.check_owner(self._cluster)
+            until = await lock_files(self.repository, root, until)
+        root = replace(
+            root,
+            cut_unix_ms=now,
+            is_draft=False,
+            origin="",
+            locked_until_unix_ms=until,
+            repacked_unix_ms=root.repacked_unix_ms or now,
+        )
+        path = await self.trees.write_node(root, ROOT)
+        return path, root.totals, merkle_root_of(await self.repository.load(path))
+
+    async def _finish_pages(self, tree: str, cut: Stamp) -> tuple[str, Totals, str]:
+        """Works like `_finish_root` in format 1."""
+        tree = tree or await self.draft().save()
+        state = await self.repository.tree(tree)
+        pages, packs = [page.path for page in state.pages], state.packs
+        await self._check_present("pages/", pages)
+        await self._check_present("packs/", packs)
+        for path in (await self.repository.list_unusable()).intersection([*pages, *packs]):
+            if path.startswith("packs/"):
+                raise make_damaged_error(path, "was marked as damaged by a verification")
+            _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
+        if self.repository.config.lock_days:
+            await self.repository.check_owner(self._cluster)
+            await self._apply_object_lock([*pages, *packs], cut)
+        return tree, partition_of_pages(state.pages).totals, await asyncio.to_thread(lambda: state.merkle_root)
+
     async def _store_at(self, path: str, plain: bytes) -> None:
         written = await self.repository.store(path, plain)
         self._sealed_bytes += written
@@ -248,7 +299,7 @@ class Writer:
 class Draft:
     """A tree that is being edited. Changes wait in a temporary file until `save`, and need not be sorted by name.
 
-    Each `save` rewrites every page that a change touches. Save frequently only if the changes arrive sorted by name.
+    This class writes format 1, in which each `save` rewrites every page that a change touches.
     """
 
     def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:
@@ -318,6 +369,59 @@ class Draft:
         page, blobs, plain = await asyncio.to_thread(_build_page, rows, closed=closed)
         held, path = await self._writer.blobs.bytes_by_pack(blobs), await self._writer.store("pages", plain)
         return replace(page, packs=tuple(held), pack_bytes=tuple(held.values()), path=path)
+
+
+class LogDraft(Draft):
+    """A draft in format 2. A `save` costs only what was added since the last one, in whatever order."""
+
+    def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:
+        super().__init__(writer, tree, page_bytes)
+        self._log: Log | None = None
+        self._scanned: RunBuilder | None = None
+        self._since_unix_ms = 0
+        self._lock = asyncio.Lock()
+
+    async def add(self, versions: Sequence[SavedVersion]) -> None:
+        rows = await asyncio.to_thread(lambda: [(sort_key(version.name), encode_row(version)) for version in versions])
+        async with self._lock:
+            self._scanned = self._scanned or await self._start_runs()
+            await self._scanned.add(rows)
+
+    async def apply(self, changes: Sequence[SavedChange]) -> None:
+        async with self._lock:
+            self._note_stamps(change.stamp for change in changes)
+            await super().apply(changes)
+
+    async def apply_rows(self, rows: Sequence[tuple[Stamp, Row]]) -> None:
+        async with self._lock:
+            self._note_stamps(stamp for stamp, _ in rows)
+            await super().apply_rows(rows)
+
+    async def save(self) -> str:
+        async with self._lock:
+            await self._writer.blobs.flush()
+            scanned = await self._scanned.finish() if self._scanned else []
+            changed, after = await self._start_runs(), b""
+            while batch := await self._changes.read_batch(after):
+                await changed.add(batch)
+                after = batch[-1][0]
+            entries = [LogEntry(run=run, totals=totals) for run, totals in scanned]
+            entries += [LogEntry(run=run) for run, _ in await changed.finish()]
+            if entries or not self._tree:
+                log = extend_log(await self._open_log(), self._tree, entries, self._since_unix_ms)
+                self._tree, self._log = await self._writer.trees.write_node(log, LOG), log
+                self._scanned, self._changes = None, Spool(self._repository.scratch)
+            return self._tree
+
+    def _note_stamps(self, stamps: Iterable[Stamp]) -> None:
+        self._since_unix_ms = earliest([self._since_unix_ms, stamp_ms(min(stamps, default=Stamp(0)))])
+
+    async def _start_runs(self) -> RunBuilder:
+        return RunBuilder(self._writer.trees, page_bytes=self._page_bytes, parents=(await self._open_log()).parents)
+
+    async def _open_log(self) -> Log:
+        self._log = self._log or await open_log(self._repository, self._tree)
+        return self._log
 
 
 def _build_page(rows: Sequence[Row], *, closed: bool) -> tuple[Page, set[bytes], bytes]:

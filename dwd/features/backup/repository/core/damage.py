@@ -22,6 +22,15 @@ def make_damaged_error(path: str, how: str = "was modified, truncated or replace
     return Corrupt("repository.damaged", f"{path} {how}", hint=_HINT, file=path)
 
 
+def add_affected_objects(error: Corrupt, objects: str) -> Corrupt:
+    """Returns a copy of the error that also names the objects which need the file."""
+    return (
+        Corrupt(error.code, f"{error.message}; this affects {objects}", hint=error.hint, **error.fields)
+        if objects
+        else error
+    )
+
+
 def make_unlisted_error(path: str) -> Corrupt:
     """Returns the error for a file that exists although the repository's storage does not list it."""
     hint = "repair the target before you prune"

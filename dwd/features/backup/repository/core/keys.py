@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import re
 
 import zstandard
 from cryptography.exceptions import InvalidTag
@@ -23,14 +24,17 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from dwd.base.signatures import is_valid_signature
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_too_new_error
 
-FORMAT = 1
+FORMAT = 2
 MAGIC = b"DWDB"
-HEAD = MAGIC + FORMAT.to_bytes(2)
+HEAD = MAGIC + (1).to_bytes(2)
+HEAD_2 = MAGIC + (2).to_bytes(2)
+"""The start of the files that a reader of format 1 must refuse."""
 KEY_BYTES = 32
 SALT_BYTES = 16
 TAG_BYTES = 16
 SIGNATURE_BYTES = 64
 _NONCE = bytes(12)
+_FORMAT_2_PATH = re.compile(r"index/.*|(trees|pages|packs)/[0-9a-f]{40}\.[a-z]+")
 
 
 class RepositoryKey:
@@ -56,8 +60,18 @@ class RepositoryKey:
         except InvalidTag:
             raise make_damaged_error(path) from None
 
+    def encrypt_body(self, digest: bytes, nonce: bytes, plain: bytes) -> bytes:
+        """Encrypts with a key that derives from a version's digest. The result does not contain that digest."""
+        return self._cipher(digest).encrypt(nonce, plain, None)
+
+    def decrypt_body(self, path: str, digest: bytes, nonce: bytes, box: memoryview) -> bytes:
+        try:
+            return self._cipher(digest).decrypt(nonce, box, None)
+        except InvalidTag:
+            raise make_damaged_error(path) from None
+
     def seal(self, path: str, plain: bytes, salt: bytes) -> bytes:
-        return HEAD + self.encrypt(zstandard.compress(plain, 1), context=path.encode(), salt=salt)
+        return _get_head(path) + self.encrypt(zstandard.compress(plain, 1), context=path.encode(), salt=salt)
 
     def unseal(self, path: str, stored: bytes) -> bytes:
         # nosemgrep: unbounded-read - the box is authenticated first, so this key made the frame
@@ -85,7 +99,8 @@ def strip_file_header(path: str, stored: bytes) -> memoryview:
 
     Raises Corrupt or VersionRefused.
     """
-    if stored.startswith(HEAD):
+    head = _get_head(path)
+    if stored.startswith((head, HEAD_2) if path.startswith("config/") else head):
         return memoryview(stored)[len(HEAD) :]
     version = int.from_bytes(stored[len(MAGIC) : len(HEAD)])
     raise (
@@ -96,3 +111,7 @@ def strip_file_header(path: str, stored: bytes) -> memoryview:
 def fingerprint_of(public: bytes) -> str:
     """Returns the 32 hex digits by which people recognize a repository."""
     return hashlib.sha256(public).hexdigest()[:32]
+
+
+def _get_head(path: str) -> bytes:
+    return HEAD_2 if _FORMAT_2_PATH.fullmatch(path) else HEAD

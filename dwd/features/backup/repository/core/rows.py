@@ -21,7 +21,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable
 
-from dwd.base.versions import Lock, LockMode
+from dwd.base.versions import UNLOCKED, Lock, LockMode
 from dwd.features.backup.core.saved import SavedBlock, SavedVersion, VersionName
 from dwd.meta.core.shard.replication.rows import Content, ContentPart
 
@@ -30,6 +30,7 @@ Row = tuple[bytes, bytes]
 
 _FACTS = struct.Struct(">QQQB????")
 _BLOCK = struct.Struct(">IIIIQB")
+_read_length = struct.Struct(">I").unpack_from
 
 
 def join_fields(fields: Iterable[bytes]) -> bytes:
@@ -39,10 +40,10 @@ def join_fields(fields: Iterable[bytes]) -> bytes:
 
 def split_fields(joined: bytes) -> list[bytes]:
     """Undoes `join_fields`."""
-    fields, offset = [], 0
-    while offset < len(joined):
+    fields, offset, end = [], 0, len(joined)
+    while offset < end:
         start = offset + 4
-        offset = start + int.from_bytes(joined[offset:start])
+        offset = start + _read_length(joined, offset)[0]
         fields.append(joined[start:offset])
     return fields
 
@@ -71,14 +72,14 @@ def encode_row(version: SavedVersion | None) -> bytes:
     content, lock = version.content, version.content.lock
     flags = (lock.hold, content.marker, version.versioned, version.inline is not None)
     facts = _FACTS.pack(content.size, content.modified, lock.until_unix_ms, lock.mode, *flags)
-    parts = join_fields(part.size.to_bytes(8) + part.checksum.encode() for part in content.parts)
-    blocks = join_fields(map(_encode_block, version.blocks))
+    parts = join_fields(map(_encode_part, content.parts)) if content.parts else b""
+    blocks = join_fields(map(_encode_block, version.blocks)) if version.blocks else b""
     texts = (content.etag.encode(), content.checksum.encode())
     return join_fields((facts, *texts, content.headers, content.sealing, version.inline or b"", parts, blocks))
 
 
-def decode_row(key: bytes, row: bytes) -> SavedVersion:
-    """Decodes a version from its sort key and the value that `encode_row` returned."""
+def decode_row(key: bytes, row: bytes, body: bytes | None = None) -> SavedVersion:
+    """Decodes a version from its sort key and the value that `encode_row` returned. `body` is its inline data."""
     facts, etag, checksum, headers, sealing, inline, parts, blocks = split_fields(row)
     size, modified, until, mode, hold, marker, versioned, is_inline = _FACTS.unpack(facts)
     content = Content(
@@ -88,17 +89,25 @@ def decode_row(key: bytes, row: bytes) -> SavedVersion:
         headers=headers,
         checksum=checksum.decode(),
         marker=marker,
-        lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=hold),
-        parts=tuple(ContentPart(size=int.from_bytes(p[:8]), checksum=p[8:].decode()) for p in split_fields(parts)),
+        lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=hold) if mode or until or hold else UNLOCKED,
+        parts=tuple(map(_decode_part, split_fields(parts))) if parts else (),
         sealing=sealing,
     )
     return SavedVersion(
         name=decode_sort_key(key),
         content=content,
         versioned=versioned,
-        inline=inline if is_inline else None,
-        blocks=tuple(map(_decode_block, split_fields(blocks))),
+        inline=(body or inline) if is_inline else None,
+        blocks=tuple(map(_decode_block, split_fields(blocks))) if blocks else (),
     )
+
+
+def _encode_part(part: ContentPart) -> bytes:
+    return part.size.to_bytes(8) + part.checksum.encode()
+
+
+def _decode_part(encoded: bytes) -> ContentPart:
+    return ContentPart(size=int.from_bytes(encoded[:8]), checksum=encoded[8:].decode())
 
 
 def _encode_block(block: SavedBlock) -> bytes:

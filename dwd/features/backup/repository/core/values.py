@@ -37,6 +37,8 @@ class Config:
     public: bytes
     recipients: tuple[Recipient, ...]
     lock_days: int = 0
+    format: int = 1
+    """The format in which backups are written. The file's header states it too, so that older releases refuse it."""
 
     @property
     def path(self) -> str:

@@ -37,7 +37,7 @@ def give_object_lock(patch: pytest.MonkeyPatch) -> set[str]:
 
 async def needed(keep: Keep, backup: str) -> set[str]:
     reader = await keep.reader()
-    return {"config/0000000001", *await list_needed_files(reader.repository, await reader.manifest(backup))}
+    return {reader.repository.config.path, *await list_needed_files(reader.repository, await reader.manifest(backup))}
 
 
 async def hold(keep: Keep, backup: str, **how: Any) -> str:
@@ -68,8 +68,9 @@ async def test_prune_passes_on_what_the_target_was_not_told(keep: Keep, monkeypa
     for key in "ab":
         await keep.back_up(key)
     assert not (await keep.call("HoldBackup", backup="b1", reason="case 7")).job
-    held, first = give_object_lock(monkeypatch), await needed(keep, "b1")
+    held = give_object_lock(monkeypatch)
     await keep.done("backup.prune", repo="r")
+    first = await needed(keep, "b1")
     await until(lambda: held == first and not keep.parts.jobs.live())
     keep.files("holds")[0].unlink()
     await keep.done("backup.prune", repo="r")

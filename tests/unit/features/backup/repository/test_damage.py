@@ -101,7 +101,7 @@ async def test_the_file_is_named_when_it_is_damaged(target, repository, tmp_path
     for at, (path, stored) in enumerate(GOLDEN.items()):
         target.stored = dict(GOLDEN)
         assert await check_file(repository, path) == len(stored)
-        other, newer = list(GOLDEN.values())[at - 1], b"DWDB\0\2" + stored[6:]
+        other, newer = list(GOLDEN.values())[at - 1], b"DWDB\0\3" + stored[6:]
         target.stored[path] = {"cut": stored[:-1], "empty": b"", "swap": other, "newer": newer}.get(harm, stored)
         if target.stored[path] == stored:
             target.flip(path, {"first": 0, "middle": len(stored) // 2, "last": -1}[harm])
