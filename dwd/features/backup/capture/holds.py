@@ -28,7 +28,9 @@ from dwd.runtime.concurrency import for_each_concurrent
 
 SHARDS_AT_ONCE = 8
 SKEW_SECONDS_MAX = 5.0
-CHANGES_A_PAGE = 128
+CHANGES_A_PAGE = 512
+EXCESS_FACTOR = 1.25
+"""How far the changes in memory may exceed their limit before the newest are dropped. Each drop sorts them all."""
 _CHANGE_BYTES = 1024
 _STAMP = attrgetter("stamp")
 
@@ -111,6 +113,10 @@ class Hold:
         """Returns whether every shard still retains the hold's changes, given the result of `rows()`."""
         return len(rows) == len(self.shards) and not any(row.broken for row in rows.values())
 
+    def measure_fill(self, rows: dict[GroupId, HoldRow]) -> float:
+        """Returns the share of its size limit that the hold uses on its fullest shard, given the result of `rows()`."""
+        return max((row.bytes_held / row.bytes_max for row in rows.values()), default=0.0)
+
     async def read_changes(
         self, shards: Iterable[GroupId], after: Stamp, cut: Stamp, bytes_max: int
     ) -> tuple[list[VersionImage], Stamp]:
@@ -120,17 +126,19 @@ class Hold:
         whenever `cut` is. Raises Conflict HISTORY_LOST.
         """
         images: list[VersionImage] = []
+        size = 0
         for shard in shards:
             query, more = HistoryPage(hold=self.name, after=after, through=cut, limit=CHANGES_A_PAGE), True
             while more:
                 page = await self._read_page(shard, query)
-                images = sorted([*images, *page.images], key=_STAMP)
-                if (full := bisect_left(list(accumulate(map(_estimate_bytes, images))), bytes_max)) < len(images):
-                    cut = images[full].stamp
-                    del images[bisect_right(images, cut, key=_STAMP) :]
+                images += page.images
+                size += sum(map(_estimate_bytes, page.images))
+                if size > EXCESS_FACTOR * bytes_max:
+                    cut = _keep_oldest(images, cut, bytes_max)
+                    size = sum(map(_estimate_bytes, images))
                 if more := page.more and page.images[-1].stamp <= cut:
                     query = replace(query, after=page.images[-1].stamp, after_number=page.last_number, through=cut)
-        return images, cut
+        return images, _keep_oldest(images, cut, bytes_max)
 
     async def _read_page(self, shard: GroupId, query: HistoryPage) -> ImagesAnswer:
         """Reads one page of a shard's changelog. Raises Conflict HISTORY_LOST if the changes are no longer complete.
@@ -147,6 +155,15 @@ class Hold:
                 if not self.is_intact(rows) or any(row.since > query.after for row in rows.values()):
                     raise history_lost_error(f"changelog hold {self.name} no longer retains all changes") from error
             raise
+
+
+def _keep_oldest(images: list[VersionImage], cut: Stamp, bytes_max: int) -> Stamp:
+    """Sorts the changes, and drops those after `cut` or beyond `bytes_max`. Returns up to when the rest is complete."""
+    images.sort(key=_STAMP)
+    if (full := bisect_left(list(accumulate(map(_estimate_bytes, images))), bytes_max)) < len(images):
+        cut = min(cut, images[full].stamp)
+    del images[bisect_right(images, cut, key=_STAMP) :]
+    return cut
 
 
 def _estimate_bytes(image: VersionImage) -> int:

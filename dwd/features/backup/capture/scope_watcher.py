@@ -6,6 +6,8 @@ as their encryption keys are needed to back up their changes.
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
 
@@ -20,6 +22,7 @@ from dwd.meta.core.control.rows import BucketRow, NamedKeyRow, Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.changelog.commands import VersionImage
 from dwd.meta.core.shard.replication.rows import Content
+from dwd.net.keys.data_keys import WrappingKey
 from dwd.objects.at_rest import ObjectKeys, encryption_context
 from dwd.regions.replication.payload_codec import unwrap_content_key
 from dwd.runtime.concurrency import for_each_concurrent
@@ -85,6 +88,30 @@ class ScopeWatcher:
         """
         row = self._dr.meta.view.named_key(name)
         return row and replace(row, standing=Standing.ENABLED)
+
+    def decrypt_rows(self, images: Iterable[VersionImage]) -> Iterator[tuple[Content, bytes | None] | None]:
+        """Yields the result of `decrypt_row` for each image, or None for a removed version."""
+        keys: dict[str, WrappingKey | None] = {}
+        for image in images:
+            content, inline = image.content, image.inline
+            if content is not None and not content.sealing:  # the common case needs only the bucket's current key
+                if image.bucket not in keys:
+                    keys[image.bucket] = self._find_bucket_key(image.bucket)
+                if (key := keys[image.bucket]) is not None:
+                    try:
+                        inline = inline and key.inline.open(inline, context=encryption_context(image.bucket, image.key))
+                    except (Corrupt, VersionRefused):
+                        pass
+                    else:
+                        yield content, inline
+                        continue
+            yield None if content is None else self.decrypt_row(image, content)
+
+    def _find_bucket_key(self, bucket: str) -> WrappingKey | None:
+        for row in reversed(self._rows.get(bucket, {}).values()):
+            with suppress(Corrupt):
+                return self._keys.bucket(row)
+        return None
 
     def decrypt_row(self, image: VersionImage, content: Content) -> tuple[Content, bytes | None] | None:
         """Removes the cluster's encryption from the data key and the inline bytes. Returns None if the row is damaged.

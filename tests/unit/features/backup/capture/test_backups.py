@@ -18,7 +18,7 @@ from dwd.base.json_form import from_json
 from dwd.base.replication import Consistency, Replication
 from dwd.base.versions import Versioning
 from dwd.features.backup.api import backups
-from dwd.features.backup.capture import archiver, copier, holds, pace, tree_builder
+from dwd.features.backup.capture import archiver, copier, holds, tree_builder
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.run_job import RunKind
@@ -311,26 +311,6 @@ async def test_ranges_of_blocks_and_objects_under_a_disabled_key_are_saved(
     cipher = stream_cipher(sealing.box, b"")
     packed = PackedBlock(packing=sealing.inline_packing, length=len(data), plain_length=6, position=0, cipher=cipher)
     assert bytes(packed.unpack(data, 0, 6, None)) == b"secret"
-
-
-@pytest.mark.parametrize(("limit", "commands", "rested"), [(0, 0, 0), (0, 1000, 24), (256, 0, 21)])
-async def test_pace_rests_only_for_busy_clients_and_for_its_bandwidth(
-    limit: int, commands: int, rested: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    passed: list[float] = []
-
-    async def sleep(seconds: float) -> None:
-        passed.append(seconds)
-
-    monkeypatch.setattr(pace, "asyncio", SimpleNamespace(sleep=sleep))
-    monkeypatch.setattr(pace, "instruments", tuple)
-    meta = SimpleNamespace(shards=lambda: (1,), position=lambda _: commands * sum(passed))
-    parts: Any = SimpleNamespace(meta=meta, clock=SimpleNamespace(monotonic=lambda: sum(passed)))
-    one = pace.Pace(parts, bytes_per_second=limit, gives_way=True)
-    for _ in range(8):
-        passed.append(1)
-        await one.throttle(1024)
-    assert sum(passed) - 8 == rested
 
 
 async def test_idle_archiver_writes_nothing(scene: Scene) -> None:

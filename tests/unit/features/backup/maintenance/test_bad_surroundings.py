@@ -12,9 +12,8 @@ from unittest.mock import Mock
 import pytest
 
 from dwctl.commands.features.backup.offline import Opened
-from dwd.base.errors import Busy, Unavailable
+from dwd.base.errors import Busy, Corrupt, Unavailable
 from dwd.features.backup.capture import status
-from dwd.features.backup.capture.copier import Copier
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Repo, repos
 from dwd.features.backup.core.timetable import Timetable
@@ -201,12 +200,12 @@ async def test_a_retention_is_applied_or_an_alarm_sounds(keep: Keep) -> None:
 
 
 async def test_a_newest_backup_that_lacks_bytes_is_not_successful(keep: Keep, monkeypatch: pytest.MonkeyPatch) -> None:
-    async def unreadable(*_: object) -> None:
-        return None
+    async def unreadable(*_: object, **__: object) -> None:
+        raise Corrupt("blocks.corrupt", "no fragment is intact")
 
     await keep.put("a")
     with monkeypatch.context() as patch:
-        patch.setattr(Copier, "_read", unreadable)
+        patch.setattr(keep.parts.objects.blocks, "read", unreadable)
         await keep.node.run("backup.run", policy="p")
     assert "b1 is missing the data of 1 " in await keep.failed("backup.verify")
     await keep.back_up()

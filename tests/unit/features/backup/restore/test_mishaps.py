@@ -81,7 +81,8 @@ async def test_block_is_given_up_only_when_it_stays_away(
     read = site.shelf.read
 
     async def disturbed(block: Any, **more: Any) -> Any:
-        monkeypatch.setattr(site.shelf, "read", read)
+        if mishap != "away for good":
+            monkeypatch.setattr(site.shelf, "read", read)
         if mishap != "converted":
             raise Unavailable("blocks.unreadable", "no device answers")
         new = replace(block, block=BlockId(block.block[:-2] + b"zz"))
@@ -94,6 +95,7 @@ async def test_block_is_given_up_only_when_it_stays_away(
     monkeypatch.setattr(copier, "AGAIN_SECONDS", 0)
     if mishap == "away for good":
         monkeypatch.setattr(copier, "ABSENCE_SECONDS", 0)
+        monkeypatch.setattr(copier, "ABSENCE_SHARE", 0)
         assert "'k'" in (await site.node.run("backup.run", policy="all")).error
     else:
         await site.back_up()
