@@ -218,3 +218,26 @@ def test_any_moment_comes_back_whoever_was_killed(sharded: Cluster, tmp_path: Pa
         assert "54321" in str(ask(new, "bucket", "quota", "apples"))
     finally:
         new.down()
+
+
+def test_other_nodes_take_part_in_a_large_scan(sharded: Cluster, tmp_path: Path) -> None:
+    cluster, s3 = sharded, Anywhere(sharded)
+    for bucket in BUCKETS:
+        ask(cluster, "bucket", "create", bucket)
+    catch_up(cluster)
+    s3.put("apples", "source", os.urandom(16 << 20))
+    for number in range(70):  # the copies share their blocks, and make the scan long enough to be divided
+        s3.call(lambda one, key=str(number): one.copy_object(Bucket="apples", Key=key, CopySource="apples/source"))
+    bodies = {str(size): os.urandom(size) for size in (0, 100, 20_000, 300_000)}
+    for key, body in bodies.items():
+        s3.put("zebras", key, body)
+    recipient = ask(cluster, "backup", "keygen", str(tmp_path / "key"))["recipient"]
+    ask(cluster, "backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient)
+    ask(cluster, "backup", "policy", "set", "all", "--repo", "vault")
+    assert "contains 75 versions" in cluster.dwctl("backup", "run", "all").good().json["result"]
+    logs = [cluster.log(name) for name in cluster.names]
+    assert sum("scanning for another node's backup" in log for log in logs) == 2
+    assert not any("takes no part in a backup" in log for log in logs)
+    cluster.dwctl("restore", "vault", "--bucket", "zebras", "--to-bucket", "back", "--yes").good()
+    catch_up(cluster)
+    assert held(cluster, "back") == bodies

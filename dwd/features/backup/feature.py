@@ -27,7 +27,10 @@ FEATURE = Feature(
                 "ListBackupPolicies": READ,
                 "RemoveBackupPolicy": ADMIN,
                 "FlushBackupPolicy": Access(roles=CONTENTS),
+                "GetFreeSpace": NODES_ONLY,
+                "ScanForBackup": NODES_ONLY,
             },
+            builds=dict.fromkeys(("GetFreeSpace", "ScanForBackup"), "dwd.features.backup.api.peers:PeerServicer"),
         ),
         Service(
             name="Repositories",

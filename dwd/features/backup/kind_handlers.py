@@ -78,6 +78,8 @@ class BackupPolicyEntry(Entry):
     urgent: bool = False
     bytes_per_second: Bytes = 0
     hold_bytes: Bytes = Policy(repo="").hold_bytes
+    """At its default value, the limit follows the free space instead, unless `hold_bytes_fixed` is set."""
+    hold_bytes_fixed: bool = False
     rpo_objective_seconds: Seconds = 0
     archive_interval_seconds: Seconds | None = None
     """How long a continuous policy collects changes; 0 follows the RPO. If omitted, a policy keeps its interval."""

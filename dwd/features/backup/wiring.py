@@ -6,6 +6,7 @@ from functools import partial
 from typing import Any
 
 from dwd.base.json_form import from_json
+from dwd.features.backup.api.peers import GrpcPeers
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.flush import flush_collected, force_flush_all
 from dwd.features.backup.capture.run_job import RunKind
@@ -37,12 +38,14 @@ from dwd.runtime.worker import Worker
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
     dr, sources = dr_context(context), instant_restores(context).sources
     restore = RestoreKind(sources, partial(force_flush_all, dr), partial(flush_collected, dr))
-    return RunKind(dr), restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)
+    run = RunKind(dr, GrpcPeers(context))
+    return run, restore, TakeOverKind(sources), BackupVerifyKind(dr), PruneKind(dr), LockKind(dr)
 
 
 def workers(context: FeatureContext) -> tuple[Worker, ...]:
     dr = dr_context(context)
-    return Scheduler(dr), Archiver(dr), HoldSweeper(dr), BackupWatch(dr), VerifyWatch(dr), AttemptSweeper(dr)
+    sweeper = HoldSweeper(dr, GrpcPeers(context))
+    return Scheduler(dr), Archiver(dr), sweeper, BackupWatch(dr), VerifyWatch(dr), AttemptSweeper(dr)
 
 
 @per_node

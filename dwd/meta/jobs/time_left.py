@@ -1,10 +1,12 @@
 """Estimates the time that a job's step still needs, and carries the estimate in the job's cursor.
 
-Only a step that needs no cursor to resume can use this. Every release stores cursors, and ignores them in such steps.
+Every release stores cursors, and ignores them in a step that needs none to resume. Such a step uses `TimeLeft`. A step
+whose cursor is a JSON object adds the field `seconds_left` to it instead.
 """
 
 from __future__ import annotations
 
+import re
 from collections import deque
 
 from dwd.base.estimates import Speed, Work
@@ -13,6 +15,7 @@ WINDOW_SECONDS = 300.0
 """How far back progress counts. It spans several pauses of repair."""
 READINGS_MAX = 512
 _PREFIX = b"seconds_left="
+_FIELD = re.compile(rb'[{,]"seconds_left":([0-9]+)[,}]')
 
 
 class TimeLeft:
@@ -37,6 +40,8 @@ class TimeLeft:
 
 
 def read_seconds_left(cursor: bytes) -> float | None:
-    """Returns the estimate in a cursor, or None if it is not one from `TimeLeft`."""
+    """Returns the estimate in a cursor, or None if it has none."""
+    if field := _FIELD.search(cursor):
+        return float(field[1])
     digits = cursor.removeprefix(_PREFIX)
     return float(digits) if cursor.startswith(_PREFIX) and digits.isdigit() else None

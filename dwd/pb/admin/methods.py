@@ -460,6 +460,10 @@ class AdminMethods(ABC):
         'Returns one event with its causes and effects.'
         return self._call('events', 'Events', 'GetEvent', {'id': id}, changing=False)
 
+    def get_free_space(self) -> backups_pb2.GetFreeSpaceReply:
+        'Reports the free space of the responding node, which limits the changes that shards keep for backups.'
+        return self._call('backups', 'Backups', 'GetFreeSpace', {}, changing=False)
+
     def get_iam_policy(self, *, name: str | None = None) -> iam_pb2.IamPolicy:
         'Returns a policy with its document. Errors: NotFound.'
         return self._call('iam', 'Iam', 'GetIamPolicy', {'name': name}, changing=False)
@@ -1143,6 +1147,10 @@ class AdminMethods(ABC):
     def run_self_tests(self, *, framework: str | None = None, bucket: str | None = None) -> compliance_pb2.ComplianceStatus:
         'Runs the self-tests, which attempt forbidden operations against the APIs of the responding node. Errors: InvalidArgument, NotFound.\n\nframework: The framework to check. Empty means all.\n\nbucket: The bucket to check. Empty means all.'
         return self._call('compliance', 'Compliance', 'RunSelfTests', {'framework': framework, 'bucket': bucket}, changing=True)
+
+    def scan_for_backup(self, *, slice: bytes | None = None) -> backups_pb2.ScanForBackupReply:
+        'Continues the scan of a key range for a few seconds, for a backup job on the calling node. Errors: Busy, and those of the repository.\n\nslice: The key range and its progress, as JSON.'
+        return self._call('backups', 'Backups', 'ScanForBackup', {'slice': slice}, changing=True)
 
     def schedule_drill(self, *, scenario: str | None = None, cron: str | None = None, zone: str | None = None, window_seconds: int | None = None, arguments: Mapping[str, str] | None = None) -> drills_pb2.DrillScenario:
         'Sets or removes the schedule of a scenario. Errors: NotFound, InvalidArgument.\n\ncron: The schedule, as a cron expression. Empty removes the schedule.\n\nwindow_seconds: A run is skipped if it cannot start within this many seconds of its scheduled time. 0 means no limit.\n\narguments: The arguments for the drill job.'

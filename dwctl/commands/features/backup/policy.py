@@ -20,6 +20,8 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1.backups_pb2 import BackupPolicyInfo, BackupSettings, ListBackupPoliciesReply
 
 ASK_SECONDS = 60.0
+HOLD_BYTES_AUTO = 8 << 30
+"""The value of `hold_bytes` at which the limit follows the free space, unless `hold_bytes_fixed` is set."""
 _KEPT = ("last", "daily", "weekly", "monthly", "yearly", "point_in_time_days")
 
 app = typer.Typer(
@@ -28,6 +30,11 @@ app = typer.Typer(
 PolicyArgument = Annotated[str, typer.Argument(help="The name of the policy.")]
 Periods = Annotated[
     int | None, typer.Option(min=0, max=36500, help="Keep one backup per period for this many periods.")
+]
+Schedule = Annotated[str | None, typer.Option(help="hourly, daily, weekly, monthly, a cron expression, or off.")]
+HoldBytes = Annotated[
+    str | None,
+    typer.Option(help="Maximum size per shard of changes not yet backed up, or auto (default) to follow free space."),
 ]
 Last = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep this many of the newest backups.")]
 Days = Annotated[int | None, typer.Option(min=0, max=36500, help="Allow point-in-time restores for this many days.")]
@@ -45,9 +52,7 @@ def set_(
     repo: Annotated[str | None, typer.Option(help="The repository; required for a new policy.")] = None,
     bucket: Annotated[str | None, typer.Option(help="Back up only this bucket; '' means the whole cluster.")] = None,
     prefix: Annotated[str | None, typer.Option(help="Back up only the bucket's keys with this prefix.")] = None,
-    schedule: Annotated[
-        str | None, typer.Option(help="hourly, daily, weekly, monthly, a cron expression, or off.")
-    ] = None,
+    schedule: Schedule = None,
     zone: Annotated[
         str | None, typer.Option(help="Time zone for the schedule and retention. New policies use UTC.")
     ] = None,
@@ -57,9 +62,7 @@ def set_(
     continuous: Annotated[bool | None, typer.Option(help="Archive every change, for point-in-time restores.")] = None,
     urgent: Annotated[bool | None, typer.Option(help="Run at full speed even while clients are busy.")] = None,
     bandwidth: Annotated[str | None, typer.Option(help="Bytes per second, such as 50MiB; 0 means unlimited.")] = None,
-    hold_bytes: Annotated[
-        str | None, typer.Option(help="Maximum size per shard of changes not yet backed up, such as 8GiB.")
-    ] = None,
+    hold_bytes: HoldBytes = None,
     rpo: Annotated[
         str | None, typer.Option(help="Raise an alarm when a change is not backed up within this time.")
     ] = None,
@@ -85,7 +88,8 @@ def set_(
         continuous=continuous,
         urgent=urgent,
         bytes_per_second=_parse_bounded(bandwidth, parse_rate, bits=63),
-        hold_bytes=_parse_bounded(hold_bytes, parse_bytes, bits=63),
+        hold_bytes=HOLD_BYTES_AUTO if hold_bytes == "auto" else _parse_bounded(hold_bytes, parse_bytes, bits=63),
+        hold_bytes_fixed=False if hold_bytes == "auto" else None,
         rpo_objective_seconds=_parse_bounded(rpo, parse_duration, bits=32),
         archive_interval_seconds=_parse_bounded(archive_interval, _parse_interval, bits=32),
         keep_last=keep_last,
@@ -202,6 +206,13 @@ def _parse_interval(text: str) -> int:
     return seconds
 
 
+def _describe_hold_limit(settings: BackupSettings) -> str:
+    is_adaptive = settings.HasField("hold_bytes_fixed") and not settings.hold_bytes_fixed
+    if is_adaptive and settings.hold_bytes == HOLD_BYTES_AUTO:
+        return "limited by the free space"
+    return f"up to {format_bytes(settings.hold_bytes)} per shard"
+
+
 def _require_interval_applied(settings: BackupSettings, policy: BackupPolicyInfo) -> None:
     if settings.HasField("archive_interval_seconds") and not policy.settings.HasField("archive_interval_seconds"):
         message = "the policy was saved without --archive-interval, which this node's release does not support"
@@ -215,7 +226,7 @@ def _describe_policy(info: BackupPolicyInfo) -> Iterator[str]:
     yield f"  when        {_format_schedule(settings)}"
     yield f"  keeps       {_format_retention(settings)}"
     yield f"  speed       {speed}, {'urgent' if settings.urgent else 'yields to clients'}"
-    yield f"  history     {format_bytes(info.held_bytes)} now, up to {format_bytes(settings.hold_bytes)} per shard"
+    yield f"  history     {format_bytes(info.held_bytes)} now, {_describe_hold_limit(settings)}"
     if settings.rpo_objective_seconds:
         yield f"  objective   rpo {format_duration(settings.rpo_objective_seconds)}"
     if info.archive_every_seconds:

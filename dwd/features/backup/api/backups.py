@@ -12,7 +12,7 @@ from dwd.features.backup.capture.flush import flush_policy
 from dwd.features.backup.capture.intervals import archive_interval, choose_first_interval, estimate_monthly_requests
 from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
 from dwd.features.backup.capture.status import read_policy_status
-from dwd.features.backup.catalogue.entries import Policy, policies, repos
+from dwd.features.backup.catalogue.entries import HOLD_BYTES_DEFAULT, Policy, policies, repos
 from dwd.features.backup.context import DrContext, dr_context
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
@@ -37,6 +37,8 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         wanted = build_policy_settings(old.value if old else Policy(repo=""), schedule.value if schedule else None)
         if old is None:
             wanted.archive_interval_seconds = choose_first_interval(request.settings.rpo_objective_seconds)
+        if request.settings.HasField("hold_bytes"):
+            wanted.hold_bytes_fixed = request.settings.hold_bytes == HOLD_BYTES_DEFAULT
         wanted.MergeFrom(request.settings)
         if not wanted.repo:
             raise InvalidArgument("backup.no_repo", "a backup policy requires a repository", hint="pass --repo")
@@ -74,6 +76,7 @@ def _policy_from_settings(settings: pb.BackupSettings) -> Policy:
         urgent=settings.urgent,
         bytes_per_second=settings.bytes_per_second,
         hold_bytes=settings.hold_bytes,
+        hold_bytes_fixed=settings.hold_bytes_fixed,
         rpo_seconds=settings.rpo_objective_seconds,
         archive_interval_seconds=settings.archive_interval_seconds,
         retention=Retention(
@@ -102,6 +105,7 @@ def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.Backu
         urgent=policy.urgent,
         bytes_per_second=policy.bytes_per_second,
         hold_bytes=policy.hold_bytes,
+        hold_bytes_fixed=policy.hold_bytes_fixed,
         rpo_objective_seconds=policy.rpo_seconds,
         archive_interval_seconds=policy.archive_interval_seconds,
         keep_last=keep.last,

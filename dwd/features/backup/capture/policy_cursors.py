@@ -18,12 +18,14 @@ import structlog
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
 from dwd.features.backup.capture.holds import Hold, parse_hold_name
+from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Gap, Policy, Run, gaps
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import UNSAVED_NAMES_MAX, SavedVersion, Scope
 from dwd.meta.core.control.job_rows import JobArgument, JobRow
 from dwd.meta.core.shard.changelog.commands import HoldRow
 from dwd.meta.core.shard.changelog.schema import INHERITED_VERSION
+from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
 
 _log = structlog.get_logger("dwd.dr")
@@ -35,6 +37,8 @@ ANY_MAP = -1
 
 The archive then has one stream of changes for all shards, instead of one for each shard.
 """
+CHECKPOINTS_VERSION = 21
+"""The first cluster version with checkpoints that outlive their job, scans on several nodes, and adaptive holds."""
 ALL_SHARDS = 0
 """The number of the stream that all shards share. In release 1.1, each shard had a stream under its own number."""
 
@@ -76,6 +80,14 @@ def summarize_loss(versions: Iterable[SavedVersion]) -> Loss | None:
 
 
 @frozen
+class Checkpoint:
+    """The tree of an unfinished incremental backup. It contains the changes up to `reached`, which the hold lacks."""
+
+    tree: str
+    reached: Stamp
+
+
+@frozen
 class PolicyCursor:
     """The backup progress of one policy.
 
@@ -114,6 +126,8 @@ class PolicyCursor:
     """
     control_changed_unix_ms: int = 0
     """When the cluster's control state was first seen to differ from the digest in `control`."""
+    checkpoint: Checkpoint | None = None
+    """Where the next incremental backup continues, if a run has trimmed the hold and has not finished."""
 
 
 def control_digest(saved: bytes) -> bytes:
@@ -124,6 +138,15 @@ def control_digest(saved: bytes) -> bytes:
 def policy_cursors(dr: DrContext) -> Records[PolicyCursor]:
     """Returns the cursors, keyed by policy name."""
     return dr.records(TRACK_KIND, PolicyCursor)
+
+
+async def save_checkpoint(dr: DrContext, job: RunningJob, repo: str, checkpoint: Checkpoint) -> None:
+    """Records a checkpoint for the job's policy, and protects its tree from prunes."""
+    policy = job.arguments["policy"]
+    await repo_lock.keep_trees(dr, repo, job, policy, (checkpoint.tree,))
+    await policy_cursors(dr).update(
+        policy, lambda old: replace(old or PolicyCursor(), checkpoint=checkpoint), fence=job.fence
+    )
 
 
 def source_of(dr: DrContext, policy: Policy) -> Source:

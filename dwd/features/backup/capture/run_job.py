@@ -3,8 +3,8 @@
 The backup is incremental if possible. Otherwise the job takes a full (base) backup. For that it sets a new changelog
 hold, which makes the shards retain all later changes.
 
-Invariant: changes are trimmed from the shards' changelogs only after the manifest of a backup that includes them is in
-the repository.
+Invariant: changes are trimmed from the shards' changelogs only after a manifest or a durable checkpoint includes them
+(`dwd.features.backup.capture.tree_builder`).
 """
 
 from __future__ import annotations
@@ -16,11 +16,20 @@ from dataclasses import replace
 
 import structlog
 
-from dwd.base.errors import Busy, Conflict, Corrupt, DwError, InvalidArgument, VersionRefused
-from dwd.base.ids import JobId, job_name
+from dwd.base.errors import (
+    Busy,
+    Conflict,
+    Corrupt,
+    DwError,
+    InvalidArgument,
+    StorageFailed,
+    Unavailable,
+    VersionRefused,
+)
+from dwd.base.ids import JobId, job_name, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.replication import Consistency
-from dwd.base.units import counted, format_bytes, join_first_few
+from dwd.base.units import counted, format_bytes, format_instant, join_first_few
 from dwd.features.backup.capture.flush import force_flush
 from dwd.features.backup.capture.holds import Hold, history_lost_error, hold_name
 from dwd.features.backup.capture.pace import Pace
@@ -36,12 +45,15 @@ from dwd.features.backup.capture.policy_cursors import (
     is_source_outdated,
     live_runs,
     policy_cursors,
+    read_cursor_hold,
     shards_of,
     source_of,
     summarize_loss,
 )
+from dwd.features.backup.capture.progress import describe_full_backup, measure_scope
+from dwd.features.backup.capture.spread import Peers, list_other_nodes
 from dwd.features.backup.capture.target_faults import is_target_unwritable, start_prune
-from dwd.features.backup.capture.tree_builder import Cursor, TreeBuilder
+from dwd.features.backup.capture.tree_builder import NEVER, Cursor, TreeBuilder
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import Policy, Run, read_manifest_digests, runs
 from dwd.features.backup.catalogue.lookup import open_named_repo
@@ -62,8 +74,11 @@ from dwd.runtime.concurrency import for_each_concurrent
 _log = structlog.get_logger("dwd.dr")
 
 SPEAK_SECONDS = 5.0
+ESTIMATE_SECONDS = 3.0
 BASES_MAX = 3
 """The maximum number of base backups that one run attempts. The run fails if it loses its changelog in all of them."""
+LONG_RUN_SECONDS = 600.0
+"""After this long, a run waits for a failed disk or an unmounted target to return, instead of failing at once."""
 
 
 class RunKind:
@@ -75,8 +90,8 @@ class RunKind:
 
     name = RUN_KIND
 
-    def __init__(self, dr: DrContext) -> None:
-        self._dr, self._cursors = dr, policy_cursors(dr)
+    def __init__(self, dr: DrContext, peers: Peers | None = None) -> None:
+        self._dr, self._cursors, self._peers = dr, policy_cursors(dr), peers
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:  # noqa: ARG002 - nothing to force
         flags = {arguments.get(flag, "true") for flag in ("full", "automatic")}
@@ -84,7 +99,29 @@ class RunKind:
             raise InvalidArgument("backup.arguments", f"{self.name} takes policy=NAME and optionally full=true")
         policy = await require_policy(self._dr, arguments["policy"])
         what = f"{policy.scope.bucket}/{policy.scope.prefix}" if policy.scope.bucket else "the whole cluster"
-        return JobPlan(steps=("back up",), lines=(f"Back up {what} to repository {policy.repo}.",), unit="versions")
+        plan = JobPlan(steps=("back up",), lines=(f"Back up {what} to repository {policy.repo}.",), unit="versions")
+        with suppress(TimeoutError):  # a shard that is down must not keep a scheduled backup from starting
+            async with asyncio.timeout(ESTIMATE_SECONDS):
+                return await self._add_estimate(plan, arguments, policy)
+        return plan
+
+    async def _add_estimate(self, plan: JobPlan, arguments: Mapping[str, str], policy: Policy) -> JobPlan:
+        dr, record = self._dr, await self._cursors.find(arguments["policy"])
+        if record and record.value.last and self._may_continue(arguments, policy, record.value):
+            with suppress(Unavailable):
+                hold, rows = await read_cursor_hold(dr, record.value)
+                if hold.is_intact(rows):
+                    since = f"b{record.value.last.backup} of {format_instant(stamp_ms(record.value.last.cut))}"
+                    return replace(plan, estimates=(f"an incremental backup copies the changes since {since}",))
+        work = await measure_scope(dr, policy.scope)
+        nodes = 1 + len(list_other_nodes(dr)) if self._peers else 1
+        return replace(plan, total=int(work.objects), estimates=(describe_full_backup(policy, work, nodes),))
+
+    def _may_continue(self, arguments: Mapping[str, str], policy: Policy, track: PolicyCursor) -> bool:
+        """Returns whether the run may build on the policy's last backup."""
+        if arguments.get("full") == "true" or track.loss:
+            return False
+        return is_source_current(self._dr, policy, track.source) and not is_source_outdated(self._dr, track.source)
 
     async def run(self, job: RunningJob) -> None:
         """Runs the backup while sending heartbeats, because one large object may take hours."""
@@ -96,6 +133,9 @@ class RunKind:
             except DwError as error:
                 if is_target_unwritable(error):
                     await self._handle_blocked_target(job, error)
+                is_storage_fault = isinstance(error, StorageFailed) or is_target_unwritable(error)
+                if is_storage_fault and not error.retryable and self._has_run_long(job):
+                    raise Unavailable(error.code, error.message, hint=error.hint) from error
                 raise
             done.set()
 
@@ -107,6 +147,10 @@ class RunKind:
                         await done.wait()
 
         await for_each_concurrent((work, send_heartbeats), lambda act: act(), at_once=2)
+
+    def _has_run_long(self, job: RunningJob) -> bool:
+        now_ms = self._dr.clock.unix_ms()
+        return bool(job.cursor) and now_ms - from_json(Cursor, job.cursor).started_unix_ms >= LONG_RUN_SECONDS * 1000
 
     async def _run(self, job: RunningJob) -> None:
         dr, name = self._dr, job.arguments["policy"]
@@ -136,6 +180,8 @@ class RunKind:
                 return await self._take_backup(job, policy, writer, cursor)
             except (Conflict, Corrupt) as error:
                 inherited = cursor.previous and error.code.startswith("repository.")
+                if error.code == HISTORY_LOST:
+                    await self._keep_copied_data(job, policy)
                 if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
                     raise
                 _log.warning("backup is restarting with a new base", policy=name, reason=error.message)
@@ -143,6 +189,13 @@ class RunKind:
                     covered, _ = await find_archive_end(writer.repository, previous)
                     await end_archive(dr, name, cursor.archive, covered, error.message)
             cursor = await self._start_base(job, policy, cursor)
+
+    async def _keep_copied_data(self, job: RunningJob, policy: Policy) -> None:
+        """Protects the abandoned trees from prunes, so that the next base backup need not copy their blocks."""
+        name, cursor = job.arguments["policy"], from_json(Cursor, job.cursor)
+        if cursor.rows:
+            kept = (await repo_lock.read_claims(self._dr, policy.repo)).kept.get(name, ())
+            await repo_lock.keep_trees(self._dr, policy.repo, job, name, tuple(dict.fromkeys(kept + cursor.trees)))
 
     async def _handle_blocked_target(self, job: RunningJob, error: DwError) -> None:
         """Records an alarm that the repository's storage (the target) is full or not mounted.
@@ -158,9 +211,7 @@ class RunKind:
             return
         await job.report(blocker=error.message, flush=True)  # saves the cursor whose files the prune will spare
         cursor = from_json(Cursor, job.cursor) if job.cursor else None
-        await repo_lock.release_shared(
-            dr, repo, job, tuple(filter(None, (cursor.tree, cursor.control))) if cursor else ()
-        )
+        await repo_lock.release_shared(dr, repo, job, cursor.files if cursor else ())
         if track.pruned_for != job.id:
             await start_prune(dr, repo)
             await self._cursors.update(
@@ -226,9 +277,7 @@ class RunKind:
         self, job: RunningJob, policy: Policy, track: PolicyCursor, repository: Repository
     ) -> Cursor | None:
         """Returns the job's initial progress for an incremental backup, or None if a base backup is needed."""
-        if job.arguments.get("full") == "true" or track.loss:
-            return None
-        if not is_source_current(self._dr, policy, track.source) or is_source_outdated(self._dr, track.source):
+        if not self._may_continue(job.arguments, policy, track):
             return None
         if (previous := await _read_last_manifest(repository, track)) is None:
             return None
@@ -244,7 +293,8 @@ class RunKind:
             started_unix_ms=self._dr.clock.unix_ms(),
             previous=previous.path,
             archive=track.archive,
-            tree=previous.tree,
+            tree=track.checkpoint.tree if track.checkpoint else previous.tree,
+            reached=track.checkpoint.reached if track.checkpoint else NEVER,
         )
 
     async def _start_base(self, job: RunningJob, policy: Policy, failed: Cursor | None) -> Cursor:
@@ -268,7 +318,7 @@ class RunKind:
         """Builds the backup's list of object versions, writes its manifest, and saves the policy's progress."""
         dr, name = self._dr, job.arguments["policy"]
         pace = Pace(dr, bytes_per_second=policy.bytes_per_second, gives_way=not policy.urgent)
-        builder = TreeBuilder(dr, job, writer, pace, cursor)
+        builder = TreeBuilder(dr, job, writer, pace, cursor, self._peers)
         cursor, control = await builder.build()
         if (record := await self._cursors.find(name)) and not record.value.blocked:  # repacking needs room first
             cursor = await builder.repack()
@@ -299,6 +349,7 @@ class RunKind:
             added_bytes=cursor.added_bytes,
         )
         await runs(dr, policy.repo).put(zero_padded_name(run.backup), run, fence=job.fence)
+        await repo_lock.keep_trees(dr, policy.repo, job, name, ())
         loss, record = await _find_loss(writer.repository, manifest, job.id), await self._cursors.find(name)
         if record is not None and record.value.loss == loss:
             loss = record.value.loss

@@ -95,7 +95,9 @@ async def _measure_rpo(dr: DrContext, status: Status) -> Status:
     unsaved_ms = until = stamp_ms(
         max(track.last.cut, min((row.since for row in rows.values()), default=track.last.cut))
     )
-    if hold and hold.is_intact(rows):
+    if track.checkpoint:  # the trimmed changes are in no backup yet
+        unsaved_ms = until = stamp_ms(track.last.cut)
+    elif hold and hold.is_intact(rows):
         waiting = (stamp_ms(row.oldest) for row in rows.values() if row.newest > track.last.cut)
         unsaved_ms = max(until, min(waiting, default=now))
     if track.control_changed_unix_ms > until:

@@ -22,6 +22,7 @@ from dwd.meta.records import Records
 REPO_KIND = "backup.repo"
 POLICY_KIND = "backup.policy"
 PRUNE_KIND = "backup.prune"
+HOLD_BYTES_DEFAULT = 8 * GIB
 _NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,47}")
 
 
@@ -46,8 +47,10 @@ class Policy:
     urgent: bool = False
     """Whether its runs keep their full speed while clients are busy."""
     bytes_per_second: int = 0
-    hold_bytes: int = 8 * GIB
+    hold_bytes: int = HOLD_BYTES_DEFAULT
     """The maximum bytes that each shard retains for changes that are not yet backed up."""
+    hold_bytes_fixed: bool = False
+    """Whether `hold_bytes` is the limit even if it has its default value. Otherwise the free space decides."""
     rpo_seconds: int = 0
     """The recovery point objective. An alarm is raised if a change is not backed up within this time."""
     archive_interval_seconds: int = 1
@@ -55,6 +58,11 @@ class Policy:
 
     Release 1.3 ignores this field, and drops it when it changes the policy. Both mean one second, which meets any RPO.
     """
+
+    @property
+    def is_hold_adaptive(self) -> bool:
+        """Whether the limit for changes that are not yet backed up follows the free space."""
+        return self.hold_bytes == HOLD_BYTES_DEFAULT and not self.hold_bytes_fixed
 
 
 @frozen

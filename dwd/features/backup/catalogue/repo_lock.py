@@ -25,6 +25,7 @@ from dataclasses import dataclass, field, replace
 from dwd.base.errors import Busy, DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import JobId, job_name
+from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends
 from dwd.features.backup.repository.core.segments import archive_folder_path
@@ -39,6 +40,7 @@ VISIT_MS = 120_000
 RENEW_SECONDS = 30.0
 ARCHIVES_MAX = 64
 PENDING_MAX = 64
+KEPT_TREES_MAX = 64
 
 
 @frozen
@@ -83,6 +85,8 @@ class RepoLock:
     owed: Withdrawal | None = None
     """The deletions for which a prune still has to write marker files, because the repository was full."""
     pending: tuple[PendingSegment, ...] = ()
+    kept: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Maps a policy to the trees of its unfinished backups. Prunes keep them, even after their job has ended."""
 
 
 @dataclass(slots=True)
@@ -153,6 +157,26 @@ async def release_shared(dr: DrContext, repo: str, job: RunningJob, files: tuple
         return replace(lock, jobs=others, waiting={**lock.waiting, job.id: files})
 
     await _update_lock(dr, repo, drop_claim, fence=job.fence)
+
+
+async def keep_trees(dr: DrContext, repo: str, job: RunningJob, policy: str, trees: tuple[str, ...]) -> None:
+    """Replaces the trees that prunes keep for the policy's next backup. Only the last KEPT_TREES_MAX count."""
+
+    def set_trees(lock: RepoLock) -> RepoLock:
+        others = {name: kept for name, kept in lock.kept.items() if name != policy}
+        return replace(lock, kept=others | ({policy: trees[-KEPT_TREES_MAX:]} if trees else {}))
+
+    if (await read_claims(dr, repo)).kept.get(policy, ()) != trees:
+        await _update_lock(dr, repo, set_trees, fence=job.fence)
+
+
+async def list_kept_trees(dr: DrContext, repo: str) -> tuple[str, ...]:
+    """Returns the trees from `keep_trees` whose policies still use the repository."""
+    trees: list[str] = []
+    for name, kept in (await read_claims(dr, repo)).kept.items():
+        if (policy := await policies(dr).find(name)) and policy.value.repo == repo:
+            trees += kept
+    return tuple(trees)
 
 
 @asynccontextmanager

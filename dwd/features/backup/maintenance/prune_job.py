@@ -110,7 +110,8 @@ class PruneKind:
             await scan.recheck_damaged_files()
             claims = await repo_lock.read_claims(dr, name)
             pending = {segment for segment in claims.pending if scan.would_need_segment(segment.path)}
-            unfinished = (*claims.waiting.values(), *(segment.files for segment in pending))
+            kept = await repo_lock.list_kept_trees(dr, name)
+            unfinished = (kept, *claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
             await _check_held_backups(job, repository, scan)

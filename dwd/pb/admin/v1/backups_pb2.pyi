@@ -4,6 +4,7 @@ isort:skip_file
 Backup policies and their status. Times are Unix milliseconds, and 0 means never."""
 
 from collections import abc as _abc
+from dwd.pb.admin.v1 import admin_pb2 as _admin_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -17,6 +18,96 @@ else:
     from typing_extensions import TypeAlias as _TypeAlias, Never as _Never
 
 DESCRIPTOR: _descriptor.FileDescriptor
+
+@_typing.final
+class ScanForBackupRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SLICE_FIELD_NUMBER: _builtins.int
+    slice: _builtins.bytes
+    """The key range and its progress, as JSON."""
+    def __init__(
+        self,
+        *,
+        slice: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["slice", b"slice"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScanForBackupRequest: _TypeAlias = ScanForBackupRequest  # noqa: Y015
+
+@_typing.final
+class ScanForBackupReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RESULT_FIELD_NUMBER: _builtins.int
+    result: _builtins.bytes
+    """The new progress, as JSON."""
+    def __init__(
+        self,
+        *,
+        result: _builtins.bytes = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["result", b"result"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ScanForBackupReply: _TypeAlias = ScanForBackupReply  # noqa: Y015
+
+@_typing.final
+class GetFreeSpaceRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    def __init__(
+        self,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetFreeSpaceRequest: _TypeAlias = GetFreeSpaceRequest  # noqa: Y015
+
+@_typing.final
+class GetFreeSpaceReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    FREE_BYTES_FIELD_NUMBER: _builtins.int
+    TOTAL_BYTES_FIELD_NUMBER: _builtins.int
+    SHARDS_FIELD_NUMBER: _builtins.int
+    DEVICES_FIELD_NUMBER: _builtins.int
+    free_bytes: _builtins.int
+    """The free space on the disk of data_dir."""
+    total_bytes: _builtins.int
+    @_builtins.property
+    def shards(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
+        """The shards that have a replica on this node."""
+
+    @_builtins.property
+    def devices(self) -> _containers.RepeatedCompositeFieldContainer[_admin_pb2.DeviceInfo]:
+        """The devices in service. Only their IDs and sizes are set."""
+
+    def __init__(
+        self,
+        *,
+        free_bytes: _builtins.int = ...,
+        total_bytes: _builtins.int = ...,
+        shards: _abc.Iterable[_builtins.int] | None = ...,
+        devices: _abc.Iterable[_admin_pb2.DeviceInfo] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["devices", b"devices", "free_bytes", b"free_bytes", "shards", b"shards", "total_bytes", b"total_bytes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetFreeSpaceReply: _TypeAlias = GetFreeSpaceReply  # noqa: Y015
 
 @_typing.final
 class BackupSettings(_message.Message):
@@ -40,6 +131,7 @@ class BackupSettings(_message.Message):
     KEEP_YEARLY_FIELD_NUMBER: _builtins.int
     KEEP_POINT_IN_TIME_DAYS_FIELD_NUMBER: _builtins.int
     ARCHIVE_INTERVAL_SECONDS_FIELD_NUMBER: _builtins.int
+    HOLD_BYTES_FIXED_FIELD_NUMBER: _builtins.int
     repo: _builtins.str
     bucket: _builtins.str
     """The bucket to back up. Empty means the whole cluster."""
@@ -55,7 +147,9 @@ class BackupSettings(_message.Message):
     """If true, backups do not slow down in favor of client traffic."""
     bytes_per_second: _builtins.int
     hold_bytes: _builtins.int
-    """The maximum size, in bytes, of changes that each shard keeps until they are backed up."""
+    """The maximum size, in bytes, of changes that each shard keeps until they are backed up. At its default value, 8 GiB,
+    the limit follows the free space instead, unless `hold_bytes_fixed` is set.
+    """
     rpo_objective_seconds: _builtins.int
     """The recovery point objective, in seconds. An older change that is not backed up raises an alarm. 0 means one minute
     for a continuous policy, and no objective otherwise.
@@ -71,6 +165,8 @@ class BackupSettings(_message.Message):
     """The seconds for which a continuous policy collects changes. 0 means a third of the recovery point objective, and at
     most 300. If omitted, a new policy gets 0 if it has an objective, and 1 otherwise.
     """
+    hold_bytes_fixed: _builtins.bool
+    """If true, `hold_bytes` is the limit even at its default value. A request that sets only `hold_bytes` implies it."""
     def __init__(
         self,
         *,
@@ -92,10 +188,11 @@ class BackupSettings(_message.Message):
         keep_yearly: _builtins.int | None = ...,
         keep_point_in_time_days: _builtins.int | None = ...,
         archive_interval_seconds: _builtins.int | None = ...,
+        hold_bytes_fixed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds", "_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "archive_interval_seconds", b"archive_interval_seconds", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds", "_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_hold_bytes_fixed", b"_hold_bytes_fixed", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "archive_interval_seconds", b"archive_interval_seconds", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "hold_bytes_fixed", b"hold_bytes_fixed", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds", "_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "archive_interval_seconds", b"archive_interval_seconds", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds", "_bucket", b"_bucket", "_bytes_per_second", b"_bytes_per_second", "_continuous", b"_continuous", "_hold_bytes", b"_hold_bytes", "_hold_bytes_fixed", b"_hold_bytes_fixed", "_keep_daily", b"_keep_daily", "_keep_last", b"_keep_last", "_keep_monthly", b"_keep_monthly", "_keep_point_in_time_days", b"_keep_point_in_time_days", "_keep_weekly", b"_keep_weekly", "_keep_yearly", b"_keep_yearly", "_prefix", b"_prefix", "_repo", b"_repo", "_rpo_objective_seconds", b"_rpo_objective_seconds", "_schedule", b"_schedule", "_urgent", b"_urgent", "_window_seconds", b"_window_seconds", "_zone", b"_zone", "archive_interval_seconds", b"archive_interval_seconds", "bucket", b"bucket", "bytes_per_second", b"bytes_per_second", "continuous", b"continuous", "hold_bytes", b"hold_bytes", "hold_bytes_fixed", b"hold_bytes_fixed", "keep_daily", b"keep_daily", "keep_last", b"keep_last", "keep_monthly", b"keep_monthly", "keep_point_in_time_days", b"keep_point_in_time_days", "keep_weekly", b"keep_weekly", "keep_yearly", b"keep_yearly", "prefix", b"prefix", "repo", b"repo", "rpo_objective_seconds", b"rpo_objective_seconds", "schedule", b"schedule", "urgent", b"urgent", "window_seconds", b"window_seconds", "zone", b"zone"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__archive_interval_seconds: _TypeAlias = _typing.Literal["archive_interval_seconds"]  # noqa: Y015
     _WhichOneofArgType__archive_interval_seconds: _TypeAlias = _typing.Literal["_archive_interval_seconds", b"_archive_interval_seconds"]  # noqa: Y015
@@ -107,6 +204,8 @@ class BackupSettings(_message.Message):
     _WhichOneofArgType__continuous: _TypeAlias = _typing.Literal["_continuous", b"_continuous"]  # noqa: Y015
     _WhichOneofReturnType__hold_bytes: _TypeAlias = _typing.Literal["hold_bytes"]  # noqa: Y015
     _WhichOneofArgType__hold_bytes: _TypeAlias = _typing.Literal["_hold_bytes", b"_hold_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__hold_bytes_fixed: _TypeAlias = _typing.Literal["hold_bytes_fixed"]  # noqa: Y015
+    _WhichOneofArgType__hold_bytes_fixed: _TypeAlias = _typing.Literal["_hold_bytes_fixed", b"_hold_bytes_fixed"]  # noqa: Y015
     _WhichOneofReturnType__keep_daily: _TypeAlias = _typing.Literal["keep_daily"]  # noqa: Y015
     _WhichOneofArgType__keep_daily: _TypeAlias = _typing.Literal["_keep_daily", b"_keep_daily"]  # noqa: Y015
     _WhichOneofReturnType__keep_last: _TypeAlias = _typing.Literal["keep_last"]  # noqa: Y015
@@ -143,6 +242,8 @@ class BackupSettings(_message.Message):
     def WhichOneof(self, oneof_group: _WhichOneofArgType__continuous) -> _WhichOneofReturnType__continuous | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__hold_bytes) -> _WhichOneofReturnType__hold_bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__hold_bytes_fixed) -> _WhichOneofReturnType__hold_bytes_fixed | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_daily) -> _WhichOneofReturnType__keep_daily | None: ...
     @_typing.overload

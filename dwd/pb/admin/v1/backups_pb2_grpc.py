@@ -55,6 +55,16 @@ class BackupsStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyReply.FromString,
                 _registered_method=True)
+        self.ScanForBackup = channel.unary_unary(
+                '/dwd.admin.v1.Backups/ScanForBackup',
+                request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ScanForBackupRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ScanForBackupReply.FromString,
+                _registered_method=True)
+        self.GetFreeSpace = channel.unary_unary(
+                '/dwd.admin.v1.Backups/GetFreeSpace',
+                request_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceReply.FromString,
+                _registered_method=True)
 
 
 class BackupsServicer:
@@ -91,6 +101,21 @@ class BackupsServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ScanForBackup(self, request, context):
+        """Continues the scan of a key range for a few seconds, for a backup job on the calling node. Errors: Busy, and those
+        of the repository.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetFreeSpace(self, request, context):
+        """Reports the free space of the responding node, which limits the changes that shards keep for backups.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_BackupsServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -113,6 +138,16 @@ def add_BackupsServicer_to_server(servicer, server):
                     servicer.RemoveBackupPolicy,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyReply.SerializeToString,
+            ),
+            'ScanForBackup': grpc.unary_unary_rpc_method_handler(
+                    servicer.ScanForBackup,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ScanForBackupRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.ScanForBackupReply.SerializeToString,
+            ),
+            'GetFreeSpace': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetFreeSpace,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -224,6 +259,60 @@ class Backups:
             '/dwd.admin.v1.Backups/RemoveBackupPolicy',
             dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_backups__pb2.RemoveBackupPolicyReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ScanForBackup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Backups/ScanForBackup',
+            dwd_dot_admin_dot_v1_dot_backups__pb2.ScanForBackupRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_backups__pb2.ScanForBackupReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetFreeSpace(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Backups/GetFreeSpace',
+            dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_backups__pb2.GetFreeSpaceReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -45,6 +45,12 @@ class BackupsStub:
     """
     RemoveBackupPolicy: _grpc.UnaryUnaryMultiCallable[_backups_pb2.RemoveBackupPolicyRequest, _backups_pb2.RemoveBackupPolicyReply]
     """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
+    ScanForBackup: _grpc.UnaryUnaryMultiCallable[_backups_pb2.ScanForBackupRequest, _backups_pb2.ScanForBackupReply]
+    """Continues the scan of a key range for a few seconds, for a backup job on the calling node. Errors: Busy, and those
+    of the repository.
+    """
+    GetFreeSpace: _grpc.UnaryUnaryMultiCallable[_backups_pb2.GetFreeSpaceRequest, _backups_pb2.GetFreeSpaceReply]
+    """Reports the free space of the responding node, which limits the changes that shards keep for backups."""
 
 @_typing.type_check_only
 class BackupsAsyncStub(BackupsStub):
@@ -63,6 +69,12 @@ class BackupsAsyncStub(BackupsStub):
     """
     RemoveBackupPolicy: _aio.UnaryUnaryMultiCallable[_backups_pb2.RemoveBackupPolicyRequest, _backups_pb2.RemoveBackupPolicyReply]  # type: ignore[assignment]
     """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
+    ScanForBackup: _aio.UnaryUnaryMultiCallable[_backups_pb2.ScanForBackupRequest, _backups_pb2.ScanForBackupReply]  # type: ignore[assignment]
+    """Continues the scan of a key range for a few seconds, for a backup job on the calling node. Errors: Busy, and those
+    of the repository.
+    """
+    GetFreeSpace: _aio.UnaryUnaryMultiCallable[_backups_pb2.GetFreeSpaceRequest, _backups_pb2.GetFreeSpaceReply]  # type: ignore[assignment]
+    """Reports the free space of the responding node, which limits the changes that shards keep for backups."""
 
 class BackupsServicer(metaclass=_abc_1.ABCMeta):
     """Any node can serve these calls. Backups run as the job backup.run."""
@@ -102,5 +114,23 @@ class BackupsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_backups_pb2.RemoveBackupPolicyReply, _abc.Awaitable[_backups_pb2.RemoveBackupPolicyReply]]:
         """Removes a backup policy and keeps its backups. Errors: NotFound, Conflict (a backup of the policy is running)."""
+
+    @_abc_1.abstractmethod
+    def ScanForBackup(
+        self,
+        request: _backups_pb2.ScanForBackupRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.ScanForBackupReply, _abc.Awaitable[_backups_pb2.ScanForBackupReply]]:
+        """Continues the scan of a key range for a few seconds, for a backup job on the calling node. Errors: Busy, and those
+        of the repository.
+        """
+
+    @_abc_1.abstractmethod
+    def GetFreeSpace(
+        self,
+        request: _backups_pb2.GetFreeSpaceRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_backups_pb2.GetFreeSpaceReply, _abc.Awaitable[_backups_pb2.GetFreeSpaceReply]]:
+        """Reports the free space of the responding node, which limits the changes that shards keep for backups."""
 
 def add_BackupsServicer_to_server(servicer: BackupsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

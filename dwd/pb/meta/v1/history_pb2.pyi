@@ -239,6 +239,7 @@ class HoldRow(_message.Message):
     BROKEN_FIELD_NUMBER: _builtins.int
     OLDEST_FIELD_NUMBER: _builtins.int
     NEWEST_FIELD_NUMBER: _builtins.int
+    ROW_BYTES_FIELD_NUMBER: _builtins.int
     hold: _builtins.str
     bucket: _builtins.str
     prefix: _builtins.str
@@ -248,6 +249,7 @@ class HoldRow(_message.Message):
     broken: _builtins.bool
     oldest: _builtins.int
     newest: _builtins.int
+    row_bytes: _builtins.int
     def __init__(
         self,
         *,
@@ -260,10 +262,11 @@ class HoldRow(_message.Message):
         broken: _builtins.bool = ...,
         oldest: _builtins.int = ...,
         newest: _builtins.int = ...,
+        row_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["broken", b"broken", "bucket", b"bucket", "bytes_held", b"bytes_held", "bytes_max", b"bytes_max", "hold", b"hold", "newest", b"newest", "oldest", b"oldest", "prefix", b"prefix", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["broken", b"broken", "bucket", b"bucket", "bytes_held", b"bytes_held", "bytes_max", b"bytes_max", "hold", b"hold", "newest", b"newest", "oldest", b"oldest", "prefix", b"prefix", "row_bytes", b"row_bytes", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -296,12 +299,16 @@ Global___HoldsAnswer: _TypeAlias = HoldsAnswer  # noqa: Y015
 class GetHolds(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
+    WITH_ROW_BYTES_FIELD_NUMBER: _builtins.int
+    with_row_bytes: _builtins.bool
     def __init__(
         self,
+        *,
+        with_row_bytes: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["with_row_bytes", b"with_row_bytes"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -135,6 +135,8 @@ class HoldRow:
     broken: bool
     oldest: Stamp
     newest: Stamp
+    row_bytes: int = 0
+    """An estimate of the part of `bytes_held` that is in the shard's database. It is 0 unless it was asked for."""
 
 
 @frozen
@@ -148,6 +150,8 @@ class HoldsAnswer:
 @frozen
 class GetHolds(ShardQuery[HoldsAnswer]):
     """Asks for all holds."""
+
+    with_row_bytes: bool = False
 
 
 HistoryQuery = ScanVersions | HistoryPage | GetHolds

@@ -24,6 +24,7 @@ from dwd.meta.core.shard.changelog.commands import (
     ScanVersions,
     VersionImage,
 )
+from dwd.meta.core.shard.changelog.recorder import ROW_BYTES
 from dwd.meta.core.shard.ranges import prefix_end
 from dwd.meta.core.shard.replication.rows import Content, ContentPart
 from dwd.meta.core.shard.resharding import bounds
@@ -50,6 +51,14 @@ SELECT number, stamp, bucket, key, version, {schema.IMAGE} FROM history
 WHERE hold = ? AND (stamp, number) > (?, ?) AND stamp <= ? AND bucket IS NOT NULL AND {bounds.INSIDE}
 ORDER BY stamp, number LIMIT ?
 """
+SAMPLED_ROWS = 500
+"""How many of a hold's oldest rows, and of its newest, show what share of its bytes is in the database."""
+_SAMPLE = """
+SELECT total(weight), total(iif(bucket IS NULL AND inline_id IS NULL, ?3, weight)) FROM (
+    SELECT * FROM (SELECT weight, bucket, inline_id FROM history WHERE hold = ?1 ORDER BY stamp, number LIMIT ?2)
+    UNION ALL SELECT * FROM (
+        SELECT weight, bucket, inline_id FROM history WHERE hold = ?1 ORDER BY stamp DESC, number DESC LIMIT ?2))
+"""
 _HOLDS = """
 SELECT *, (SELECT min(stamp) FROM history WHERE hold = holds.hold),
     (SELECT max(stamp) FROM history WHERE hold = holds.hold)
@@ -64,7 +73,7 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
     """
     match query:
         case GetHolds():
-            return _list_holds(reader)
+            return _list_holds(reader, query)
         case _ if not schema.is_supported(reader):
             raise Unavailable("meta.version_needed", f"backups need version {schema.VERSION} of a shard")
         case ScanVersions():
@@ -79,8 +88,8 @@ def answer(reader: Reader, query: HistoryQuery) -> ImagesAnswer | HoldsAnswer:
             assert_never(query)
 
 
-def _list_holds(reader: Reader) -> HoldsAnswer:
-    rows = reader.rows(_HOLDS) if schema.is_supported(reader) else ()
+def _list_holds(reader: Reader, query: GetHolds) -> HoldsAnswer:
+    rows = list(reader.rows(_HOLDS)) if schema.is_supported(reader) else ()
     holds = tuple(
         HoldRow(
             hold=hold,
@@ -92,10 +101,16 @@ def _list_holds(reader: Reader) -> HoldsAnswer:
             broken=bool(broken),
             oldest=Stamp(oldest or 0),
             newest=Stamp(newest or 0),
+            row_bytes=_estimate_row_bytes(reader, hold, bytes_held) if query.with_row_bytes else 0,
         )
         for hold, bucket, prefix, bytes_max, bytes_held, since, broken, oldest, newest in rows
     )
     return HoldsAnswer(holds=holds, stamp=Stamp((reader.row("SELECT stamp FROM position") or (0,))[0]))
+
+
+def _estimate_row_bytes(reader: Reader, hold: str, bytes_held: int) -> int:
+    ((weight, stored),) = reader.rows(_SAMPLE, (hold, SAMPLED_ROWS, ROW_BYTES))
+    return min(bytes_held, round(bytes_held * stored / weight)) if weight else 0
 
 
 def _read_history(reader: Reader, query: HistoryPage) -> ImagesAnswer:

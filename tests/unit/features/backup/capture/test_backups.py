@@ -423,3 +423,16 @@ async def test_rpo_keeps_the_date_of_a_change_of_control_that_a_long_run_has_mis
     await scene.run()
     waited = (CLOCK.unix_ms() - seen[0]) / 1000
     assert (await scene.status()).rpo_seconds >= waited > 0
+
+
+async def test_hold_limit_is_fixed_only_while_an_operator_has_set_it(scene: Scene) -> None:
+    steps = [
+        ({}, True),
+        ({"hold_bytes": 8 << 30}, False),
+        ({"keep_last": 1}, False),
+        ({"hold_bytes": 8 << 30, "hold_bytes_fixed": False}, True),
+        ({"hold_bytes": 1 << 30}, False),
+    ]
+    for settings, is_adaptive in steps:
+        await scene.set(**settings)
+        assert (await policies(scene.parts).find("p")).value.is_hold_adaptive == is_adaptive

@@ -79,7 +79,7 @@ async def test_backup_holds_everything_when_its_shards_change_during_the_scan(
 @pytest.mark.parametrize("shards", [1, 2], ids=["split", "merge"])
 @pytest.mark.parametrize(
     ("owner", "method"),
-    [(TreeBuilder, "_advance"), (TreeBuilder, "_take_snapshot_point"), (Hold, "read_changes"), (Writer, "commit")],
+    [(TreeBuilder, "_save_slice"), (TreeBuilder, "_take_snapshot_point"), (Hold, "read_changes"), (Writer, "commit")],
 )
 async def test_backup_goes_on_without_a_new_attempt_when_its_shards_change_under_writes(
     site: Site, fresh: Site, monkeypatch: pytest.MonkeyPatch, shards: int, owner: type[Any], method: str
@@ -91,8 +91,8 @@ async def test_backup_goes_on_without_a_new_attempt_when_its_shards_change_under
     attempts, scan = [], TreeBuilder._scan
     expected = {**BODIES, "a": b"new" * 40_000, "x": b"x"}
 
-    async def scan_and_write(builder: TreeBuilder, bucket: str) -> None:
-        await scan(builder, bucket)
+    async def scan_and_write(builder: TreeBuilder) -> None:
+        await scan(builder)
         await site.put("a", expected["a"])
         await site.put("x", expected["x"])
 
