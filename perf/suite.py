@@ -36,6 +36,7 @@ QUICK = {
     "catch_up": "--mib 70 --seconds 45",
     "sockets": "--puts 400",
     "pacing": "--mib 1024 --seconds 10",
+    "backup_pace": "--objects 80000 --seconds 6",
     "overload": "--seconds 3",
     "growth": "--volumes 2_000 --rounds 1 --seconds 5",
     "slow_device": "--seconds 3 --rounds 1",
