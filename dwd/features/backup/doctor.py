@@ -9,11 +9,11 @@ from collections.abc import Iterator
 
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration, join_first_few
-from dwd.features.backup import kept_versions
 from dwd.features.backup.api.backups import describe_policies
 from dwd.features.backup.capture.intervals import AUTOMATIC_SECONDS_MAX, archive_interval
 from dwd.features.backup.catalogue.entries import Policy
 from dwd.features.backup.context import dr_context
+from dwd.features.backup.maintenance import kept_versions
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source

@@ -38,6 +38,7 @@ HoldBytes = Annotated[
 ]
 Last = Annotated[int | None, typer.Option(min=0, max=36500, help="Keep this many of the newest backups.")]
 Days = Annotated[int | None, typer.Option(min=0, max=36500, help="Allow point-in-time restores for this many days.")]
+Rpo = Annotated[str | None, typer.Option(help="Raise an alarm when a change is not backed up within this time.")]
 Interval = Annotated[
     str | None,
     typer.Option(help="Collect changes for this long, such as 30s. auto follows --rpo, as in a new policy with --rpo."),
@@ -63,9 +64,7 @@ def set_(
     urgent: Annotated[bool | None, typer.Option(help="Run at full speed even while clients are busy.")] = None,
     bandwidth: Annotated[str | None, typer.Option(help="Bytes per second, such as 50MiB; 0 means unlimited.")] = None,
     hold_bytes: HoldBytes = None,
-    rpo: Annotated[
-        str | None, typer.Option(help="Raise an alarm when a change is not backed up within this time.")
-    ] = None,
+    rpo: Rpo = None,
     keep_last: Last = None,
     keep_daily: Periods = None,
     keep_weekly: Periods = None,

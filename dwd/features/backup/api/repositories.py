@@ -16,8 +16,8 @@ from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import dr_context
-from dwd.features.backup.kept_versions import ASK_SECONDS, describe_repository_versions
 from dwd.features.backup.maintenance import registry
+from dwd.features.backup.maintenance.kept_versions import ASK_SECONDS, describe_repository_versions
 from dwd.features.backup.maintenance.legal_holds import read_legal_hold, set_legal_hold
 from dwd.features.backup.maintenance.status import MaintenanceStatus, read_maintenance_status, schedule_maintenance
 from dwd.features.backup.repository.chain import read_chain

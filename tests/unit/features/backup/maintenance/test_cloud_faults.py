@@ -8,8 +8,8 @@ import random  # noqa: TID251 - seeded, in a test
 import pytest
 
 from dwd.base.errors import DwError
-from dwd.features.backup import kept_versions
 from dwd.features.backup.context import dr_context
+from dwd.features.backup.maintenance import kept_versions
 from tests.support.fakes.cloud import DENIED, FAULTS, LATE
 from tests.support.fakes.features import FakeContext
 
