@@ -46,7 +46,8 @@ class Archive:
     """Runs the archiver's steps one at a time, each some seconds after the last."""
 
     def __init__(self, keep, monkeypatch):
-        self.keep, self.skipped, self.shipper = keep, 0.0, None
+        self.keep, self.shipper = keep, None
+        self.skipped = 3_600.0  # the clock stays ahead on a slow machine, so that no deadline is in the past
         clock = SimpleNamespace(monotonic=lambda: CLOCK.monotonic() + self.skipped, unix_ms=CLOCK.unix_ms)
         monkeypatch.setattr(DrContext, "clock", clock)
 
