@@ -6,7 +6,7 @@ Runs and branches are tiny here, so that a few hundred versions make a tree with
 from __future__ import annotations
 
 import hashlib
-import random
+import random  # noqa: TID251 - contents, not decisions of the daemon
 from collections import Counter
 from dataclasses import replace
 
