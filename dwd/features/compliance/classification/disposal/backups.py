@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from dwd.base.ids import Stamp, stamp_ms
-from dwd.base.units import counted, format_instant
+from dwd.base.units import DAY_MS, counted, format_instant
 from dwd.features.backup.catalogue.entries import Policy, policies, repos, runs
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.retention import Retention
 from dwd.features.backup.core.saved import Scope
+from dwd.features.backup.repository.partitions import DEAD_ROW_MS_MAX
 
 
 async def describe_backup_copies(dr: DrContext, place: Scope, since: Stamp) -> list[str]:
@@ -26,6 +27,7 @@ async def describe_backup_copies(dr: DrContext, place: Scope, since: Stamp) -> l
             until = f"until a prune removes {which} (as of {format_instant(stamp_ms(last.cut))})"
         else:
             until = "in its change archive or in backups unknown to this cluster, until a prune removes them"
+        until += f", and the backups of the {DEAD_ROW_MS_MAX // DAY_MS} days after the disposal"
         keeping = [
             f"Policy {name} {_describe_retention(policy.retention)}."
             for name, policy in all_policies

@@ -28,5 +28,6 @@ async def test_backups_since_the_write_are_named_with_their_retention(tmp_path: 
     assert empty.endswith("No backup policy limits how long it is kept.")
     assert "until a prune removes its backups from 2 to 3 (as of 1970-01-01" in vault
     assert vault.endswith(
-        "). Policy narrow keeps its backups indefinitely. Policy nightly keeps 7 daily backups, all changes for 2 days."
+        "), and the backups of the 30 days after the disposal. "
+        "Policy narrow keeps its backups indefinitely. Policy nightly keeps 7 daily backups, all changes for 2 days."
     )
