@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from bisect import bisect_right
 from collections import Counter
 from types import SimpleNamespace
@@ -11,11 +12,14 @@ import pytest
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import GIB, KIB, MIB
 from dwd.features.backup.core.saved import SavedVersion, Scope, Span, VersionName
+from dwd.features.backup.repository.reader import Reader
+from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.view import EVERYTHING
 from dwd.features.backup.restore import sampler
 from dwd.features.backup.restore.core.sample import CANARY_BUCKET, EXCESS, parse_sample
 from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.meta.core.shard.replication.rows import Content
+from tests.support.fakes.backup_data import new_writer, version
 
 
 class ListView:
@@ -70,6 +74,28 @@ async def test_sample_is_spread_and_costs_about_what_it_restores(monkeypatch):
     assert view.read < 2.5 * len(chosen)
     assert await view.sample("5%") == chosen
     assert len({one.name for one in await view.sample("5%", "2")} & set(names)) < len(names) / 4
+
+
+@pytest.mark.slow
+async def test_sample_of_a_repository_fetches_a_small_part_of_it(tmp_path, monkeypatch):
+    monkeypatch.setattr(sampler, "SPREAD_BYTES", 0)
+    (tmp_path / "vault").mkdir()
+    writer = await new_writer(DirectoryTarget(tmp_path / "vault"), tmp_path / "scratch", format_number=2)
+    draft = writer.draft("")
+    await draft.add([version(f"{number:05}{'-' * 400}", os.urandom(KIB)) for number in range(8_000)])
+    usual = {"policy": "all", "scope": EVERYTHING, "hold": 1, "positions": {1: 0}, "control": b"control"}
+    view = await Reader(writer.repository).view(await writer.commit(await draft.save(), cut=10, **usual))
+    fetched, get = [], DirectoryTarget.get
+
+    async def count(*arguments):
+        fetched.append(len(data := await get(*arguments)))
+        return data
+
+    monkeypatch.setattr(DirectoryTarget, "get", count)
+    chosen = [one async for one in sampler.Sampler(view, parse_sample("5%"), "1").versions(["photos"])]
+    assert 250 < len(chosen) <= 500
+    assert {int(one.name.key[:5]) // 4_000 for one in chosen} == {0, 1}
+    assert sum(fetched) < 6 * size_of(chosen)
 
 
 async def test_every_key_has_a_chance_and_comes_with_all_its_versions():
