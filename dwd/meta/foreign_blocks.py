@@ -40,6 +40,8 @@ def find_foreign_blocks(value: object) -> list[PlacedBlock]:
     """Returns the blocks in a query result that must be looked up in another shard."""
     if isinstance(value, PlacedBlock):
         return [value] if value.foreign else []
+    if isinstance(value, ImagesAnswer):  # a backup reads every row, and most have no foreign block
+        return [placed for image in value.images for placed in image.blocks if placed.foreign]
     if isinstance(value, tuple):
         return [placed for element in value for placed in find_foreign_blocks(element)]
     field_name = WAYS.get(type(value))

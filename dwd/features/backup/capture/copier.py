@@ -207,8 +207,7 @@ class Copier:
                 if not placed.length or await self._blobs.find_missing([blob]):
                     await self._blobs.put(blob, piece.data)
 
-        for blob, body in blobs.items():
-            await self._blobs.put(blob, body)
+        await self._blobs.put_many(list(blobs.items()))
         if left := [blob for blob in extents if blob not in blobs]:
             await for_each_concurrent(left, read_alone, at_once=1 if self._pace.gentle else BLOCKS_AT_ONCE)
         if self._awaited and any(blob.startswith(self._awaited) for blob in blobs):

@@ -8,6 +8,7 @@ has read them.
 
 from __future__ import annotations
 
+import math
 from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import aclosing
 from dataclasses import field, replace
@@ -23,9 +24,11 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import Scope, VersionName
 from dwd.features.backup.repository.writer import Writer
 from dwd.meta.core.shard.changelog.commands import ScanVersions, VersionImage
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX
 
 RESHARDING_SECONDS = 120.0
 """How long a run waits for the shards that replace a closed one. It then resumes from its checkpoint."""
+PAGE_GROWTH = 1.25
 FIRST_NAME = VersionName(bucket="", key="", version=0)
 """A name before all others. No object version has the number 0."""
 
@@ -76,6 +79,8 @@ class Scanner:
 
     def __init__(self, dr: DrContext, scope: Scope, writer: Writer, pace: Pace, started_unix_ms: int) -> None:
         self._dr, self._scope, self._writer, self._pace = dr, scope, writer, pace
+        self._rows_max = QUERY_PAGE_MAX
+        """About how many rows fit in a page. A shard reads all the rows asked for, even if fewer fit."""
         # A row that no key decrypts may belong to a deleted bucket. The changelog then has its removal.
         self.watcher = ScopeWatcher(dr, scope, archiving=True)
         self.copier = Copier(dr, self.watcher, writer.blobs, pace)
@@ -114,7 +119,7 @@ class Scanner:
         for bucket in self.watcher.control.buckets:
             after = max(position, VersionName(bucket=bucket.name, key="", version=0))
             while after.bucket == bucket.name and (end is None or after < end):
-                limit = order.rows_per_gentle_page if self._pace.gentle else order.rows_per_page
+                limit = min(order.rows_per_gentle_page if self._pace.gentle else order.rows_per_page, self._rows_max)
                 read_page = partial(self._read_page, after, limit)
                 page = await dr.meta.retry_on_wrong_shard(read_page, deadline=dr.deadline(RESHARDING_SECONDS))
                 if not page:
@@ -138,6 +143,9 @@ class Scanner:
         shards = meta.holders(after.bucket)
         current = meta.view.group_of(after.bucket, after.key)
         for shard in shards[shards.index(current) if current in shards else 0 :]:
-            if images := (await meta.read_group(shard, query, deadline=self._dr.deadline())).images:
-                return images
+            page = await meta.read_group(shard, query, deadline=self._dr.deadline())
+            if page.more:
+                self._rows_max = math.ceil(PAGE_GROWTH * len(page.images))
+            if page.images:
+                return page.images
         return ()

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.shard.replication.rows import Content
 
@@ -51,7 +51,7 @@ class Span:
     object_bytes: int
 
 
-@frozen
+@fast_dataclass
 class SavedBlock:
     """A block as stored: compressed and encrypted. The fields match those of `StoredBlock` and `PlacedBlock`.
 
@@ -70,7 +70,7 @@ class SavedBlock:
     """Where the repository stored the blob, if the backup says so. Only the repository's readers use it."""
 
 
-@frozen
+@fast_dataclass
 class SavedVersion:
     """An object version or delete marker. `versioned` says that its key had a version history.
 
@@ -90,7 +90,7 @@ class SavedVersion:
         return self.content.size > 0 and self.inline is None and not self.blocks
 
 
-@frozen
+@fast_dataclass
 class SavedChange:
     """A version's state after a committed command. `after` is None if the command removed the version."""
 

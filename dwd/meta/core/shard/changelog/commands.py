@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import Stamp
 from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.replication.rows import Content
@@ -61,7 +61,7 @@ class ReleaseHold:
 HistoryCommand = SetHold | TrimHistory | ReleaseHold
 
 
-@frozen
+@fast_dataclass
 class VersionImage:
     """A snapshot of one object version, for backups.
 

@@ -132,7 +132,8 @@ def _build_page(reader: Reader, rows: list[Row], limit: int) -> ImagesAnswer:
         weight += _ITEM_BYTES + len(row[3]) + len(image.inline or b"")
         if image.content is not None:
             weight += len(image.content.headers) + _ITEM_BYTES * len(image.content.parts)
-            weight += sum(_ITEM_BYTES + len(placed.owned.key) for placed in image.blocks)
+            for placed in image.blocks:
+                weight += _ITEM_BYTES + len(placed.owned.key)
         if weight > IMAGES_BYTES_MAX:
             break
     return ImagesAnswer(images=tuple(images), more=len(images) < len(rows), last_number=number)
@@ -153,7 +154,7 @@ def _decode_image(reader: Reader, row: Row) -> VersionImage:
         checksum=checksum,
         marker=bool(marker),
         lock=Lock(mode=LockMode(mode), until_unix_ms=until, hold=bool(held)) if mode or held else UNLOCKED,
-        parts=tuple(ContentPart(size=length, checksum=summed) for length, summed in parts),
+        parts=tuple(ContentPart(size=length, checksum=summed) for length, summed in parts) if parts else (),
         sealing=sealing,
     )
     return VersionImage(

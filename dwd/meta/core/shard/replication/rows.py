@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import field
 
 from dwd.base.crdt.register import Register
-from dwd.base.frozen import frozen
+from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.versions import UNLOCKED, Lock
 from dwd.meta.core.shard.rows import PlacedBlock
@@ -50,7 +50,7 @@ class ContentPart:
     checksum: str
 
 
-@frozen
+@fast_dataclass
 class Content:
     """The metadata of an object version, in the form that is sent to other regions."""
 
