@@ -80,7 +80,7 @@ T = TypeVar("T")
 CHECKPOINT_SECONDS = 10.0
 """The length of a slice of the scan."""
 REPLAY_CHECKPOINT_FACTOR = 30
-"""How much rarer checkpoints are while changes are applied, because those rewrite pages all over the tree."""
+"""How much rarer checkpoints are while changes are applied in format 1, where they rewrite pages all over the tree."""
 ROWS_A_PAGE, ROWS_A_GENTLE_PAGE = 1_000, 128
 CHANGES_BYTES = 16 * MIB
 """How many changes are read at once. Of several changes to one version among them, only the last is copied."""
@@ -404,7 +404,8 @@ class TreeBuilder:
         self._cursor = replace(self._cursor, reached=max(before, reached))
         if self._cursor.cut:
             await self._report_replay(rows, self._applied_until - before)
-        is_due = now - self._saved_at >= CHECKPOINT_SECONDS * REPLAY_CHECKPOINT_FACTOR
+        factor = 1 if self._writer.repository.config.format > 1 else REPLAY_CHECKPOINT_FACTOR
+        is_due = now - self._saved_at >= CHECKPOINT_SECONDS * factor
         if now - self._looked_at >= self._look_seconds:
             self._looked_at = now
             if await self._prunes.is_due():
