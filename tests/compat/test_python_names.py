@@ -28,6 +28,8 @@ EXTENDED_METHODS = {
     # Only programs call these. dwd never does.
     "AdminMethods.apply_recovery",
     "AdminMethods.set_auto_failover",
+    # The `model` of a handler, which has a new optional field. A subclass inherits it.
+    "BackupPolicyEntry",
 }
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """

@@ -241,7 +241,9 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
         self._read_only = {record.name async for record in repos(dr).each() if record.value.read_only}
         return entries
 
-    def normalize(self, _name: str, wanted: BackupPolicyEntry, current: BackupPolicyEntry | None) -> BackupPolicyEntry:
+    def normalize(
+        self, _name: str, wanted: BackupPolicyEntry, current: BackupPolicyEntry | None, /
+    ) -> BackupPolicyEntry:
         if wanted.archive_interval_seconds is not None:
             return wanted
         interval = current.archive_interval_seconds if current else choose_first_interval(wanted.rpo_objective_seconds)
