@@ -165,8 +165,8 @@ def pack_bodies(key: RepositoryKey, generation: int, bodies: Sequence[LooseBody]
         boxes.append(key.encrypt_body(digest, nonce, packed))
     stored = b"".join(boxes)
     name, offset, rows = bytes.fromhex(key.name_of(stored)), len(boxes[0]), []
-    for body, nonce, box in zip(bodies, nonces, boxes[1:], strict=True):
-        rows.append((body.key, _BODY.pack(WITH_BODY, name, offset, len(box), body.digest, nonce) + body.row))
+    for loose, nonce, box in zip(bodies, nonces, boxes[1:], strict=True):
+        rows.append((loose.key, _BODY.pack(WITH_BODY, name, offset, len(box), loose.digest, nonce) + loose.row))
         offset += len(box)
     return pack_path(WITH_BODY + name), stored, rows
 
