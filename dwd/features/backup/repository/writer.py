@@ -375,7 +375,7 @@ class LogDraft(Draft):
     """A draft in format 2. A `save` costs only what was added since the last one, in whatever order."""
 
     def __init__(self, writer: Writer, tree: str, page_bytes: int) -> None:
-        super().__init__(writer, tree, page_bytes)
+        super().__init__(writer=writer, tree=tree, page_bytes=page_bytes)
         self._log: Log | None = None
         self._scanned: RunBuilder | None = None
         self._since_unix_ms = 0
