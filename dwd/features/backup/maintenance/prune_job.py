@@ -103,8 +103,7 @@ class PruneKind:
         await scan.list_archive()
         await self._wait_for_exclusive_lock(job)
         try:
-            with suppress(NoSpace):  # a prune must work on a full target
-                await finish_interrupted_writes(repository.target)
+            abandoned = await finish_interrupted_writes(repository.target)
             pruning = await self._mark_files_to_keep(job, repository, scan)
             await scan.list_and_record_missing()
             await scan.recheck_damaged_files()
@@ -115,7 +114,7 @@ class PruneKind:
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
             await _check_held_backups(job, repository, scan)
-            await self._retire_backups(job, repository, scan, pruning)
+            await self._retire_backups(job, repository, scan, replace(pruning, remove=(*pruning.remove, *abandoned)))
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
             await repo_lock.release_exclusive(dr, name, job)
@@ -325,7 +324,8 @@ async def _delete_unused_files(job: RunningJob, repository: Repository, scan: Re
                 deleted, freed = deleted + 1, freed + file.size
 
     async def delete_mark(mark: str) -> None:
-        if not await target.exists(mark.removeprefix(CONDEMNED)):
+        path = mark.removeprefix(CONDEMNED)
+        if not await scan.is_needed(path) and not await target.exists(path):  # no later backup may inherit a lost file
             with suppress(PermissionDenied):
                 await target.delete(mark)
 

@@ -37,7 +37,7 @@ from dwd.features.backup.repository.inventory import (
 )
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.spool import ScratchDatabase
-from dwd.features.backup.repository.tree_files import NeededFile, TreeFiles
+from dwd.features.backup.repository.tree_files import HIDES_PACKS, NeededFile, TreeFiles
 from dwd.runtime.concurrency import for_each_concurrent
 
 A = TypeVar("A")
@@ -112,7 +112,7 @@ class RepoScan:
     def __init__(self, repository: Repository, tick: Tick = ignore_tick) -> None:
         self.findings: dict[str, str] = {}
         self.blind = False
-        """Whether the needed files are unknown, because a listing omits existing files or a format is too new."""
+        """Whether the needed files are unknown, because of a faulty listing, a newer format or a lost list of packs."""
         self._repository, self._tick = repository, tick
         self._named: dict[tuple[str, int], int] = {}
         self._walked: set[int] = set()
@@ -225,6 +225,10 @@ class RepoScan:
         except (Corrupt, VersionRefused) as error:
             self._record_finding(error, await self.describe_damage(file, error))
 
+    async def is_needed(self, path: str) -> bool:
+        """Returns whether a backup or an archive needs the file, whether it exists or not."""
+        return bool(await self._execute_sql("SELECT 1 FROM files WHERE path = ? AND first NOT NULL", [(path,)]))
+
     def iter_needed_files(self, after: str = "") -> AsyncIterator[ScannedFile]:
         """Yields the needed files that exist, in order."""
         return self._select_files("first NOT NULL AND size NOT NULL", after)
@@ -277,7 +281,7 @@ class RepoScan:
         damage: list[tuple[DwError, NeededFile]] = []
 
         def note_damage(error: DwError, file: NeededFile) -> None:
-            if len(damage) < FINDINGS_MAX or isinstance(error, VersionRefused):
+            if len(damage) < FINDINGS_MAX or isinstance(error, VersionRefused) or error.fields.get(HIDES_PACKS):
                 damage.append((error, file))
 
         for manifest in manifests:
@@ -378,6 +382,7 @@ class RepoScan:
 
     def _record_finding(self, error: DwError, line: str = "") -> None:
         self.blind |= isinstance(error, VersionRefused) or error.code == "repository.unlisted"
+        self.blind |= bool(error.fields.get(HIDES_PACKS))
         if len(self.findings) < FINDINGS_MAX:
             self.findings.setdefault(str(error.fields.get("file", "")), line or error.message)
 

@@ -1,12 +1,13 @@
 """Collects the files that trees need, in a temporary database.
 
 The trees are read one level at a time. A file that many of them share is therefore read once, and still knows its first
-and last user. Rows are never read: each run lists its packs.
+and last user. Rows need not be read: each run lists its packs.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections import Counter
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, LiteralString, NamedTuple
 
@@ -25,6 +26,8 @@ from dwd.runtime.concurrency import for_each_concurrent
 BATCH = 500
 LISTED_MIN, LISTED_FOR_EACH_FILE = 10_000, 500
 """A listing stops where asking for each file would have been cheaper."""
+HIDES_PACKS = "hides_packs"
+"""A field of errors: rows that can still be restored need packs that are not known."""
 _TOP, _BRANCH, _RUN, _LEAF = range(4)
 _SCHEMA = """
 CREATE TABLE files (
@@ -152,7 +155,7 @@ class TreeFiles:
 
     async def _read_children(self, path: str, detail: bytes) -> list[_Child]:
         if path.endswith(RUN):
-            packs = await self._reader.list_packs(from_json(Run, detail))
+            packs = await self._list_packs(from_json(Run, detail))
             return [(pack_path(pack), _LEAF, used, path.encode()) for pack, used in packs.items()]
         if path.endswith(BRANCH):
             partitions = (await load_node(self._repository, Branch, path)).partitions
@@ -161,6 +164,25 @@ class TreeFiles:
             log = await load_node(self._repository, Log, path)
             return [*((tree, _TOP, 0, b"") for tree in log.previous), *(_describe_run(e.run) for e in log.entries)]
         return _list_children(await load_top(self._repository, path))
+
+    async def _list_packs(self, run: Run) -> Mapping[bytes, int]:
+        """Returns the bytes that a run uses in each pack. If its list of packs is damaged, its rows tell the same."""
+        try:
+            return await self._reader.list_packs(run)
+        except Corrupt as error:
+            if not run.rows:  # it lists the packs of intact pages in format 1
+                error.fields[HIDES_PACKS] = True
+                raise
+            if not await self._repository.target.exists(run.path):
+                raise
+        packs = Counter[bytes]()
+        try:
+            async for rows, _ in self._reader.merge_runs([run], b"", run.last):
+                packs.update(count_pack_bytes(rows))
+        except Corrupt as error:
+            error.fields[HIDES_PACKS] = True  # other pages may still be readable
+            raise
+        return packs
 
     async def _add(self, children: Sequence[_Child], first: int, last: int) -> None:
         if children:

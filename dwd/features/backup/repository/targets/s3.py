@@ -28,6 +28,7 @@ from dwd.base.errors import (
 )
 from dwd.base.units import KIB
 from dwd.features.backup.repository.core.damage import make_missing_error
+from dwd.features.backup.repository.core.values import parse_path_number
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LOCK, StoredFile, Target
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
@@ -57,13 +58,18 @@ _CONTENDED = "repository.file_locked"
 _DELETED_AT_ONCE = 1_000
 
 
-async def finish_interrupted_writes(target: Target) -> None:
+async def finish_interrupted_writes(target: Target) -> list[int]:
     """Completes or cancels the manifests and configurations that writers have begun.
 
     A prune calls this first. Otherwise the next backup could complete a manifest whose files the prune has deleted.
+    On a full target, it returns the numbers of the unfinished manifests instead. The prune must remove those backups.
     """
     if isinstance(target, S3Target):
-        await target.finish_writes()
+        try:
+            await target.finish_writes()
+        except NoSpace:
+            return await target.list_unfinished_manifests()
+    return []
 
 
 class S3Target:
@@ -159,6 +165,12 @@ class S3Target:
             async with self._request(path := name.replace(".", "/")) as key:
                 if path.startswith(_NUMBERED) and (lock.size or await self._bucket.has_key(key)):
                     await self._lock(path).finish(key)
+
+    async def list_unfinished_manifests(self) -> list[int]:
+        """Returns the numbers of the manifests that have lock files, but do not exist."""
+        ballots = filter(None, (_BALLOT.search(lock.key) for lock in await self._list_locks()))
+        paths = sorted({ballot["name"].replace(".", "/") for ballot in ballots})
+        return [parse_path_number(p) for p in paths if p.startswith("manifests/") and not await self.exists(p)]
 
     async def remove_stale_locks(self) -> tuple[int, int]:
         """Deletes the stale lock files of release 1.3. Returns how many were deleted, and how many are too young."""

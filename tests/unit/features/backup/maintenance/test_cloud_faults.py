@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance import kept_versions
-from tests.support.fakes.cloud import DENIED, FAULTS, LATE
+from tests.support.fakes.cloud import DENIED, FAULTS, LATE, _error
 from tests.support.fakes.features import FakeContext
 
 
@@ -140,3 +140,24 @@ async def test_prune_keeps_old_versions_and_operators_are_told(keep, cloud):
     assert (await keep.call("ShowRepository")).warnings == [finding.evidence]
     cloud.versioned = False
     assert not await kept_versions.gather_findings(context)
+
+
+async def test_backup_is_whole_when_the_target_was_full_at_its_manifest(keep, cloud, monkeypatch):
+    act, stages = cloud._act, []
+
+    def refuse_until_something_is_deleted(method, key, query, headers, body):
+        if not stages and method == "PUT" and key.startswith("r/manifests/"):
+            stages.append("full")
+        if stages == ["full"] and method == "PUT":
+            return _error(507, "QuotaExceeded")
+        if stages == ["full"] and "delete" in query:
+            stages.append("freed")
+        return act(method, key, query, headers, body)
+
+    await keep.retain(last=5)
+    await keep.back_up("a")
+    await keep.put("b")
+    monkeypatch.setattr(cloud, "_act", refuse_until_something_is_deleted)
+    assert not (await keep.node.run("backup.run", policy="p")).error
+    assert stages == ["full", "freed"]
+    assert not (await keep.node.run("backup.verify", repo="r", depth="content")).error
