@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from dwd.base.errors import Busy, Corrupt, InvalidArgument, NotFound
+from dwd.base.errors import Busy, Corrupt, DwError, InvalidArgument, NotFound
 from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.features.backup.catalogue import repo_lock
@@ -25,9 +25,11 @@ from dwd.features.backup.repository.core.values import numbered_path
 from dwd.features.backup.repository.inventory import add_backup_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
-from dwd.features.backup.repository.tree_files import TreeFiles
+from dwd.features.backup.repository.tree_files import NeededFile, TreeFiles
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
+
+_UNIDENTIFIED = "some of the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
 
 
 class LockKind:
@@ -91,33 +93,47 @@ class LockKind:
 
 async def _lock_files(job: RunningJob, repository: Repository, number: int) -> TargetLock:
     await repository.store(numbered_path("locks", number), repository.config.path.encode())
-    files = await _list_files(job, repository, [number])
-    if missing_error := await _set_holds(job, repository, files, TreeFiles(repository), held=True):
-        raise missing_error
+    files = await _list_files(job, repository, [number], damage := list[DwError]())
+    if error := await _set_holds(job, repository, files, TreeFiles(repository), held=True) or next(iter(damage), None):
+        raise error
     return TargetLock(files=await files.count())
 
 
 async def _unlock_files(job: RunningJob, repository: Repository, number: int) -> None:
-    target, mark = repository.target, numbered_path("locks", number)
+    target, mark, damage = repository.target, numbered_path("locks", number), list[DwError]()
     if await target.exists(mark) and await has_object_lock(repository):
         try:
-            files = await _list_files(job, repository, [number])
+            files = await _list_files(job, repository, [number], damage)
         except (Corrupt, NotFound) as error:
             await target.delete(mark)
-            error.hint = "the backup's files cannot be identified; remove their legal holds with the S3 server's tools"
+            error.hint = _UNIDENTIFIED
             raise
         others = await _list_files(job, repository, await list_backup_numbers(repository, "locks/") - {number})
         await _set_holds(job, repository, files, others, held=False)
     await target.delete(mark)
+    if damage:
+        damage[0].hint = _UNIDENTIFIED
+        raise damage[0]
 
 
-async def _list_files(job: RunningJob, repository: Repository, numbers: Iterable[int]) -> TreeFiles:
-    """Returns every file that a restore of one of the backups reads."""
+async def _list_files(
+    job: RunningJob, repository: Repository, numbers: Iterable[int], damage: list[DwError] | None = None
+) -> TreeFiles:
+    """Returns every file that a restore of one of the backups reads.
+
+    With `damage`, the first damaged file below the top of a tree is added to it instead of being raised.
+    """
     files = TreeFiles(repository, job.report)
     for number in numbers:
         await files.add_paths([(await repository.load(numbered_path("locks", number))).decode()])
         await add_backup_files(repository, files, await Reader(repository).manifest(f"b{number}"))
-    await files.expand()
+
+    def note_damage(error: DwError, _file: NeededFile) -> None:
+        if damage is None:
+            raise error
+        damage[:] = damage or [error]
+
+    await files.expand(note_damage)
     return files
 
 

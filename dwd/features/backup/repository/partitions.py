@@ -88,7 +88,8 @@ class PartitionEditor:
         """Puts the bodies that lie in the packs with these IDs back into their rows. Damaged bodies stay in place."""
         if not (moving := [row for row in rows if row[1][:1] == WITH_BODY and row[1][:PACK_ID_BYTES] in packs]):
             return rows
-        bodies, _ = await self._reader.read_bodies(moving)
+        bodies, errors = await self._reader.read_bodies(moving)
+        await self._writer.mark_damaged(errors.values())
         self.freed_bytes += sum(map(len, bodies.values()))
         return await asyncio.to_thread(
             lambda: [(key, insert_body(row, bodies[key]) if key in bodies else row) for key, row in rows]

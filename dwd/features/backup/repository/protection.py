@@ -6,6 +6,8 @@ on the marks that verifications leave, and on locks that last somewhat longer th
 
 from __future__ import annotations
 
+import hashlib
+
 from dwd.base.units import DAY_MS
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error, make_missing_error
 from dwd.features.backup.repository.core.nodes import BODIES, Root
@@ -19,19 +21,27 @@ LOCK_MARGIN = 4
 CALLS_AT_ONCE = 16
 
 
-async def check_files(repository: Repository, root: Root) -> None:
-    """Raises Corrupt if a file of a draft is marked as damaged, or is found to be missing."""
+async def check_files(repository: Repository, root: Root) -> str:
+    """Raises Corrupt if a file of a draft is marked as damaged, or is found to be missing.
+
+    Returns a digest of the marks. Writers avoid marked files, so the next backup need not check the same marks again.
+    """
     target, is_listed = repository.target, root.is_full_backup or root.is_small
-    if not is_listed and not await anext(target.files(CONDEMNED), None):
-        return
+    marks = await _digest_marks(repository)
+    if not is_listed and marks in {"", root.checked_marks}:
+        return marks
     files = TreeFiles(repository)
     await files.add_top(root)
     await files.expand()
     if is_listed:
         await _check_present(repository, files)
 
+    has_marked_file = False
+
     async def check_marked(paths: list[str]) -> None:
+        nonlocal has_marked_file
         for path in sorted(await files.intersect(paths)):
+            has_marked_file = True  # it may be damaged again, under the same mark
             if path.startswith("packs/") and not path.endswith(BODIES):
                 error = make_damaged_error(path, "was marked as damaged by a verification")
                 raise add_affected_objects(error, await files.describe_objects(path))
@@ -44,6 +54,16 @@ async def check_files(repository: Repository, root: Root) -> None:
             await check_marked(marked)
             marked = []
     await check_marked(marked)
+    return "" if has_marked_file else marks
+
+
+async def _digest_marks(repository: Repository) -> str:
+    """Returns a digest of the marks' paths, or "" if there is none."""
+    digest, count = hashlib.sha256(), 0
+    async for mark in repository.target.files(CONDEMNED):
+        digest.update(mark.path.encode(errors="replace") + b"\0")
+        count += 1
+    return digest.hexdigest() if count else ""
 
 
 async def lock_files(repository: Repository, root: Root, until_unix_ms: int) -> int:
@@ -64,13 +84,19 @@ async def lock_files(repository: Repository, root: Root, until_unix_ms: int) -> 
 
 
 async def _check_present(repository: Repository, files: TreeFiles) -> None:
+    """Marks every missing file, so that the next attempt reuses none of them, and raises the error for one."""
+    missing = ""
+
     async def check(path: str) -> None:
+        nonlocal missing
         if not await repository.target.exists(path):
             await repository.mark_unusable(path)  # other nodes may have cached that it exists
-            raise add_affected_objects(make_missing_error(path), await files.describe_objects(path))
+            missing = missing or path
 
     for folder in ("pages/", "packs/"):
         await files.list_sizes(folder)
     async for batch in files.iter_batches():
         unseen = [file.path for file in batch if file.size is None and not file.path.startswith("trees/")]
         await for_each_concurrent(unseen, check, at_once=CALLS_AT_ONCE)
+    if missing:
+        raise add_affected_objects(make_missing_error(missing), await files.describe_objects(missing))

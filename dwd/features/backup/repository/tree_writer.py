@@ -121,7 +121,17 @@ class TreeWriter:
                 earlier |= await self.reader.find(partition.runs, keys)
         reused = {body.key: row for body in bodies if (row := reuse_body(body, earlier.get(body.key, b"")))}
         usable = await self.blobs.filter_usable({pack_path(pack) for pack in count_pack_bytes(reused.items())})
-        return {key: row for key, row in reused.items() if pack_path(row[:PACK_ID_BYTES]) in usable}
+        rows = [(key, row) for key, row in reused.items() if pack_path(row[:PACK_ID_BYTES]) in usable]
+        _, errors = await self.reader.read_bodies(rows) if rows else ({}, {})  # a full backup inherits no damaged body
+        damaged = await self.mark_damaged(errors.values())
+        return {key: row for key, row in rows if pack_path(row[:PACK_ID_BYTES]) not in damaged}
+
+    async def mark_damaged(self, errors: Iterable[Corrupt]) -> set[str]:
+        """Marks and returns the packs in which reading found damage, so that no backup is committed with them."""
+        packs = {str(error.fields["file"]) for error in errors}
+        for pack in packs:
+            await self.repository.mark_unusable(pack)
+        return packs
 
     async def _put(self, path: str, stored: bytes) -> None:
         written = await self.repository.store_sealed(path, stored)

@@ -120,6 +120,8 @@ class Root:
     """The dead bytes that merges have dropped since the last search for mostly unused packs."""
     repacked_unix_ms: int = 0
     """The time of that search. It is 0 in the draft that made it."""
+    checked_marks: str = ""
+    """A digest of the marks in `condemned/`, if none of them is for a file of that backup."""
 
     @property
     def totals(self) -> Totals:

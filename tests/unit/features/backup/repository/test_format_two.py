@@ -9,6 +9,8 @@ import hashlib
 import random  # noqa: TID251 - contents, not decisions of the daemon
 from collections import Counter
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,7 +18,8 @@ from dwd.base.errors import Corrupt, DwError, InvalidArgument
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.units import DAY_MS
 from dwd.features.backup.core.saved import Scope
-from dwd.features.backup.maintenance.prune_job import _is_prunable
+from dwd.features.backup.maintenance.lock_job import _lock_files
+from dwd.features.backup.maintenance.prune_job import _delete_unused_files, _is_prunable
 from dwd.features.backup.maintenance.repo_scan import RepoScan
 from dwd.features.backup.repository import blobs, compaction, index_files, partitions, repack, spool, tree_writer
 from dwd.features.backup.repository import repository as repositories
@@ -28,9 +31,11 @@ from dwd.features.backup.repository.core.rows import split_fields
 from dwd.features.backup.repository.core.run_files import open_section
 from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.inventory import list_needed_files
+from dwd.features.backup.repository.protection import check_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repack import repack_tree
 from dwd.features.backup.repository.repository import open_repository
+from dwd.features.backup.repository.tree_reader import TreeReader
 from dwd.features.backup.repository.writer import open_writer
 from tests.support.fakes.backup_data import (
     CLUSTER,
@@ -477,3 +482,94 @@ async def test_versions_without_data_are_counted_and_found_when_they_lie_in_a_la
     manifest = await store.back_up([unsaved])
     assert (manifest.unsaved, await Reader(await store.open()).sample_unsaved(manifest)) == (1, [unsaved])
     assert (await store.back_up([hashed(5)])).unsaved == 0
+
+
+async def force_prune(store):
+    """Deletes what a prune with --force deletes. Returns its scan."""
+    scan = await store.scan()
+    await _delete_unused_files(SimpleNamespace(report=AsyncMock()), await store.open(), scan)
+    return scan
+
+
+async def damage_list_of_packs(store):
+    """Flips a bit in the list of packs of the newest backup's first run that has one. Returns that run."""
+    reader = Reader(await store.open())
+    root = await reader.read_top(await reader.manifest(f"b{max(store.saved)}"))
+    partition = (await TreeReader(await store.open()).read_branch(root.branches[0]))[0]
+    run = next(run for run in (*partition.base, *partition.deltas) if run.packs)
+    stored = bytearray(store.target.stored[run.path])
+    stored[run.ends[2] - 3] ^= 1
+    store.target.stored[run.path] = bytes(stored)
+    return run
+
+
+@pytest.mark.usefixtures("_large")
+async def test_a_lost_pack_is_not_inherited_when_a_forced_prune_has_run(store):
+    await store.back_up([hashed(n) for n in range(50)])
+    del store.target.stored[pack := store.target.below("packs/")[0]]
+    await (await store.open()).mark_unusable(pack)
+    await force_prune(store)
+    with pytest.raises(Corrupt, match=pack):
+        await store.back_up([version("zz")])
+
+
+async def test_a_forced_prune_keeps_the_packs_when_only_their_list_is_damaged(store):
+    await store.back_up([hashed(n, blocks=n % 2) for n in range(50)])
+    await damage_list_of_packs(store)
+    await force_prune(store)
+    await store.check()
+
+
+async def test_no_prune_can_be_forced_when_the_packs_of_format_one_pages_are_unknown(store):
+    store.format = 1
+    await store.back_up([hashed(n, blocks=True) for n in range(20)])
+    store.format = 2
+    await store.back_up()
+    assert not (await damage_list_of_packs(store)).rows
+    assert (await store.scan()).blind
+
+
+async def test_a_legal_hold_reaches_the_other_files_when_a_run_is_lost(store):
+    await store.back_up([hashed(n) for n in range(100)])
+    del store.target.stored[lost := store.target.below("pages/")[0]]
+    store.target.hold = AsyncMock()
+    with pytest.raises(Corrupt, match=lost):
+        await _lock_files(SimpleNamespace(report=AsyncMock(), cursor=b"+"), await store.open(), 1)
+    assert {call.args[0] for call in store.target.hold.await_args_list} > set(store.target.below("pages/"))
+
+
+async def test_all_lost_packs_are_marked_when_a_backup_finds_one_missing(store):
+    await store.back_up([hashed(n, blocks=True) for n in range(200)])
+    for pack in (packs := store.target.below("packs/")):
+        del store.target.stored[pack]
+    reader = Reader(repository := await store.open())
+    with pytest.raises(Corrupt):
+        await check_files(repository, replace(await reader.read_top(await reader.manifest("b1")), is_draft=True))
+    assert await repository.list_unusable() == set(packs)
+
+
+async def test_a_full_backup_stores_small_objects_again_when_their_pack_is_damaged(store):
+    await store.back_up([hashed(n) for n in range(50)])
+    store.target.flip(store.target.below("packs/")[0])
+    await store.back_up(full=True)
+    assert await contents(await store.view()) == store.saved[2]
+
+
+@pytest.mark.usefixtures("_large")
+async def test_a_backup_fails_when_its_repacking_meets_a_damaged_body(store):
+    versions = [hashed(n, 1_000) for n in range(100)]
+    await store.back_up(versions)
+    for pack in store.target.below("packs/"):
+        store.target.stored[pack] = store.target.stored[pack][:20] + bytes(len(store.target.stored[pack]) - 20)
+    with pytest.raises(Corrupt, match=nodes.BODIES):
+        await store.back_up(removed=[one for n, one in enumerate(versions) if n % 5])
+
+
+@pytest.mark.usefixtures("_large")
+async def test_the_tree_is_searched_once_when_a_mark_of_another_backup_stays(store):
+    await store.back_up([hashed(n) for n in range(300)])
+    await (await store.open()).mark_unusable(f"packs/{'0' * 40}")
+    await store.back_up([hashed(300)])
+    store.target.calls.clear()
+    await store.back_up([hashed(301)])
+    assert store.target.calls["get", "pages"] < len(store.target.below("pages/")) / 3
