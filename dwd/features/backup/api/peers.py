@@ -25,6 +25,8 @@ SLICE_GRACE_SECONDS = 120.0
 """How long a slice may take beyond its planned length, to finish its uploads."""
 
 Context = grpc.aio.ServicerContext[Any, Any]
+COPIES = 3
+"""How often a byte is assumed to be stored, if the usable capacity is unknown."""
 
 
 class GrpcPeers:
@@ -48,13 +50,13 @@ class GrpcPeers:
         )
         status = admin_pb2.ClusterStatusReply(devices=[info for reply in replies.values() for info in reply.devices])
         add_capacity(self._context, status)
-        if not status.usable_capacity.total_bytes:
-            return None
+        usable = status.usable_capacity  # it is 0 while too few nodes answer for the profile
+        free_bytes = usable.free_bytes if usable.total_bytes else sum(d.free_bytes for d in status.devices) // COPIES
         disks = (
             MetadataDisk(free_bytes=r.free_bytes, total_bytes=r.total_bytes, shards=tuple(map(GroupId, r.shards)))
             for r in replies.values()
         )
-        return FreeSpace(object_bytes=status.usable_capacity.free_bytes, disks=tuple(disks))
+        return FreeSpace(object_bytes=free_bytes, disks=tuple(disks)) if status.devices else None
 
 
 class PeerServicer:

@@ -44,7 +44,7 @@ class FreeSpace:
 
 class SpaceMeter(Protocol):
     async def measure_space(self) -> FreeSpace | None:
-        """Returns the free space of the nodes that answer, or None if too few do."""
+        """Returns the free space of the nodes that answer, or None if none with devices does."""
         ...
 
 
@@ -59,9 +59,20 @@ def compute_hold_limit(space: FreeSpace, holds: Mapping[GroupId, Sequence[HoldRo
     return max(LIMIT_BYTES_MIN, allowed_bytes)
 
 
+def cap_hold_limit(limit: int, space: FreeSpace, shard: GroupId, row: HoldRow) -> int:
+    """Lowers the limit of a hold whose rows would fill a `data_dir` first. A larger hold may be what set that limit."""
+    spare_bytes = min((_count_spare_bytes(disk) for disk in space.disks if shard in disk.shards), default=None)
+    if spare_bytes is None or not row.row_bytes:
+        return limit
+    return max(LIMIT_BYTES_MIN, min(limit, row.bytes_held * (row.row_bytes + spare_bytes) // row.row_bytes))
+
+
+def _count_spare_bytes(disk: MetadataDisk) -> int:
+    return max(0, disk.free_bytes - RESERVES * disk_reserve_bytes(disk.total_bytes))
+
+
 def _measure_disk_share(disk: MetadataDisk, holds: Mapping[GroupId, Sequence[HoldRow]]) -> float:
     """Returns the share of their space on the disk that holds use. It reaches 1 only when none is left."""
     estimate = sum(row.row_bytes for shard in disk.shards for row in holds.get(shard, ()))
     row_bytes = min(estimate, disk.total_bytes - disk.free_bytes)
-    spare_bytes = max(0, disk.free_bytes - RESERVES * disk_reserve_bytes(disk.total_bytes))
-    return row_bytes / max(1, row_bytes + spare_bytes)
+    return row_bytes / max(1, row_bytes + _count_spare_bytes(disk))

@@ -14,7 +14,7 @@ from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.base.units import MIB
 from dwd.features.backup.capture.deleted_buckets import sweep_keys
-from dwd.features.backup.capture.hold_limits import FreeSpace, SpaceMeter, compute_hold_limit
+from dwd.features.backup.capture.hold_limits import FreeSpace, SpaceMeter, cap_hold_limit, compute_hold_limit
 from dwd.features.backup.capture.holds import SHARDS_AT_ONCE, Hold, parse_hold_name
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import (
@@ -65,12 +65,14 @@ class HoldSweeper:
 
     async def work(self) -> Progress:
         """On the leader, releases or resizes changelog holds, and removes unneeded bucket keys and cursors."""
+        if self._dr.meta.leads(CONTROL_GROUP):
+            if self._dr.meta.view.has_records(TRACK_KIND):
+                await self._sweep_holds()  # first, because their limits protect the disks
+            await sweep_keys(self._dr)
+        return Progress.IDLE
+
+    async def _sweep_holds(self) -> None:
         dr, meta = self._dr, self._dr.meta
-        if not meta.leads(CONTROL_GROUP):
-            return Progress.IDLE
-        await sweep_keys(dr)
-        if not meta.view.has_records(TRACK_KIND):
-            return Progress.IDLE
         orphans = [
             record
             async for record in self._cursors.each()
@@ -82,14 +84,16 @@ class HoldSweeper:
         adaptive_limit = await self._compute_adaptive_limit(known.values(), holds)
         for shard, rows in holds.items():
             for row in rows:
-                await self._sweep_hold(shard, row, adaptive_limit)
+                limit = (
+                    cap_hold_limit(adaptive_limit, self._space, shard, row) if adaptive_limit and self._space else None
+                )
+                await self._sweep_hold(shard, row, limit)
         if len(holds) < len(shards):
             raise Unavailable("backup.shards", "some shards did not list their changelog holds", hint="try again")
         for record in orphans:
             await self._cursors.remove(record.name, expected=record.revision)
         for name, policy in known.items():
             await self._save_hold_limit_in_cursor(name, policy.hold_bytes)
-        return Progress.IDLE
 
     async def _list_holds(self, shard: GroupId) -> Sequence[HoldRow]:
         query = GetHolds(with_row_bytes=True)
