@@ -52,6 +52,8 @@ ABSENCE_SECONDS = 300.0
 """How long a copier waits for unavailable devices before it skips their blocks."""
 ABSENCE_SHARE = 0.25
 """The share of its running time that a long backup waits instead. Skipped blocks would call for another full backup."""
+OUTAGE_GAP_SECONDS = 1_800.0
+"""Failed reads that are further apart than this belong to different outages."""
 AGAIN_SECONDS = 1.0
 ROWS_A_TURN = 128
 _EXTENT = struct.Struct(">III")
@@ -88,6 +90,7 @@ class Copier:
         self._serial_lock = asyncio.Lock()
         self._wait_deadline: float | None = None
         self._awaited: BlockId | None = None
+        self._outage_over_at = 0.0
         """The block for which the copier was waiting when it was interrupted."""
         self._partial = _PartialCopy()
 
@@ -230,8 +233,8 @@ class Copier:
                     continue
                 if isinstance(error, Corrupt):
                     return None
-                self._wait_deadline, waited = self._wait_deadline or self._compute_wait_deadline(), True
-                if dr.clock.monotonic() >= self._wait_deadline:
+                waited = True
+                if self._has_waited_in_vain():
                     return None
                 await asyncio.sleep(AGAIN_SECONDS)
                 if self.should_stop():
@@ -242,9 +245,14 @@ class Copier:
                     self._wait_deadline = self._awaited = None
                 return piece
 
-    def _compute_wait_deadline(self) -> float:
-        age_seconds = (self._dr.clock.unix_ms() - self.started_unix_ms) / 1000
-        return self._dr.deadline(max(ABSENCE_SECONDS, ABSENCE_SHARE * age_seconds))
+    def _has_waited_in_vain(self) -> bool:
+        """Records a read that found its devices away. The first one after a long time begins a new wait."""
+        dr, now = self._dr, self._dr.clock.monotonic()
+        if self._wait_deadline is None or now > self._outage_over_at:
+            age_seconds = (dr.clock.unix_ms() - self.started_unix_ms) / 1000
+            self._wait_deadline = now + max(ABSENCE_SECONDS, ABSENCE_SHARE * age_seconds)
+        self._outage_over_at = now + OUTAGE_GAP_SECONDS
+        return now >= self._wait_deadline
 
     async def _refresh_location(self, placed: PlacedBlock) -> PlacedBlock:
         """Looks up an extent's current location.

@@ -143,7 +143,9 @@ def policy_cursors(dr: DrContext) -> Records[PolicyCursor]:
 async def save_checkpoint(dr: DrContext, job: RunningJob, repo: str, checkpoint: Checkpoint) -> None:
     """Records a checkpoint for the job's policy, and protects its tree from prunes."""
     policy = job.arguments["policy"]
-    await repo_lock.keep_trees(dr, repo, job, policy, (checkpoint.tree,))
+    record = await policy_cursors(dr).find(policy)
+    earlier = [record.value.checkpoint.tree] if record and record.value.checkpoint else []  # in use until the update
+    await repo_lock.keep_trees(dr, repo, job, policy, (*earlier, checkpoint.tree))
     await policy_cursors(dr).update(
         policy, lambda old: replace(old or PolicyCursor(), checkpoint=checkpoint), fence=job.fence
     )

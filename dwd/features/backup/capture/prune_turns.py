@@ -53,4 +53,6 @@ class PruneTurns:
     def _is_prune_waiting(self) -> bool:
         argument = JobArgument(name="repo", value=self._repo)
         prunes = (row for row in self._dr.jobs.live() if row.kind == PRUNE_KIND and argument in row.arguments)
-        return any(row.state is JobState.RUNNING and row.blocker and not row.step for row in prunes)
+        return any(
+            row.state is JobState.RUNNING and repo_lock.USED_BY_JOB in row.blocker and not row.step for row in prunes
+        )

@@ -125,7 +125,7 @@ class RunKind:
 
     async def run(self, job: RunningJob) -> None:
         """Runs the backup while sending heartbeats, because one large object may take hours."""
-        done = asyncio.Event()
+        done, speed = asyncio.Event(), await self._read_speed(job)
 
         async def work() -> None:
             try:
@@ -145,8 +145,17 @@ class RunKind:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(SPEAK_SECONDS):
                         await done.wait()
+                if not done.is_set() and speed and await self._read_speed(job) not in {speed, None}:
+                    raise Busy("backup.running", "the policy's speed has changed", hint="the job resumes by itself")
 
         await for_each_concurrent((work, send_heartbeats), lambda act: act(), at_once=2)
+
+    async def _read_speed(self, job: RunningJob) -> tuple[int, bool] | None:
+        """Returns the settings of the job's policy that limit its speed, or None if they cannot be read now."""
+        with suppress(DwError):
+            policy = await require_policy(self._dr, job.arguments["policy"])
+            return policy.bytes_per_second, policy.urgent
+        return None
 
     def _has_run_long(self, job: RunningJob) -> bool:
         now_ms = self._dr.clock.unix_ms()

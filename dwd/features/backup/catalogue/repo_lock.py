@@ -36,6 +36,8 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records
 
+USED_BY_JOB = "is in use by job"
+"""Part of the blocker of a job that waits for the exclusive lock."""
 VISIT_MS = 120_000
 RENEW_SECONDS = 30.0
 ARCHIVES_MAX = 64
@@ -250,7 +252,7 @@ async def acquire_exclusive(dr: DrContext, repo: str, job: RunningJob) -> None:
         if others := sorted({*lock.jobs, lock.closed_by or job.id} - {job.id}):
             raise Busy(
                 "backup.repo_in_use",
-                f"repository {repo} is in use by job {job_name(others[0])}",
+                f"repository {repo} {USED_BY_JOB} {job_name(others[0])}",
                 hint="wait for it to finish",
             )
         return replace(lock, closed_by=job.id, generation=lock.generation + (not lock.visitors))

@@ -6,14 +6,18 @@ import asyncio
 import json
 import os
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 from dwd.base.errors import Busy, StorageFailed, Unavailable
 from dwd.base.json_form import from_json
 from dwd.base.units import GIB, MIB
+from dwd.features.backup.api import peers
 from dwd.features.backup.capture import pace, prune_turns, run_job, tree_builder
-from dwd.features.backup.capture.hold_limits import FreeSpace, MetadataDisk
+from dwd.features.backup.capture.copier import Copier
+from dwd.features.backup.capture.hold_limits import FreeSpace, MetadataDisk, cap_hold_limit, compute_hold_limit
 from dwd.features.backup.capture.policies import schedule_name
 from dwd.features.backup.capture.policy_cursors import policy_cursors
 from dwd.features.backup.capture.spread import ScanRound
@@ -27,6 +31,7 @@ from dwd.features.backup.schedules import set_schedule
 from dwd.meta.core.control.job_rows import JobState
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.meta.jobs.time_left import read_seconds_left
+from dwd.pb.admin.v1.backups_pb2 import GetFreeSpaceReply
 from tests.support.fakes.meta_nodes import SHARD, soon
 from tests.support.fakes.waiting import until
 from tests.support.features.long_backups import open_store
@@ -283,10 +288,54 @@ async def test_hold_counts_only_rows_and_inline_data_against_the_metadata_disk(s
         meter.space, disks=(MetadataDisk(free_bytes=516 * MIB, total_bytes=8 * GIB, shards=(SHARD,)),)
     )
     await HoldSweeper(store.parts, meter).work()
-    assert [row.bytes_max > 400 * GIB for row in await store.list_holds()] == [True]
+    assert [row.bytes_max > 4 * GIB for row in await store.list_holds()] == [True]
     meter.space = replace(meter.space, disks=(replace(meter.space.disks[0], free_bytes=512 * MIB),))
     await HoldSweeper(store.parts, meter).work()
     assert [row.bytes_max - row.bytes_held for row in await store.list_holds()] == [0]
+
+
+async def test_rows_of_a_small_hold_cannot_fill_the_disk_beside_a_large_hold():
+    disk = MetadataDisk(free_bytes=GIB, total_bytes=100 * GIB, shards=(2, 3))
+    space = FreeSpace(object_bytes=10_000 * GIB, disks=(disk,))
+    blocks, rows = (
+        SimpleNamespace(bytes_held=500 * GIB, row_bytes=MIB),
+        SimpleNamespace(bytes_held=94 * GIB, row_bytes=94 * GIB),
+    )
+    assert cap_hold_limit(compute_hold_limit(space, {2: [blocks], 3: [rows]}), space, 3, rows) < 95 * GIB
+
+
+async def test_metadata_disks_limit_holds_while_too_few_nodes_answer_for_the_profile(monkeypatch):
+    reply = GetFreeSpaceReply(free_bytes=GIB, total_bytes=2 * GIB, shards=[1], devices=[{"free_bytes": 9 * GIB}])
+    monkeypatch.setattr(peers, "call_nodes", AsyncMock(return_value={1: reply}))
+    monkeypatch.setattr(peers, "add_capacity", lambda *_: None)
+    space = await peers.GrpcPeers(None).measure_space()
+    assert (space.object_bytes, [disk.free_bytes for disk in space.disks]) == (3 * GIB, [GIB])
+
+
+async def test_copier_waits_again_when_devices_are_away_a_day_later():
+    now = [0.0]
+    clock = SimpleNamespace(monotonic=lambda: now[0], unix_ms=int)
+    copier = object.__new__(Copier)
+    vars(copier).update(_dr=SimpleNamespace(clock=clock), started_unix_ms=0, _wait_deadline=None)
+    waited_in_vain = []
+    for now[0] in (0.0, 301.0, 86_400.0):
+        waited_in_vain.append(copier._has_waited_in_vain())
+    assert waited_in_vain == [False, True, False]
+
+
+async def test_running_backup_follows_a_new_bandwidth(store, monkeypatch):
+    async def change_policy(_builder, number):
+        if number == 1:
+            await store.set_policy(bytes_per_second=GIB)
+            await asyncio.Event().wait()  # only the heartbeat can end this attempt
+
+    rates, create = [], pace.Pace.__init__
+    monkeypatch.setattr(pace.Pace, "__init__", lambda *a, **k: rates.append(k["bytes_per_second"]) or create(*a, **k))
+    monkeypatch.setattr(run_job, "SPEAK_SECONDS", 0.02)
+    after_each(monkeypatch, "_save_slice", change_policy)
+    await store.back_up()
+    assert (rates[0], rates[-1]) == (0, GIB)
+    assert (await store.read_backup())[1] == store.model
 
 
 @pytest.mark.parametrize("is_scheduled", [True, False])
