@@ -59,7 +59,10 @@ class Archive:
             record.value for record in earlier if (record.value.live, record.value.repo) == (report.live, report.repo)
         ]
         report = replace(report, trend=tuple(run.trend_point() for run in (*comparable, report)[-TREND_MAX:]))
-        if report.result is not Result.STOPPED:
+        old = await self._verdicts.find(report.scenario)
+        has_failed = old is not None and not old.value.sample and old.value.result is Result.FAILED
+        hides_failure = has_failed and report.sample and report.result is Result.PASSED
+        if report.result is not Result.STOPPED and not hides_failure:
             await self._verdicts.put(report.scenario, report.trend_point(), fence=job.fence)
         await self._reports.put(f"{report.scenario}/{zero_padded_name(job.id)}", report, fence=job.fence)
 

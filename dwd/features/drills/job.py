@@ -260,9 +260,7 @@ class DrillKind:
             report = with_revert_result(report, done=await self._revert_faults(job))
         report = replace(report, ended_unix_ms=dr.clock.unix_ms())
         if report.scenario == "full-restore" and report.result in _OUTCOMES:
-            await verification_records(dr, report.repo).put(
-                Depth.RESTORE, _build_verify_result(job, report), fence=job.fence
-            )
+            await self._record_verification(job, report)
         if report.result is not Result.STOPPED:
             figures = {Indicator.DRILL_RTO: report.longer_rto(), Indicator.DRILL_RPO: report.rpo}
             await count_drill(dr.meta, dr.clock, job=report.job, scenario=report.scenario, figures=figures)
@@ -270,6 +268,14 @@ class DrillKind:
         _ENDED.add(scenario=report.scenario, result=report.result.name.lower())
         log = _log.info if report.result is Result.PASSED else _log.warning
         log("drill finished", job=report.job, scenario=report.scenario, result=report.result.value)
+
+    async def _record_verification(self, job: RunningJob, report: Report) -> None:
+        """Stores the drill's result for its repository. A sample that passes does not hide a failed full restore."""
+        records, result = verification_records(self._dr, report.repo), _build_verify_result(job, report)
+        old = await records.find(Depth.RESTORE)
+        has_failed = old is not None and not old.value.sample and old.value.outcome is not Outcome.SUCCESSFUL
+        if not (has_failed and result.sample and result.outcome is Outcome.SUCCESSFUL):
+            await records.put(Depth.RESTORE, result, fence=job.fence)
 
     async def _revert_faults(self, job: RunningJob) -> bool:
         deadline = self._dr.deadline(UNDO_SECONDS)

@@ -13,6 +13,7 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from dataclasses import replace
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.limits import INLINE_BYTES_DEFAULT
 from dwd.base.units import MIB
 from dwd.features.backup.core.saved import SavedVersion, Scope, Span, VersionName
@@ -40,7 +41,18 @@ class Sampler:
         self.missed: list[str] = []
 
     async def versions(self, buckets: Iterable[str]) -> AsyncIterator[SavedVersion]:
-        """Yields the sample in the order of the names. `buckets` are all buckets of the backup."""
+        """Yields the sample in the order of the names. `buckets` are all buckets of the backup.
+
+        Raises InvalidArgument if the backup has users' objects, but none fits into the sample.
+        """
+        has_user_data = False
+        async for saved in self._iter_all(buckets):
+            has_user_data |= saved.name.bucket != CANARY_BUCKET
+            yield saved
+        if self.missed and not has_user_data:
+            raise InvalidArgument("restore.sample", "no object fits into the sample", hint="pass a larger --sample")
+
+    async def _iter_all(self, buckets: Iterable[str]) -> AsyncIterator[SavedVersion]:
         ahead = deque(sorted(buckets))
         async for saved in self._iter_picked():
             while ahead and ahead[0] <= saved.name.bucket:
@@ -58,17 +70,26 @@ class Sampler:
             # Room is earned span by span, so that large objects cannot use it up before the end of the key space.
             earned = min(1.0, earned + part / chance)
             key, is_picked = ("", ""), False
-            async for saved in self._view.versions(after=after):
+            async for saved, is_last in _mark_last_versions(self._view.versions(after=after)):
                 name = saved.name
                 if end is not None and name > end:
                     break
                 if key != (key := (name.bucket, name.key)):
                     room = self.target_bytes * ((earned if taken else 1) + EXCESS / 2) - taken
                     is_picked = name.bucket != CANARY_BUCKET and keys.picks(self._share / chance)
-                    is_picked = is_picked and saved.content.size <= max(0, room)
+                    is_picked = is_picked and await self._fits(saved, max(0, room), is_alone=is_last)
                 if is_picked:
                     taken += saved.content.size
                     yield saved
+
+    async def _fits(self, first: SavedVersion, room: float, *, is_alone: bool) -> bool:
+        """Returns whether all versions of a key fit into the room."""
+        if is_alone or first.content.size > room:
+            return first.content.size <= room
+        async for saved in self._view.versions_of(first.name.bucket, first.name.key):
+            if (room := room - saved.content.size) < 0:
+                return False
+        return True
 
     async def _iter_picked_ranges(self) -> AsyncIterator[tuple[VersionName | None, VersionName | None, float, float]]:
         """Yields the bounds of each picked span, the chance that it had, and its part of the backup's bytes."""
@@ -109,6 +130,17 @@ class Sampler:
                 yield saved
         elif sizes:
             self.missed.append(bucket)
+
+
+async def _mark_last_versions(versions: AsyncIterator[SavedVersion]) -> AsyncIterator[tuple[SavedVersion, bool]]:
+    """Yields each version, and whether it is the last of its key."""
+    previous = None
+    async for saved in versions:
+        if previous is not None:
+            yield previous, (previous.name.key, previous.name.bucket) != (saved.name.key, saved.name.bucket)
+        previous = saved
+    if previous is not None:
+        yield previous, True
 
 
 def _estimate_read_bytes(span: Span) -> int:

@@ -14,6 +14,7 @@ from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import KIB, counted, format_bytes
+from dwd.features.backup.capture.flush import flush_collected
 from dwd.features.backup.catalogue.entries import policies, repos, runs
 from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
@@ -85,7 +86,14 @@ async def choose_restore_source(dr: DrContext, repo: str, spec: DrillSpec) -> So
     """
     reader = Reader(await open_named_repo(dr, repo))
     if (stamp := parse_at(spec.at)) is not None:
-        return Source(manifest=(await reader.view_at(stamp, policy=spec.policy)).manifest, stamp=stamp)
+        try:
+            view = await reader.view_at(stamp, policy=spec.policy)
+        except NotFound as error:
+            if error.code != "repository.not_covered":
+                raise
+            await flush_collected(dr, repo)  # the changes may wait for the archive interval
+            view = await reader.view_at(stamp, policy=spec.policy)
+        return Source(manifest=view.manifest, stamp=stamp)
     if spec.scenario == POINT_IN_TIME:
         manifest, reach = await reader.latest(policy=spec.policy)
         whole_ms = Stamp(stamp_from_unix_ms(stamp_ms(reach)) - 1)  # a time includes its whole millisecond

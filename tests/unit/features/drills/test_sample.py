@@ -115,6 +115,16 @@ async def test_damage_fails_the_drill_exactly_when_it_is_in_the_sample(site, tmp
     assert verified.findings[0].startswith("in a sample of 25% (seed 1): packs/")
 
 
+@pytest.mark.slow
+async def test_sample_that_passes_does_not_hide_a_failed_full_restore(site, monkeypatch):
+    with monkeypatch.context() as broken:
+        broken.setattr(ScratchCluster, "up", AsyncMock(side_effect=DwError("drill.scratch", "a pack is damaged")))
+        await drill(site)
+    _, report, verified = await drill(site, sample="25%")
+    assert (report.result, verified.outcome) == (Result.PASSED, Outcome.FAILED)
+    assert Archive(site.parts).latest_results()["full-restore"].result is Result.FAILED
+
+
 async def test_drill_that_cannot_fit_is_refused_and_names_the_sample(site, monkeypatch):
     async def plan(**more):
         return await site.parts.jobs.plan(KIND, {"scenario": "full-restore", **more}, force=False)

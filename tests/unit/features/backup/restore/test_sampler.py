@@ -116,6 +116,16 @@ async def test_large_objects_neither_overfill_a_sample_nor_use_it_up():
         assert view.sampler.missed == ["huge"]
 
 
+async def test_a_key_with_many_versions_does_not_overfill_a_sample():
+    view = ListView({"history": [10 * GIB] * 10, "small": [KIB]}, versions_per_key=100)
+    assert max([size_of(await view.sample("500GiB", str(seed))) for seed in range(8)]) <= 500 * GIB * (1 + EXCESS)
+
+
+async def test_a_sample_is_refused_when_only_canaries_fit():
+    with pytest.raises(InvalidArgument, match="no object fits"):
+        await ListView({CANARY_BUCKET: [30] * 8, "machines": [100 * GIB] * 100}).sample("50GiB")
+
+
 @pytest.mark.parametrize(
     "said",
     [
