@@ -371,13 +371,12 @@ class RunKind:
         else:
             trim = TrimHistory(hold=cursor.hold, through=cursor.cut)
             await builder.use_hold(lambda hold: hold.send(trim))
-            archive = manifest.hold if policy.continuous else 0
             track = PolicyCursor(
                 source=cursor.source,
                 hold=cursor.hold,
                 hold_bytes=policy.hold_bytes,
                 last=run,
-                archive=archive,
+                archive=manifest.hold if policy.continuous else 0,
                 loss=loss,
                 control=control_digest(control),
                 control_changed_unix_ms=record.value.control_changed_unix_ms if record else 0,
