@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -20,36 +19,18 @@ from dwd.base.errors import (
     SafetyRefused,
     VersionRefused,
 )
-from dwd.base.versions import Lock, LockMode
 from dwd.features.backup.repository.chain import read_chain, replace_with_stub
 from dwd.features.backup.repository.identities import new_identity, parse_identity
 from dwd.features.backup.repository.inventory import check_file, list_archive_entries, list_needed_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
-from dwd.meta.core.shard.replication.rows import ContentPart
-from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship, version
+from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, ship
+from tests.support.fakes.golden_versions import BASE, LATE, MARKER, RICH
 from tests.support.fakes.lying_target import LyingTarget
 
 ROOT = Path(__file__).parent / "golden" / "1"
 GOLDEN = {str(file.relative_to(ROOT)): file.read_bytes() for file in sorted(ROOT.rglob("*")) if file.is_file()}
-PLAIN = version("large", number=1 << 56, blobs=[b"one", b"two"])
-RICH = replace(
-    PLAIN,
-    versioned=True,
-    blocks=tuple(replace(one, plain=99, packing=3, within=1 << 33, salt=b"salt") for one in PLAIN.blocks),
-    content=replace(
-        PLAIN.content,
-        headers=b"headers",
-        checksum="sum",
-        sealing=b"sealing",
-        lock=Lock(mode=LockMode.COMPLIANCE, until_unix_ms=5, hold=True),
-        parts=(ContentPart(size=120, checksum="part"),),
-    ),
-)
-MARKER = replace(version("marker"), inline=None, content=replace(PLAIN.content, size=0, marker=True))
-BASE = [version("gone", b"a secret" * 99), RICH, MARKER]
-LATE = version("später", blobs=[b"three"])
 
 
 async def write_sample(target, scratch):

@@ -15,8 +15,8 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
 from dwd.features.backup.repository.writer import open_writer
 from tests.support.fakes.backup_data import CLUSTER, IDENTITY, back_up, change, contents, new_writer, put_blobs, version
+from tests.support.fakes.golden_versions import BASE, LATE, MARKER, RICH
 from tests.support.fakes.lying_target import LyingTarget
-from tests.unit.features.backup.repository.test_damage import BASE, LATE, MARKER, RICH
 
 ROOT = Path(__file__).parent / "golden" / "2"
 GOLDEN = {str(file.relative_to(ROOT)): file.read_bytes() for file in sorted(ROOT.rglob("*")) if file.is_file()}
