@@ -129,6 +129,10 @@ def up(
             )
         if founding:
             document["restore"] = wait_restored(folder, report)
+    _print_cluster(sink, folder, document)
+
+
+def _print_cluster(sink: Output, folder: DevFolder, document: dict[str, Any]) -> None:
     sink.print_result(document, _describe_cluster(folder, document))
     if warning := describe_context_override():
         sink.note(warning)
