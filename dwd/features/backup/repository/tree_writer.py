@@ -40,7 +40,8 @@ RUN_BYTES = 4 * MIB
 RUN_PAGE_BYTES = 64 * KIB
 BATCH_BYTES = 8 * MIB
 """The memory for rows whose bodies are not stored yet, which is also the size of a pack of bodies."""
-_ROW_OVERHEAD_BYTES = 256
+_ROW_OVERHEAD_BYTES = 1_024
+"""The memory of the objects that exist for a row while it is being placed."""
 
 
 class TreeWriter:
