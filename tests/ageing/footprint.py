@@ -24,6 +24,7 @@ SETTLE_DAYS = 11
 IDLE_DAYS = 7
 """One scrub period, so that the figure does not depend on the day of the week."""
 TRACE_SECONDS = 1.0
+QUIET_TRIES = 3
 DAILY_WORKERS = ("blocks.", "meta.scan", "meta.vacuum")
 EXCLUDED = re.compile(rf"audit|ballast|metrics\.sqlite|{AUDIT_GROUP:016x}")
 """The audit log and the metric history are meant to grow. The ballast is reserved free space."""
@@ -110,8 +111,12 @@ def _trace_idle_day(store: Store) -> Counter[str]:
         store.pass_night()
         time.sleep(TRACE_SECONDS)
         until("the workers rest", lambda: _require_rest(store), seconds=HEAL_SECONDS)
-    with _tracing(store) as quiet_calls:
-        time.sleep(TRACE_SECONDS)
+    for tries_left in reversed(range(QUIET_TRIES)):
+        with _tracing(store) as quiet_calls:
+            time.sleep(TRACE_SECONDS)
+        if not tries_left or "write N.log" not in quiet_calls:
+            break
+        daily_calls += quiet_calls  # the day's last commit, such as that of the log of outages, came only now
     return Counter([call for call in daily_calls if not call.startswith("read state.db")] + quiet_calls)
 
 
