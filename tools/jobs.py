@@ -60,6 +60,8 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "versions": "`all`, `latest`, `conflicts` or `none`.",
         "overwrite": "`true` overwrites existing objects.",
         "instant": "`true` serves reads from the backup during the restore.",
+        "sample": "For a drill: restore only this part of the backup, such as `50GiB` or `1%`.",
+        "seed": "Determines the keys of the sample.",
         "accounts": "`true` also restores users, keys, tokens and cluster settings.",
         "connect": "`true` also restores remotes, lifecycle rules, notifications and access logging.",
         "fresh": "`true` ignores an unfinished restore.",
@@ -116,6 +118,8 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "region": "For `region-failover`: a real region whose clients move.",
         "rto": "Maximum recovery time, such as `15m`.",
         "rpo": "Maximum window of lost writes.",
+        "sample": "Restore only this part of the backup, such as `50GiB` or `1%`.",
+        "seed": "Repeats the sample of an earlier drill.",
         "timeout": "Abort the drill after this time.",
     },
     "failover.leader": {
