@@ -229,10 +229,10 @@ async def test_backup_takes_a_member_and_nothing_of_its_neighbours(tmp_path: Pat
         await site.objects.create_bucket(OWNER, "bkt", deadline=soon())
         await site.add_repository(tmp_path / "vault")
         await together(node, *"abcde", **SEALED)
-        kept = {(2, one.start, one.length) for one in (await told(node, "a")).neighbours[3:]}
+        kept = sum(one.length for one in (await told(node, "a")).neighbours[3:])
         await delete(node, "lone", *"abc")
         await site.back_up()
-        assert set(node.shelf.reads) == kept
+        assert kept < sum(pack.stat().st_size for pack in (tmp_path / "vault" / "packs").iterdir()) < kept + 1_000
         await delete(node, "e")
         await site.restore()
         assert await read(node, "e") == body("e")

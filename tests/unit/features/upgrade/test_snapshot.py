@@ -113,6 +113,7 @@ def test_witnesses_count_toward_a_quorum_that_includes_a_data_voter(roles: str, 
         )
     ones = dict.fromkeys(("replica", "leader", "leader_node", "term", "commit", "applied", "last", "log_bytes"), 1)
     absent = dict.fromkeys(("quarantined", "alarm", "hibernating", "failed", "tail_doubt", "snapshot"))
+    absent["is_short_of_log_space"] = False
     info = group_info(
         Mock(group=SHARD, role=Role.LEADER, members=members, configuration=Mock(outgoing=()), **ones, **absent)
     )

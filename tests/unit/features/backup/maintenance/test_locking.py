@@ -87,10 +87,11 @@ async def test_hold_is_passed_on_again_when_its_job_failed(
     with monkeypatch.context() as patch:
         patch.setattr(DirectoryTarget, "hold", AsyncMock(side_effect=PermissionDenied("test.denied", "no right")))
         await hold(keep, "b1", reason="case 7")
+    files = await needed(keep, "b1")  # a prune writes the next configuration, and the hold keeps this one
     for _ in range(2):
         await keep.done(upkeep, repo="r")
         await until(lambda: not keep.parts.jobs.live())
-        assert held == await needed(keep, "b1")
+        assert held == files
     assert len((await keep.parts.jobs.page(over=True, kind="backup.lock", limit=9, deadline=soon())).jobs) == 2
 
 
