@@ -8,6 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 
+import structlog
+
 from dwd.base.frozen import frozen
 from dwd.blocks.devices.host import DEVICE_THREADS, DeviceHost
 from dwd.blocks.devices.ports import DeviceService
@@ -15,11 +17,14 @@ from dwd.node.blocks.device_monitor import DeviceMonitor
 from dwd.node.blocks.device_opener import DeviceOpener, DeviceSetup
 from dwd.node.blocks.devices import DeviceSet
 from dwd.node.context import NodeContext
+from dwd.node.data_dir.machine import has_moved, inspect_machine, record_machine
 from dwd.node.device_processes.host import ProcessHost
 from dwd.node.processes.build import compute_build_id
 from dwd.raft.log.store import RaftLog, RaftLogOptions
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.threads import start_thread_pool
+
+_log = structlog.get_logger("dwd.node")
 
 
 @frozen
@@ -41,6 +46,10 @@ class Storage:
         Raises StorageFailed, Corrupt or VersionRefused.
         """
         settings = node_context.settings
+        machine = inspect_machine(str(settings.advertise))
+        may_be_copy = settings.cluster.verify_moves and has_moved(node_context.files, node_context.paths, machine)
+        if may_be_copy:
+            _log.warning("this node last ran on another machine; it votes once the other voters have confirmed its log")
         async with AsyncExitStack() as stack:
             log = await RaftLog.open(
                 files=node_context.files,
@@ -48,10 +57,11 @@ class Storage:
                 rng=node_context.rng,
                 on_fatal=node_context.on_fatal,
                 options=RaftLogOptions(budget_bytes=settings.raft.log_bytes_max),
-                distrusted=node_context.data_is_old,
+                distrusted=node_context.data_is_old or may_be_copy,
             )
             stack.push_async_callback(log.close)
             node_context.starts.renew(node_context.paths.data)
+            record_machine(node_context.files, node_context.paths, machine)
             pools = stack.enter_context(ExitStack())
             host = await _make_device_host(node_context)
             stack.push_async_callback(host.close)

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from dwctl.dev.layout import free_ports
+from tests.partitions.twins import SCENARIOS
 from tests.s3.clients import program
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.forked import ENV_FORKED
@@ -100,15 +101,15 @@ def test_one_twin_stays_out_when_both_start_before_their_peers(
 
 
 @pytest.mark.campaign
-@pytest.mark.parametrize("options", [(), ("--starts-cut-off",)], ids=["at startup", "while running"])
-def test_copy_stays_out_when_each_twin_reaches_another_peer(tmp_path, monkeypatch, options) -> None:
+@pytest.mark.parametrize("scenario", SCENARIOS)
+def test_no_write_is_lost_when_a_copy_cannot_reach_its_original(tmp_path, monkeypatch, scenario) -> None:
     monkeypatch.setenv("PATH", f"{os.environ['PATH']}:/usr/sbin:/sbin")
     monkeypatch.delenv(ENV_FORKED, raising=False)  # forked commands would run outside the namespace
     for name in ("ip", "nft", "nsenter"):
         program(name)
     unshare = [program("unshare"), "--net", *(["--map-root-user"] if os.geteuid() else [])]
     subprocess.run(
-        [*unshare, sys.executable, "-m", "tests.partitions.twins", tmp_path, *options],
+        [*unshare, sys.executable, "-m", "tests.partitions.twins", tmp_path, scenario],
         cwd=Path(__file__).parents[2],
         env={name: value for name, value in os.environ.items() if not name.lower().endswith("_proxy")},
         check=True,

@@ -15,6 +15,7 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                removed.json        records that the cluster removed this node (dwd.node.membership.removal)
                recovered.json      what `dwd recover-identity` did (dwd.node.identity.recoveries)
                starts.json         the token expected in each directory's `started` file (dwd.node.data_dir.starts)
+               machine             where the node last ran (dwd.node.data_dir.machine)
                slot/               which release this node runs under a supervisor (dwd.features.upgrade.slots.link)
 data_dir/      node.json           the cluster and node that own this data, and the active cluster version
                                    (dwd.node.data_dir.data_marker)
@@ -125,6 +126,10 @@ class Paths:
     @property
     def removal_marker(self) -> Path:
         return self.identity / "removed.json"
+
+    @property
+    def machine(self) -> Path:
+        return self.identity / "machine"
 
     @property
     def superseded_marker(self) -> Path:

@@ -116,6 +116,13 @@ class Cluster(Section):
             "tunnels and TCP proxies. A region can be listed more than once."
         ),
     )
+    verify_moves: bool = Field(
+        default=True,
+        description=(
+            "Whether a node that starts on another machine and at another address votes only after the other voters "
+            "have confirmed its log. Turn it off before that start only if the old machine cannot run."
+        ),
+    )
 
     @property
     def proxies_by_region(self) -> dict[str, list[str]]:
