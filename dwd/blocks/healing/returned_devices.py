@@ -17,14 +17,14 @@ from collections.abc import Iterable, Mapping, Sequence
 
 from dwd.base.clock import Clock
 from dwd.base.ids import BlockId, DeviceId, GroupId, LayoutEpoch
-from dwd.base.limits import CALL_SECONDS
 from dwd.base.units import DAY_MS
 from dwd.blocks.healing.presence import Presence
+from dwd.blocks.healing.random_blocks import draw_blocks
 from dwd.blocks.placement.core.layout import PLACEMENT_BITS, Layout
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, Topology
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.runtime.clock import SystemRng
 
 DEVICES_AT_ONCE = 16
 SAMPLED_PARTITIONS = 8
@@ -82,7 +82,7 @@ class ReturnedDevices:
             chosen = {device: _choose_partitions(layout, device, shift) for device in unplaced}
             unplaced = {device for device, partitions in chosen.items() if not partitions}
             for partition in sorted(set[int]().union(*chosen.values())):
-                rows.update((owned.stored.block, owned) for owned in await self._read_sample(layout, partition, shift))
+                rows.update((owned.stored.block, owned) for owned in await self._read_sample(layout, partition))
         page = list(rows.values())
         changed = await self._presence.check(self._group, page, asking)
         self._sampled.update(asking)  # `check` has removed the devices that did not respond
@@ -98,23 +98,10 @@ class ReturnedDevices:
         """Records that a scan has checked all of the shard's fragments on these devices."""
         self._suspects.difference_update(devices)
 
-    async def _read_sample(self, layout: Layout, partition: int, shift: int) -> Sequence[OwnedBlock]:
-        """Reads the partition's rows from a place that `shift` selects, or from its start if too few follow."""
-        places = (1 << PLACEMENT_BITS) // layout.partitions
-        first, last = partition * places, (partition + 1) * places - 1
-        rows = await self._read_rows(first + shift % places, last)
-        return rows if len(rows) == SAMPLED_ROWS else await self._read_rows(first, last)
-
-    async def _read_rows(self, first: int, last: int) -> Sequence[OwnedBlock]:
-        page = await self._catalogue.block_page(
-            self._group,
-            first=first,
-            last=last,
-            after=FROM_THE_START,
-            limit=SAMPLED_ROWS,
-            deadline=self._clock.monotonic() + CALL_SECONDS,
-        )
-        return page.blocks
+    async def _read_sample(self, layout: Layout, partition: int) -> Sequence[OwnedBlock]:
+        width = (1 << PLACEMENT_BITS) // layout.partitions
+        places = range(partition * width, (partition + 1) * width)
+        return await draw_blocks(self._catalogue, self._group, places, SAMPLED_ROWS, rng=SystemRng(), clock=self._clock)
 
 
 def _choose_partitions(layout: Layout, device: DeviceId, shift: int) -> list[int]:

@@ -18,21 +18,20 @@ from dwd.base.checksum import crc32c
 from dwd.base.clock import Clock, Rng
 from dwd.base.daily_window import ALWAYS
 from dwd.base.errors import Corrupt, DwError, NotFound
-from dwd.base.ids import BlockId, DeviceId, GroupId
-from dwd.base.limits import CALL_SECONDS
+from dwd.base.ids import DeviceId, GroupId
 from dwd.base.units import DAY_SECONDS, HOUR_SECONDS
 from dwd.blocks.codec import encode, rebuild
 from dwd.blocks.devices.core.scrub_schedule import Schedule, ScrubState
 from dwd.blocks.devices.fragments import Fragments, Purpose
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.expected_fragments import contradicts_row, locate_fragments
+from dwd.blocks.healing.random_blocks import draw_blocks
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import estimate_block_memory
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
@@ -130,22 +129,9 @@ class SampleWorker:
         return Progress.IDLE
 
     async def _pick_random_block(self, group: GroupId) -> OwnedBlock | None:
-        """Picks a random point in the placement hash space, and returns the next block from there, wrapping around.
-
-        Returns None if the shard has no blocks, or if the chosen block is in a remote tier (another S3 server).
-        """
-        for first in (self._rng.below(PLACEMENTS), 0):
-            page = await self._catalogue.block_page(
-                group,
-                first=first,
-                last=PLACEMENTS - 1,
-                after=BlockId(FROM_THE_START),
-                limit=1,
-                deadline=self._clock.monotonic() + CALL_SECONDS,
-            )
-            if page.blocks:
-                return None if is_remote_tier(page.blocks[0].stored.profile) else page.blocks[0]
-        return None
+        """Returns a random block, or None if the shard has none or that block is in a remote tier."""
+        drawn = await draw_blocks(self._catalogue, group, range(PLACEMENTS), 1, rng=self._rng, clock=self._clock)
+        return next((owned for owned in drawn if not is_remote_tier(owned.stored.profile)), None)
 
     async def _verify_within_budget(self, owned: OwnedBlock) -> None:
         size = SAMPLE_FACTOR * estimate_block_memory(parse_scheme(owned.stored.profile), owned.stored.length)

@@ -21,6 +21,7 @@ from dwd.blocks.batch_reads import ReadResult, read_blocks
 from dwd.blocks.devices.fragments import Purpose
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.healing.core.repair_time import Hardware
+from dwd.blocks.healing.random_blocks import draw_blocks
 from dwd.blocks.healing.sample import PLACEMENTS
 from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
@@ -28,7 +29,6 @@ from dwd.blocks.reader import FetchedPieces
 from dwd.blocks.reports import Reports
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
-from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 
 SAMPLE_BLOCKS_MAX, SAMPLE_BYTES_MAX = 512, 512 * MIB
@@ -86,7 +86,8 @@ class TrialRebuild:
         for _ in range(DRAWS_MAX):
             for group in shards:
                 for first in range(0, PLACEMENTS, width):
-                    rows = await self._read_random_page(group, first, min(first + width, PLACEMENTS) - 1)
+                    part = range(first, min(first + width, PLACEMENTS))
+                    rows = await draw_blocks(self._catalogue, group, part, PAGE_ROWS, rng=self._rng, clock=self._clock)
                     candidates += [(group, owned) for owned in rows if self._list_lost_indexes(owned.stored)]
             if candidates:
                 break
@@ -95,22 +96,6 @@ class TrialRebuild:
             sample.append(candidates.pop(self._rng.below(len(candidates))))
             size += sample[-1][1].stored.length
         return sample
-
-    async def _read_random_page(self, group: GroupId, first: int, last: int) -> list[OwnedBlock]:
-        """Reads a page from a random point in a range of placement bits, wrapping around at its end."""
-        start, rows = first + self._rng.below(last - first + 1), list[OwnedBlock]()
-        for low, high in ((start, last), (first, start - 1)):
-            if low <= high and len(rows) < PAGE_ROWS:
-                page = await self._catalogue.block_page(
-                    group,
-                    first=low,
-                    last=high,
-                    after=FROM_THE_START,
-                    limit=PAGE_ROWS - len(rows),
-                    deadline=self._clock.monotonic() + CALL_SECONDS,
-                )
-                rows += page.blocks
-        return rows
 
     def _list_lost_indexes(self, row: StoredBlock) -> list[int]:
         if is_remote_tier(row.profile):
