@@ -7,19 +7,16 @@ their usual latency. They write to another bucket, so that both backups copy the
 from __future__ import annotations
 
 import argparse
-import itertools
 import os
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 from perf.harness.aim_table import show_table
 from perf.harness.aims import KIB, judged
 from perf.harness.full_store import BUCKET, FullStore, open_full_store
+from perf.harness.light_clients import Requests, send_steadily
 from perf.harness.s3_load import hash_key
 
 INLINE_BYTES, BLOCK_BYTES, BLOCK_SHARE = 1 * KIB, 32 * KIB, 0.05
@@ -27,15 +24,9 @@ HEADS_PER_SECOND, PUTS_PER_SECOND = 23, 3
 WARM_SECONDS = 2.0
 WRITTEN_BUCKET = "written"
 
-Requests = list[tuple[str, float, float]]
-"""The verb, the start in Unix time, and the latency of each request."""
 
-
-@contextmanager
-def run_clients(store: FullStore) -> Iterator[Requests]:
-    """Sends requests at fixed times, however long earlier ones take. The list grows until the context ends."""
-    client, body, stop = store.cluster.client(), os.urandom(BLOCK_BYTES), threading.Event()
-    requests: Requests = []
+def run_clients(store: FullStore) -> AbstractContextManager[Requests]:
+    client, body = store.cluster.client(), os.urandom(BLOCK_BYTES)
 
     def head(number: int) -> object:
         key = hash_key(str(INLINE_BYTES), number * 7919 % store.counts[INLINE_BYTES])
@@ -44,26 +35,7 @@ def run_clients(store: FullStore) -> Iterator[Requests]:
     def put(number: int) -> object:
         return client.put_object(Bucket=WRITTEN_BUCKET, Key=str(number), Body=body)
 
-    def measure(verb: str, request: Callable[[int], object], number: int) -> None:
-        began = time.time()
-        request(number)
-        requests.append((verb, began, time.time() - began))
-
-    def send(verb: str, request: Callable[[int], object], per_second: int) -> None:
-        numbers, sent = itertools.count(), []
-        while not stop.wait(1 / per_second):
-            sent.append(pool.submit(measure, verb, request, next(numbers)))
-        for future in sent:
-            future.result()
-
-    with ThreadPoolExecutor(32) as pool:
-        senders = [pool.submit(send, "HEAD", head, HEADS_PER_SECOND), pool.submit(send, "PUT", put, PUTS_PER_SECOND)]
-        try:
-            yield requests
-        finally:
-            stop.set()
-            for sender in senders:
-                sender.result()
+    return send_steadily({"HEAD": (head, HEADS_PER_SECOND), "PUT": (put, PUTS_PER_SECOND)}, time.time)
 
 
 def add_policy(store: FullStore, name: str, recipient: str, *scope: str) -> None:

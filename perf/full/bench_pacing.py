@@ -8,15 +8,11 @@ few objects again and again, or with --cold, any object. Rates count from the fi
 from __future__ import annotations
 
 import argparse
-import itertools
 import os
 import re
 import sys
-import threading
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, nullcontext
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -24,6 +20,7 @@ from perf.harness.aim_table import show_table
 from perf.harness.aims import KIB, MIB, judged
 from perf.harness.full_store import BUCKET, FullStore, open_full_store
 from perf.harness.hard_disks import enter_namespace_or_skip
+from perf.harness.light_clients import Requests, send_steadily
 from perf.harness.s3_load import hash_key
 
 DISKS = 4
@@ -37,8 +34,6 @@ SLOWER_MAX = 4
 UNIT_SECONDS = {"ms": 0.001, "s": 1, "min": 60, "h": 3600}
 
 Latencies = dict[str, list[float]]
-Requests = list[tuple[str, float, float]]
-"""The verb, the start and the latency of each request."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,11 +47,8 @@ class Rebuild:
     meanwhile: Latencies
 
 
-@contextmanager
-def run_clients(store: FullStore, *, cold: bool) -> Iterator[Requests]:
-    """Sends requests at fixed times, however long earlier ones take. The list grows until the context ends."""
-    client, body, stop = store.cluster.client(), os.urandom(PUT_BYTES), threading.Event()
-    requests: Requests = []
+def run_clients(store: FullStore, *, cold: bool) -> AbstractContextManager[Requests]:
+    client, body = store.cluster.client(), os.urandom(PUT_BYTES)
     readable = store.counts[READ_SIZE] if cold else HOT_OBJECTS
 
     def read(number: int) -> object:
@@ -65,26 +57,7 @@ def run_clients(store: FullStore, *, cold: bool) -> Iterator[Requests]:
     def write(number: int) -> object:
         return client.put_object(Bucket=BUCKET, Key=f"new/{number}", Body=body)
 
-    def measure(verb: str, request: Callable[[int], object], number: int) -> None:
-        began = time.monotonic()
-        request(number)
-        requests.append((verb, began, time.monotonic() - began))
-
-    def send(verb: str, request: Callable[[int], object], per_second: int) -> None:
-        numbers, sent = itertools.count(), []
-        while not stop.wait(1 / per_second):
-            sent.append(pool.submit(measure, verb, request, next(numbers)))
-        for future in sent:
-            future.result()
-
-    with ThreadPoolExecutor(32) as pool:
-        senders = [pool.submit(send, "GET", read, READS_PER_SECOND), pool.submit(send, "PUT", write, PUTS_PER_SECOND)]
-        try:
-            yield requests
-        finally:
-            stop.set()
-            for sender in senders:
-                sender.result()
+    return send_steadily({"GET": (read, READS_PER_SECOND), "PUT": (write, PUTS_PER_SECOND)}, time.monotonic)
 
 
 def select(requests: Requests, since: float, until: float) -> Latencies:
