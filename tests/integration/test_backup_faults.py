@@ -20,6 +20,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.features.backup.restore.core.spec import format_stamp_time
+from tests.support import child_processes
 from tests.support.daemons.clients import SIZES, Anywhere, catch_up, client_at, content
 from tests.support.daemons.harness import Cluster, clock, until
 
@@ -28,6 +29,7 @@ pytestmark = pytest.mark.campaign
 BUCKETS = ("apples", "zebras")
 BALLAST = {f"old-{number}": content(str(number), 300_000) for number in range(100)}
 PATIENCE_SECONDS = 180
+HELPS, LEFT_OUT = "scanning for another node's backup", "takes no part in a backup"
 
 
 @dataclass
@@ -157,13 +159,20 @@ def torment(cluster: Cluster, ledger: Ledger) -> None:
 
 
 @pytest.fixture
-def sharded(tmp_path: Path) -> Iterator[Cluster]:
-    """Yields three nodes with two shards, one for each of the buckets that clients write to."""
-    cluster = Cluster(tmp_path / "own", 3)
+def nodes() -> int:
+    return 3
+
+
+@pytest.fixture
+def sharded(tmp_path: Path, nodes: int) -> Iterator[Cluster]:
+    """Yields a cluster with two shards, one for each of the buckets that clients write to."""
+    cluster = Cluster(tmp_path / "own", nodes)
+    cluster.env |= child_processes.daemon_environment()
     try:
-        up = ("dev", "up", "--nodes", "3", "--shards", "2", "--dir", str(cluster.root))
+        up = ("dev", "up", "--nodes", str(nodes), "--shards", "2", "--dir", str(cluster.root))
         cluster.document = cluster.dwctl(*up).good().json
         cluster.wait_healthy()
+        child_processes.require_running(int((cluster.root / "n1/dwd.pid").read_text()))
         yield cluster
     finally:
         cluster.down()
@@ -220,24 +229,53 @@ def test_any_moment_comes_back_whoever_was_killed(sharded: Cluster, tmp_path: Pa
         new.down()
 
 
-def test_other_nodes_take_part_in_a_large_scan(sharded: Cluster, tmp_path: Path) -> None:
-    cluster, s3 = sharded, Anywhere(sharded)
+def prepare_large_scan(cluster: Cluster, tmp_path: Path) -> dict[str, bytes]:
+    """Stores 76 versions under the policy `all`, and returns those of the second bucket."""
+    s3 = Anywhere(cluster)
     for bucket in BUCKETS:
         ask(cluster, "bucket", "create", bucket)
     catch_up(cluster)
     s3.put("apples", "source", os.urandom(16 << 20))
     for number in range(70):  # the copies share their blocks, and make the scan long enough to be divided
         s3.call(lambda one, key=str(number): one.copy_object(Bucket="apples", Key=key, CopySource="apples/source"))
-    bodies = {str(size): os.urandom(size) for size in (0, 100, 20_000, 300_000)}
+    bodies = {str(size): os.urandom(size) for size in (0, 100, 20_000, 300_000, 16 << 20)}
     for key, body in bodies.items():
         s3.put("zebras", key, body)
     recipient = ask(cluster, "backup", "keygen", str(tmp_path / "key"))["recipient"]
     ask(cluster, "backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient)
     ask(cluster, "backup", "policy", "set", "all", "--repo", "vault")
-    assert "contains 75 versions" in cluster.dwctl("backup", "run", "all").good().json["result"]
-    logs = [cluster.log(name) for name in cluster.names]
-    assert sum("scanning for another node's backup" in log for log in logs) == 2
-    assert not any("takes no part in a backup" in log for log in logs)
+    return bodies
+
+
+def check_restore(cluster: Cluster, bodies: dict[str, bytes]) -> None:
+    cluster.dwctl("backup", "verify", "vault", "--depth", "content").good()
     cluster.dwctl("restore", "vault", "--bucket", "zebras", "--to-bucket", "back", "--yes").good()
     catch_up(cluster)
     assert held(cluster, "back") == bodies
+
+
+@pytest.mark.parametrize("nodes", [2, 3])
+def test_other_nodes_take_part_in_a_large_scan(sharded: Cluster, tmp_path: Path, nodes: int) -> None:
+    cluster, bodies = sharded, prepare_large_scan(sharded, tmp_path)
+    assert "contains 76 versions" in cluster.dwctl("backup", "run", "all").good().json["result"]
+    logs = [cluster.log(name) for name in cluster.names]
+    assert sum(HELPS in log for log in logs) == nodes - 1
+    assert not any(LEFT_OUT in log for log in logs)
+    check_restore(cluster, bodies)
+
+
+@pytest.mark.parametrize("role", ["helper", "runner"])
+def test_scan_finishes_when_one_of_its_nodes_is_killed(sharded: Cluster, tmp_path: Path, role: str) -> None:
+    cluster, bodies = sharded, prepare_large_scan(sharded, tmp_path)
+    ask(cluster, "backup", "policy", "set", "all", "--bandwidth", "3MiB")
+    job = ask(cluster, "backup", "run", "all", "--no-wait")["job"]
+    until("both other nodes scan", lambda: sum(HELPS in cluster.log(name) for name in cluster.names) == 2)
+    victim = next(name for name in cluster.names if (HELPS in cluster.log(name)) == (role == "helper"))
+    hit(cluster, signal.SIGKILL, victim)
+    assert not list((tmp_path / "vault").glob("manifests/*")), "the scan has ended before the kill"
+    ask(cluster, "job", "watch", job)
+    assert "contains 76 versions" in ask(cluster, "job", "show", job)["result"]
+    assert role == "runner" or any(LEFT_OUT in cluster.log(name) for name in cluster.names)
+    cluster.act("start", victim)
+    cluster.wait_healthy()
+    check_restore(cluster, bodies)
