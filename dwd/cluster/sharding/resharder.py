@@ -310,6 +310,8 @@ class Resharder:
                 for child in change.children:  # if its voters are lost, the parents have the last copy of its rows
                     await self._meta.read_group(child.group, GetShardStanding(), deadline=self._make_deadline())
                 over = True
+        elif (recovery := self._get_last_recovery()) and any(recovery.has_kept(c.group) for c in change.children):
+            over = False  # the parent did close, even if its recovered log does not say so
         else:
             running = any(row.job == change.job for row in self._meta.view.live_jobs())
             over = not running and await abort_resharding(self._meta, change, deadline=self._make_deadline())

@@ -11,7 +11,7 @@ Invariants:
 * The error messages of refused commands must never change. Sessions store them, so replicas with different wording
   would have different state hashes. dwd.meta.core.stored_texts rewords them for display.
 * A shard that was closed by a split or merge changes no row, not even in its session table. The shards that replaced it
-  have inherited its sessions, and answer repeated commands.
+  have inherited its sessions, and answer repeated commands. Only ReopenShard is exempt, and it uses no session.
 """
 
 from __future__ import annotations
@@ -41,6 +41,7 @@ from dwd.meta.core.shard import apply as shard_apply
 from dwd.meta.core.shard import fences
 from dwd.meta.core.shard.commands import ExpireVersions, ShardCommand
 from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.resharding.commands import ReopenShard
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Tx
 from dwd.meta.core.versions import KNOWN, Versions
@@ -231,9 +232,12 @@ class Engine:
 
     def apply(self, envelope: Envelope, at: At) -> Outcome:
         """Applies a command at most once, and returns its receipt or error. Only FATAL errors are raised."""
+        if isinstance(envelope.command, ReopenShard):
+            return self._check_version(envelope) or self._run_command(envelope.command, at)
         refusal = bounds.make_closed_error() if self._commands.is_closed() else self._check_version(envelope)
-        if refusal is not None:
-            return refusal
+        return self._apply_in_session(envelope, at) if refusal is None else refusal
+
+    def _apply_in_session(self, envelope: Envelope, at: At) -> Outcome:
         if isinstance(envelope.command, RegisterSession):
             try:
                 self._sessions.register(envelope.session, at.index, known=envelope.lowest)

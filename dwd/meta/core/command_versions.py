@@ -26,6 +26,7 @@ from dwd.meta.core.control.commands import (
     MapCommand,
     OperatorCommand,
     RemoteCommand,
+    RepairShardMap,
     ReturnDevice,
     SetBucketDocument,
     SetQuota,
@@ -63,7 +64,13 @@ from dwd.meta.core.shard.outbox.commands import OutboxCommand
 from dwd.meta.core.shard.replication import schema as shared
 from dwd.meta.core.shard.replication.commands import DROP_COPIES_VERSION, DropCopies, SharedCommand
 from dwd.meta.core.shard.resharding import schema as resharding
-from dwd.meta.core.shard.resharding.commands import RESTORE_BLOCKS_VERSION, ReshardingCommand, RestoreBlocks
+from dwd.meta.core.shard.resharding.commands import (
+    REPAIR_VERSION,
+    RESTORE_BLOCKS_VERSION,
+    ReopenShard,
+    ReshardingCommand,
+    RestoreBlocks,
+)
 from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
@@ -103,6 +110,8 @@ SINCE: Mapping[type[object], int] = {
     ChangeIam: iam.VERSION,
     ReturnDevice: RETURN_DEVICE_VERSION,
     RestoreBlocks: RESTORE_BLOCKS_VERSION,
+    ReopenShard: REPAIR_VERSION,
+    RepairShardMap: REPAIR_VERSION,
 }
 """Maps each command type that was added after the oldest group version to the version that introduced it.
 

@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
@@ -28,9 +27,10 @@ from dwd.base.errors import Conflict, DwError, InvalidArgument, SafetyRefused, U
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, NodeId, ReplicaId, Term, group_kind, hex_id
 from dwd.base.units import counted, join_first_few
+from dwd.cluster.sharding.core.map_repair import NO_JOB
+from dwd.cluster.sharding.map_repairer import MapRepairer, RepairReport
 from dwd.meta.core.control.queries import GetTopology
 from dwd.meta.core.control.shard_map import Resharding
-from dwd.meta.core.shard.resharding.commands import GetShardStanding
 from dwd.net.discovery.core.hints import is_address
 from dwd.net.rpc.calls import call
 from dwd.pb.admin.v1 import consensus_pb2 as pb
@@ -59,7 +59,6 @@ RECORD_SECONDS = 60.0
 RECORD_PAUSE_SECONDS = 0.5
 RESHARDING_SECONDS = 120.0
 """How long a recovery waits for the new shards of a split or merge that the quorum loss interrupted."""
-STRANDED = "closed for a split or merge that no survivor recorded; only a lost node or a backup can bring it back"
 ROUNDS_MAX = 3
 """The most rounds of a search for nodes. Each round may reveal more nodes, which the next round contacts."""
 PLACES_MAX = 64
@@ -134,13 +133,12 @@ async def apply_recovery(
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
     await _record_recovery(context, order)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
+    repair = await _repair_shard_map(context, order)
     if context.meta.view.topology().shard_map.reshardings:
         yield pb.RecoveryProgress(step="waiting for the new shards of a split or merge")
     unfinished = await _wait_for_reshardings(context, order)
-    stranded = await _list_stranded_shards(context, order)
-    unrecovered = sorted({*await _list_unrecovered_shards(context, unfinished), *stranded})
-    warnings = [*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished)]
-    warnings += (f"shard {shard} {STRANDED}" for shard in stranded)
+    unrecovered = sorted({*await _list_unrecovered_shards(context, unfinished), *repair.unavailable})
+    warnings = [*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished), *repair.warnings]
     yield pb.RecoveryProgress(
         step="partly recovered" if unrecovered else "recovered",
         finished=True,
@@ -318,7 +316,8 @@ async def _wait_for_reshardings(context: AdminContext, order: RecoveryOrder) -> 
     while True:
         topology = await context.meta.read(GetTopology(), deadline=context.deadline())
         unfinished = [change for change in topology.shard_map.reshardings if await _is_switching(context, change)]
-        if context.clock.monotonic() > deadline or not any(order.find_installation(c.parents[0]) for c in unfinished):
+        can_finish = any(change.job == NO_JOB or order.find_installation(change.parents[0]) for change in unfinished)
+        if context.clock.monotonic() > deadline or not can_finish:
             return unfinished
         await asyncio.sleep(RECORD_PAUSE_SECONDS)
 
@@ -346,16 +345,12 @@ async def _list_unrecovered_shards(context: AdminContext, unfinished: Sequence[R
     return sorted(span.group for span in topology.shard_map.ranges if span.group not in serving)
 
 
-async def _list_stranded_shards(context: AdminContext, order: RecoveryOrder) -> list[GroupId]:
-    """Returns the recovered shards that have closed for a split or merge which the recovered control group lacks."""
-    closed = []
-    for span in context.meta.view.topology().shard_map.ranges:
-        if order.find_installation(span.group):
-            with suppress(DwError):  # `_list_unrecovered_shards` reports a shard without a leader
-                standing = await context.meta.read_group(span.group, GetShardStanding(), deadline=context.deadline())
-                closed += [span.group] if standing.closed_for else []
-    shard_map = (await context.meta.read(GetTopology(), deadline=context.deadline())).shard_map
-    return [shard for shard in closed if shard_map.find_key_range(shard) and not shard_map.resharding_of(shard)]
+async def _repair_shard_map(context: AdminContext, order: RecoveryOrder) -> RepairReport:
+    async def collect_reports() -> list[NodeReport]:
+        return [answer.report for answer in await _inspect_all_nodes(context)]
+
+    may_lack_ids = any(plan.group == CONTROL_GROUP and plan.losses_possible for plan in order.plan.groups)
+    return await MapRepairer(context.meta, context.clock, collect_reports).run(skip_ids=may_lack_ids)
 
 
 def _describe_unfinished(change: Resharding) -> str:

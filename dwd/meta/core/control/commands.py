@@ -39,6 +39,7 @@ from dwd.meta.core.control.rows import (
     TokenScope,
 )
 from dwd.meta.core.control.settings.commands import ChangeSettings
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.meta.core.control.slo_counters.commands import AddTallies
 
 
@@ -731,7 +732,25 @@ class EndResharding:
     resharding: int
 
 
-MapCommand = BeginResharding | NoteResharding | PublishResharding | EndResharding
+@frozen
+class RepairShardMap:
+    """Makes the shard map agree with the shards that have survived a quorum loss.
+
+    `removed` and `added` cover the same keys. `ended` and `begun` are splits and merges. `last_group` and `unplaced`
+    replace those fields of the map. Fails with Busy SHARD_BUSY if the map has changed since it was seen.
+    """
+
+    seen_epoch: ShardEpoch
+    seen_last_group: int
+    last_group: int
+    removed: tuple[ShardRange, ...] = ()
+    added: tuple[ShardRange, ...] = ()
+    ended: tuple[int, ...] = ()
+    begun: tuple[Resharding, ...] = ()
+    unplaced: tuple[GroupId, ...] = ()
+
+
+MapCommand = BeginResharding | NoteResharding | PublishResharding | EndResharding | RepairShardMap
 
 
 # Commands of the control group about jobs. Every one but CreateJob and AskJob names the lease it is sent under.

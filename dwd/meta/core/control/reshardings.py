@@ -25,6 +25,7 @@ from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.resharding.schema import VERSION
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
 
+UNPLACED_SETTING = "shard_map.unplaced"
 _TABLE = """
 CREATE TABLE reshardings (
     resharding INTEGER PRIMARY KEY,
@@ -58,13 +59,17 @@ def shard_map(reader: Reader) -> ShardMap:
         return base_map
     (last,) = reader.row("SELECT group_id FROM last_group") or (0,)
     under_way = tuple(map(_decode_resharding, reader.rows("SELECT * FROM reshardings ORDER BY resharding")))
-    return replace(base_map, reshardings=under_way, last_group=last)
+    (unplaced,) = reader.row("SELECT value FROM settings WHERE name = ?", (UNPLACED_SETTING,)) or ("[]",)
+    return replace(base_map, reshardings=under_way, last_group=last, unplaced=tuple(json.loads(unplaced)))
 
 
 def apply(control: Control, command: commands.MapCommand, at: At) -> Receipt:
     """Applies a resharding command. Any DwError is raised before the first write."""
     if isinstance(command, commands.BeginResharding):
         return Receipt(index=at.index, stamp=at.stamp, count=_begin(control, command).id)
+    if isinstance(command, commands.RepairShardMap):
+        _repair(control, command, at)
+        return Receipt(index=at.index, stamp=at.stamp)
     resharding = find(control.tx, command.resharding)
     if resharding is not None:
         match command:
@@ -86,6 +91,28 @@ def find(reader: Reader, resharding: int) -> Resharding | None:
     return None if row is None else _decode_resharding(row)
 
 
+def choose_next_id(last_group: int) -> int:
+    """Returns the first of two consecutive shard IDs above `last_group`."""
+    return AUDIT_GROUP + 1 if AUDIT_GROUP in {last_group + 1, last_group + 2} else last_group + 1
+
+
+def _repair(control: Control, command: commands.RepairShardMap, at: At) -> None:
+    tx, present = control.tx, shard_map(control.tx)
+    if (present.epoch, present.last_group) != (command.seen_epoch, command.seen_last_group):
+        raise Busy(commands.SHARD_BUSY, "the shard map has changed")
+    tx.run_many("DELETE FROM shard_ranges WHERE start = ?", [(shard.start,) for shard in command.removed])
+    tx.run_many("INSERT INTO shard_ranges VALUES (?, ?)", [(shard.start, shard.group) for shard in command.added])
+    tx.run("UPDATE shard_map SET epoch = epoch + 1")
+    tx.run("INSERT OR REPLACE INTO last_group VALUES (1, ?)", (command.last_group,))
+    tx.run_many("DELETE FROM reshardings WHERE resharding = ?", [(ended,) for ended in command.ended])
+    for resharding in command.begun:
+        _store_resharding(control, resharding)
+    tx.run("DELETE FROM settings WHERE name = ?", (UNPLACED_SETTING,))
+    if command.unplaced:
+        tx.run("INSERT INTO settings VALUES (?, ?, ?)", (UNPLACED_SETTING, json.dumps(command.unplaced), at.stamp))
+    control.touched.add(Part.TOPOLOGY)
+
+
 def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
     present = shard_map(control.tx)
     if begun := next((resharding for resharding in present.reshardings if resharding.job == command.job), None):
@@ -99,9 +126,7 @@ def _begin(control: Control, command: commands.BeginResharding) -> Resharding:
         raise InvalidArgument("shard.outside", "a cut lies inside its shard, and only neighbours are merged")
     if len(spans) == 1 and len(present.ranges) + len(present.reshardings) >= SHARDS_MAX:
         raise Busy("shard.too_many", f"a cluster has at most {SHARDS_MAX} shards")
-    first = max(present.last_group, *(shard.group for shard in present.ranges)) + 1
-    if AUDIT_GROUP in {first, first + 1}:
-        first = AUDIT_GROUP + 1
+    first = choose_next_id(max(present.last_group, *(shard.group for shard in present.ranges)))
     begun = Resharding(
         id=first, job=command.job, parents=command.parents, start=start, cut=cut, end=end, voters=command.voters
     )

@@ -51,12 +51,14 @@ class ShardMap:
     """Maps key ranges to shards.
 
     `ranges` are sorted, and the first starts at b"". `last_group` is the last group ID allocated by a resharding.
+    `unplaced` are the shards that a recovery from quorum loss could not fit into the map. Their replicas are kept.
     """
 
     epoch: ShardEpoch
     ranges: tuple[ShardRange, ...]
     reshardings: tuple[Resharding, ...] = ()
     last_group: int = 0
+    unplaced: tuple[GroupId, ...] = ()
 
     def find_key_range(self, group: GroupId) -> tuple[bytes, bytes] | None:
         """Returns a shard's key range [start, end), or None if it is not in the map. The last range ends at LAST."""
@@ -81,6 +83,7 @@ class ShardMap:
         """Returns whether the group is a former shard that a split or merge has replaced."""
         if (
             group == AUDIT_GROUP
+            or group in self.unplaced
             or not 0 < group <= self.last_group
             or any(shard.group == group for shard in self.ranges)
         ):

@@ -45,6 +45,7 @@ from dwd.meta.core.shard.resharding.commands import (
     CloseShard,
     EndClaims,
     ForgetNames,
+    ReopenShard,
     ReshardingCommand,
     RestoreBlocks,
     TrimShard,
@@ -139,7 +140,7 @@ def _dispatch_to_subpackage(
             return holds.apply(shard, command, at)
         case PlaceVersions() | StageSaved() | OpenVigil() | CloseVigil():
             return placing.apply(shard, command, at)
-        case CloseShard() | CallOff() | TrimShard() | EndClaims() | ForgetNames() | RestoreBlocks():
+        case CloseShard() | CallOff() | ReopenShard() | TrimShard() | EndClaims() | ForgetNames() | RestoreBlocks():
             return resharding.apply(shard, command, at)
         case _:
             assert_never(command)

@@ -180,9 +180,13 @@ class Shard:
         return self._closed
 
     def close(self, resharding_id: int, voters: bytes, at: At) -> None:
-        """Closes the shard permanently for a split or merge."""
+        """Closes the shard for a split or merge."""
         self.tx.run("INSERT INTO closing VALUES (1, ?, ?, ?, ?)", (resharding_id, at.index, at.stamp, voters))
         self._closed = True
+
+    def reopen(self) -> None:
+        self.tx.run("DELETE FROM closing")
+        self._closed = False
 
     def require_key_in_shard(self, bucket: str, key: bytes) -> None:
         """Raises Conflict KEY_ELSEWHERE if the key belongs to another shard."""

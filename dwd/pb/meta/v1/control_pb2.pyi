@@ -1058,12 +1058,15 @@ class ShardMap(_message.Message):
     RANGES_FIELD_NUMBER: _builtins.int
     RESHARDINGS_FIELD_NUMBER: _builtins.int
     LAST_GROUP_FIELD_NUMBER: _builtins.int
+    UNPLACED_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     last_group: _builtins.int
     @_builtins.property
     def ranges(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShardRange]: ...
     @_builtins.property
     def reshardings(self) -> _containers.RepeatedCompositeFieldContainer[Global___Resharding]: ...
+    @_builtins.property
+    def unplaced(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     def __init__(
         self,
         *,
@@ -1071,14 +1074,60 @@ class ShardMap(_message.Message):
         ranges: _abc.Iterable[Global___ShardRange] | None = ...,
         reshardings: _abc.Iterable[Global___Resharding] | None = ...,
         last_group: _builtins.int = ...,
+        unplaced: _abc.Iterable[_builtins.int] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "last_group", b"last_group", "ranges", b"ranges", "reshardings", b"reshardings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["epoch", b"epoch", "last_group", b"last_group", "ranges", b"ranges", "reshardings", b"reshardings", "unplaced", b"unplaced"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ShardMap: _TypeAlias = ShardMap  # noqa: Y015
+
+@_typing.final
+class RepairShardMap(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    SEEN_EPOCH_FIELD_NUMBER: _builtins.int
+    SEEN_LAST_GROUP_FIELD_NUMBER: _builtins.int
+    LAST_GROUP_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    ADDED_FIELD_NUMBER: _builtins.int
+    ENDED_FIELD_NUMBER: _builtins.int
+    BEGUN_FIELD_NUMBER: _builtins.int
+    UNPLACED_FIELD_NUMBER: _builtins.int
+    seen_epoch: _builtins.int
+    seen_last_group: _builtins.int
+    last_group: _builtins.int
+    @_builtins.property
+    def removed(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShardRange]: ...
+    @_builtins.property
+    def added(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShardRange]: ...
+    @_builtins.property
+    def ended(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    @_builtins.property
+    def begun(self) -> _containers.RepeatedCompositeFieldContainer[Global___Resharding]: ...
+    @_builtins.property
+    def unplaced(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
+    def __init__(
+        self,
+        *,
+        seen_epoch: _builtins.int = ...,
+        seen_last_group: _builtins.int = ...,
+        last_group: _builtins.int = ...,
+        removed: _abc.Iterable[Global___ShardRange] | None = ...,
+        added: _abc.Iterable[Global___ShardRange] | None = ...,
+        ended: _abc.Iterable[_builtins.int] | None = ...,
+        begun: _abc.Iterable[Global___Resharding] | None = ...,
+        unplaced: _abc.Iterable[_builtins.int] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "begun", b"begun", "ended", b"ended", "last_group", b"last_group", "removed", b"removed", "seen_epoch", b"seen_epoch", "seen_last_group", b"seen_last_group", "unplaced", b"unplaced"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RepairShardMap: _TypeAlias = RepairShardMap  # noqa: Y015
 
 @_typing.final
 class Resharding(_message.Message):

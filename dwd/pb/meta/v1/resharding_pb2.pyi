@@ -161,6 +161,28 @@ class CallOff(_message.Message):
 Global___CallOff: _TypeAlias = CallOff  # noqa: Y015
 
 @_typing.final
+class ReopenShard(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    UP_TO_FIELD_NUMBER: _builtins.int
+    CLOSE_FOR_FIELD_NUMBER: _builtins.int
+    up_to: _builtins.int
+    close_for: _builtins.int
+    def __init__(
+        self,
+        *,
+        up_to: _builtins.int = ...,
+        close_for: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["close_for", b"close_for", "up_to", b"up_to"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ReopenShard: _TypeAlias = ReopenShard  # noqa: Y015
+
+@_typing.final
 class TrimShard(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -265,11 +287,15 @@ class ShardStanding(_message.Message):
     CLOSED_FOR_FIELD_NUMBER: _builtins.int
     TRIMMING_FIELD_NUMBER: _builtins.int
     TRIMMED_FIELD_NUMBER: _builtins.int
+    START_FIELD_NUMBER: _builtins.int
+    END_FIELD_NUMBER: _builtins.int
     configuration: _builtins.bytes
     version: _builtins.int
     closed_for: _builtins.int
     trimming: _builtins.bool
     trimmed: _builtins.int
+    start: _builtins.bytes
+    end: _builtins.bytes
     def __init__(
         self,
         *,
@@ -278,10 +304,12 @@ class ShardStanding(_message.Message):
         closed_for: _builtins.int = ...,
         trimming: _builtins.bool = ...,
         trimmed: _builtins.int = ...,
+        start: _builtins.bytes = ...,
+        end: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_for", b"closed_for", "configuration", b"configuration", "trimmed", b"trimmed", "trimming", b"trimming", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["closed_for", b"closed_for", "configuration", b"configuration", "end", b"end", "start", b"start", "trimmed", b"trimmed", "trimming", b"trimming", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

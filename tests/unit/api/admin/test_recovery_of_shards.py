@@ -8,8 +8,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.api.admin.rpc import recovery
-from dwd.meta.core.control.rows import ShardRange
-from dwd.meta.core.control.shard_map import Resharding, ShardMap
+from dwd.meta.core.control.shard_map import Resharding
 from dwd.raft.quorum_loss.plan import BROKEN, GroupMember
 from tests.support.node.recovery import ASKED, GONE, MOVED, Finder, context, report
 
@@ -36,14 +35,3 @@ async def test_shard_that_closed_for_a_split_on_the_lost_voter_is_not_recovered(
     node.meta.read_group = AsyncMock(return_value=SimpleNamespace(closed_for=closed_for))
     unfinished = await recovery._wait_for_reshardings(node, SimpleNamespace(find_installation=bool))
     assert await recovery._list_unrecovered_shards(node, unfinished) == unrecovered
-
-
-@pytest.mark.parametrize(("closed_for", "is_recorded", "stranded"), [(0, False, []), (7, True, []), (7, False, [1])])
-async def test_shard_that_closed_for_an_unrecorded_split_is_reported(monkeypatch, closed_for, is_recorded, stranded):
-    node = context(monkeypatch, Finder(), tells=False)
-    split = Resharding(id=7, job=1, parents=(1,), start=b"", cut=b"m", end=b"", voters=(GONE,))
-    shard_map = ShardMap(epoch=1, ranges=(ShardRange(start=b"", group=1),), reshardings=(split,) * is_recorded)
-    topology = SimpleNamespace(shard_map=shard_map)
-    node.meta.view.topology, node.meta.read, node.deadline = lambda: topology, AsyncMock(return_value=topology), float
-    node.meta.read_group = AsyncMock(return_value=SimpleNamespace(closed_for=closed_for))
-    assert await recovery._list_stranded_shards(node, SimpleNamespace(find_installation=bool)) == stranded

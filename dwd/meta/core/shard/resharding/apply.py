@@ -27,6 +27,8 @@ def apply(shard: Shard, command: commands.ReshardingCommand, at: At) -> Receipt:
             _close(shard, command, at)
         case commands.CallOff():
             shard.tx.run("UPDATE bounds SET called_off = max(called_off, ?)", (command.resharding,))
+        case commands.ReopenShard():
+            _reopen(shard, command, at)
         case commands.TrimShard():
             return trim.trim(shard, command, at)
         case commands.EndClaims():
@@ -55,6 +57,17 @@ def list_mirrors(configuration: Configuration, version: int) -> tuple[Member, ..
     if version < MIRROR_VERSION or len(configuration.voters()) != 1:
         return ()
     return tuple(member for member in configuration.members if member.role is MemberRole.LEARNER)
+
+
+def _reopen(shard: Shard, command: commands.ReopenShard, at: At) -> None:
+    if shard.tx.row("SELECT 1 FROM closing WHERE resharding > ?", (command.up_to,)):
+        return
+    if command.close_for:
+        bounds.require_trimmed(shard.tx)
+    shard.tx.run("UPDATE bounds SET called_off = max(called_off, ?)", (command.up_to,))
+    shard.reopen()
+    if command.close_for:
+        _close(shard, commands.CloseShard(resharding=command.close_for), at)
 
 
 def _close(shard: Shard, command: commands.CloseShard, at: At) -> None:

@@ -17,11 +17,13 @@ KEY_ELSEWHERE = "meta.key_elsewhere"
 """The Conflict code for a command with two keys, if a split has since moved one to another shard."""
 RESTORE_BLOCKS_VERSION = 20
 """The first version that has RestoreBlocks and ListForeignBlocks."""
+REPAIR_VERSION = 21
+"""The first version that has ReopenShard and RepairShardMap."""
 
 
 @frozen
 class CloseShard:
-    """Closes the shard permanently. It answers all later requests with WrongShard, and no row changes any more.
+    """Closes the shard. It answers all later requests but ReopenShard with WrongShard, and no row changes any more.
 
     Closing the first parent shard commits the split or merge. That shard must have exactly these `voters`. The second
     parent of a merge gets this command with empty `voters`, and cannot refuse it.
@@ -38,6 +40,20 @@ class CallOff:
     """Cancels a split or merge. The first parent shard then rejects the matching CloseShard, even a delayed one."""
 
     resharding: int
+
+
+@frozen
+class ReopenShard:
+    """Cancels the splits and merges with IDs up to `up_to`, even if the shard has closed for one of them.
+
+    With `close_for`, the shard closes for that split in the same step, or fails with Busy meta.shard_trimming.
+
+    Only a recovery from quorum loss sends this command. It needs no client session, because a closed shard registers
+    none. Repeating it changes nothing.
+    """
+
+    up_to: int
+    close_for: int = 0
 
 
 @frozen
@@ -82,7 +98,7 @@ class RestoreBlocks:
     names: tuple[BlockId, ...]
 
 
-ReshardingCommand = CloseShard | CallOff | TrimShard | EndClaims | ForgetNames | RestoreBlocks
+ReshardingCommand = CloseShard | CallOff | ReopenShard | TrimShard | EndClaims | ForgetNames | RestoreBlocks
 
 
 @frozen
@@ -92,6 +108,9 @@ class ShardStanding:
     `configuration` is the encoded Raft membership. For a closed shard, it is the initial membership of the children.
     `closed_for` is the ID of the split or merge that closed the shard, or 0 while it is open. `trimmed` counts the
     sibling's rows deleted so far, while that cleanup is running.
+
+    [start, end) is the key range of a shard that a split or merge created. An initial shard reports all keys, and a
+    release before 1.4 reports none.
     """
 
     configuration: bytes
@@ -99,6 +118,8 @@ class ShardStanding:
     closed_for: int = 0
     trimming: bool = False
     trimmed: int = 0
+    start: bytes = b""
+    end: bytes = b""
 
 
 @frozen

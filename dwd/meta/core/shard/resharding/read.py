@@ -62,12 +62,15 @@ def _read_status(reader: Reader) -> commands.ShardStanding:
         return commands.ShardStanding(configuration=configuration, version=version)
     trimming = reader.row("SELECT trimmed FROM trimming")
     closing = reader.row("SELECT configuration, resharding FROM closing")
+    start, end = bounds.read_bounds(reader)
     return commands.ShardStanding(
         configuration=closing[0] if closing else configuration,
         version=version,
         closed_for=closing[1] if closing else 0,
         trimming=trimming is not None,
         trimmed=trimming[0] if trimming else 0,
+        start=start,
+        end=end,
     )
 
 
