@@ -992,6 +992,16 @@ groups:
       description: No other node has this node's metadata, and none of its devices has a current copy. Losing the metadata disk would lose every change since the last copy.
       command: dwctl doctor
       runbook: docs/how-to/disks.md#recover-from-a-dead-metadata-disk
+  - alert: MetadataSetAside
+    expr: max by (cluster, node) (dwd_meta_copy_set_aside) > 0
+    keep_firing_for: 1m
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.node }} has set aside changes that the cluster lacks'
+      description: The other node was restored from an older metadata copy, and started while this node was away. Acknowledged writes may be missing. Their fragments are kept for 14 days after the restore.
+      command: dwctl cluster recover history
+      runbook: docs/how-to/disks.md#take-back-the-changes-of-a-late-mirror
 - name: 'dwd: drills'
   rules:
   - alert: DrillFailed

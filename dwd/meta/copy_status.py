@@ -13,6 +13,12 @@ from dwd.runtime.observability.metrics import Audience, gauge
 
 LOSS_SECONDS_MAX = 5.0
 
+SET_ASIDE = gauge(
+    "dwd.meta.copy.set_aside",
+    "Sets of replicas that this node has set aside with later changes than the other node was restored with",
+    "{directory}",
+    needed_by=Audience.ON_CALL,
+)
 LAG = gauge(
     "dwd.meta.copy.lag",
     "Time since the metadata copy on the devices was last up to date; 0 if the node keeps none",

@@ -33,7 +33,8 @@ from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
-from dwd.node.metadata_copy.newer_mirror import drop_outdated_replicas, recover_from_mirror
+from dwd.node.metadata_copy.late_mirror import rejoin_after_restore, report_later_changes
+from dwd.node.metadata_copy.newer_mirror import drop_outdated_replicas, finish_restore
 from dwd.node.metadata_copy.search import require_not_behind, require_nothing_to_restore
 from dwd.node.metadata_disk import start_disk_monitor, start_disk_workers
 from dwd.node.network import Network
@@ -44,6 +45,7 @@ from dwd.node.setup.bootstrap import create_initial_groups, propose_cluster, upg
 from dwd.node.setup.initialise import load_bootstrap
 from dwd.node.storage import Storage
 from dwd.node.upgrade.offline import run_offline_migrations
+from dwd.raft.quorum_loss.epochs import Epochs
 from dwd.raft.rpc.epoch_check import require_current_epoch
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.notify import Notifier
@@ -87,16 +89,19 @@ class Daemon:
         self._shutdown: GracefulShutdown | None = None
         self._pending_set_up = set_up
         self._readiness: asyncio.Task[None] | None = None
+        self._epochs: Epochs | None = None
         self.set_up_error: DwError | None = None
         self.failure: BaseException | None = None
+
+    @property
+    def must_rejoin(self) -> bool:
+        """Whether a restore has fenced this daemon since it started. A new daemon then rejoins the cluster."""
+        return self._epochs is not None and self._epochs.is_fenced_by_restore
 
     async def start(self) -> None:
         """Starts all components and listeners. The node is ready once it reaches the cluster. Raises DwError."""
         stack = self._stack
-        require_nothing_to_restore(self._settings, self._ports.disk.files)
-        node_context = load_context(self._settings, self._ports, self._fail)
-        stack.callback(node_context.claim.release)
-        stack.callback(discard_copies_if_fenced, node_context)
+        node_context = self._claim_node()
         tasks = await stack.enter_async_context(Tasks("node", self._on_task_failed))
         lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")
@@ -104,6 +109,9 @@ class Daemon:
         network = await stack.enter_async_context(Network.open(node_context))
         await network.require_no_twin(node_context)
         await network.require_compatible_peers(node_context)
+        await rejoin_after_restore(node_context, network.channels)
+        self._epochs = node_context.epochs
+        stack.callback(report_later_changes(node_context))
         await stack.enter_async_context(run_offline_migrations(node_context))
         storage = await stack.enter_async_context(Storage.open(node_context))
         await _require_current_metadata(node_context, network, storage)
@@ -139,8 +147,8 @@ class Daemon:
         await start_workers(listeners.context, FEATURES, before_drain=stack, after_drain=listeners.after_drain)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
-        if mirror_is_newer:
-            _ = tasks.spawn(recover_from_mirror(listeners.context), name="recovery from the mirror")
+        order = node_context.epochs.last_executed_order
+        _ = tasks.spawn(finish_restore(listeners.context, order, mirror_is_newer=mirror_is_newer), name="restore")
         self._shutdown = shutdown
         self._readiness = tasks.spawn(self._finish_startup(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
@@ -166,10 +174,20 @@ class Daemon:
             "admin": addresses.admin,
         }
 
+    def _claim_node(self) -> NodeContext:
+        require_nothing_to_restore(self._settings, self._ports.disk.files)
+        context = load_context(self._settings, self._ports, self._fail, although_fenced=True)
+        self._stack.callback(context.claim.release)
+        if not context.epochs.is_fenced_by_restore:
+            context.epochs.require_unfenced()
+        self._stack.callback(discard_copies_if_fenced, context)
+        return context
+
     def _fail(self, error: BaseException) -> None:
         if self.failure is None:
             self.failure = error
-            _log.critical("fatal error, stopping this node", error=str(error), exc_info=error)
+            if not self.must_rejoin:
+                _log.critical("fatal error, stopping this node", error=str(error), exc_info=error)
         self._on_stop()
 
     def _on_task_failed(self, name: str, error: BaseException) -> None:

@@ -90,12 +90,27 @@ def _log_descriptors(settings: Settings, limit: DescriptorLimit) -> None:
 
 async def _serve(settings: Settings, ports: Ports, notifier: Notifier, set_up: SetUp | None) -> int:
     gc.set_threshold(*GC_THRESHOLDS)
-    stopping = asyncio.Event()
+    stopping, signaled = asyncio.Event(), asyncio.Event()
     loop = asyncio.get_running_loop()
     loop.set_default_executor(start_thread_pool(DEFAULT_THREADS, "dwd-work"))
+
+    def handle_signal() -> None:
+        signaled.set()
+        stopping.set()
+
     for number in (signal.SIGTERM, signal.SIGINT):
-        loop.add_signal_handler(number, stopping.set)
-    daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports, set_up=set_up)
+        loop.add_signal_handler(number, handle_signal)
+    while True:
+        daemon = Daemon(settings, on_stop=stopping.set, notifier=notifier, ports=ports, set_up=set_up)
+        await _run_until_stopped(daemon, stopping, notifier)
+        if signaled.is_set() or not daemon.must_rejoin:
+            _log.info("stopped")
+            return Exit.DONE if daemon.failure is None else Exit.FAILED
+        _log.warning("starting again, to rejoin the node that was restored")
+        stopping.clear()
+
+
+async def _run_until_stopped(daemon: Daemon, stopping: asyncio.Event, notifier: Notifier) -> None:
     try:
         with trim_eagerly():
             await daemon.start()
@@ -104,14 +119,14 @@ async def _serve(settings: Settings, ports: Ports, notifier: Notifier, set_up: S
         deprioritize_other_threads()
         _log.info("serving", **daemon.describe_listeners())
         await stopping.wait()
-        notifier.report_stopping()
+        if not daemon.must_rejoin:
+            notifier.report_stopping()
         if daemon.set_up_error is not None:
             raise daemon.set_up_error
         _log.info("stopping")
     except DwError as error:
-        _log.error("cannot start", code=error.code, error=error.message, hint=error.hint)
-        raise
+        if not daemon.must_rejoin:
+            _log.error("cannot start", code=error.code, error=error.message, hint=error.hint)
+            raise
     finally:
         await daemon.stop()
-    _log.info("stopped")
-    return Exit.DONE if daemon.failure is None else Exit.FAILED

@@ -37,13 +37,14 @@ INDEX = "replicas.json"
 _log = structlog.get_logger("dwd.node")
 
 
-async def set_replicas_aside(context: NodeContext) -> Path:
-    """Moves a stopped, fenced node's replicas out of use, and returns their new directory.
+async def set_replicas_aside(context: NodeContext, epoch: int = 0) -> Path:
+    """Moves a stopped node's replicas out of use, and returns their new directory.
 
-    An interrupted call can be repeated. Raises StorageFailed or VersionRefused.
+    The directory is named after `epoch`, by default the one that fenced the node. An interrupted call can be repeated.
+    Raises StorageFailed or VersionRefused.
     """
     files, paths = context.files, context.paths
-    directory = paths.set_aside / hex_id(context.epochs.fenced_by)
+    directory = paths.set_aside / hex_id(epoch or context.epochs.fenced_by)
     for level in (paths.set_aside, directory):
         files.make_directory(level)
         files.sync_directory(level.parent)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shutil
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -10,6 +12,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwctl.tables import format_utc
+from dwd.node.metadata_copy.manifest import read_manifest
+from dwd.runtime.os_files import OsFiles
 from tests.support.daemons.clients import SIZES, client_at, content
 from tests.support.daemons.harness import Cluster, clock, dwd, until
 from tests.support.daemons.install import Node
@@ -181,3 +185,102 @@ def test_shard_that_only_the_fenced_node_has_is_taken_back(make_cluster: Callabl
     cluster.act("kill", "n1")
     cluster.act("start", "n1")
     check_serves(cluster, "n1")
+
+
+@pytest.fixture
+def copied(make_cluster: Callable[..., Cluster], monkeypatch: pytest.MonkeyPatch) -> Cluster:
+    """Two nodes with objects that both the mirror and the voter's metadata copy have."""
+    monkeypatch.setenv("DWD_BLOCKS_METADATA_COPY", "always")
+    monkeypatch.setenv("DWD_BLOCKS_DEVICE_PROCESSES", "true")
+    monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
+    cluster = make_cluster(2)
+    fill(cluster)
+    wait_for_mirror(cluster)
+    now_ms = clock.unix_ms()
+    connect(cluster, "n1").put_object(Bucket=BUCKET, Key="last", Body=b"last")
+    until("it is copied", lambda: read_manifest(OsFiles(), cluster.device("n1")).unix_ms > now_ms)
+    return cluster
+
+
+def restore(cluster: Cluster, name: str, *options: str) -> Any:
+    return dwd("restore-metadata", *options, "--config", str(cluster.config(name)))
+
+
+def restore_voter(cluster: Cluster, *options: str) -> None:
+    for name in ("log", "groups"):
+        shutil.rmtree(cluster.data("n1") / name)
+    restore(cluster, "n1", *options).good()
+
+
+def write_past_the_copy(cluster: Cluster) -> None:
+    cluster.dwctl("worker", "set", "metadata.copy", "--pause").good()
+    connect(cluster, "n1").put_object(Bucket=BUCKET, Key="later", Body=content("later", OBJECT_BYTES))
+
+
+def check_later_object(cluster: Cluster) -> None:
+    for name in cluster.names:
+        reply = until("it is back", partial(connect(cluster, name).get_object, Bucket=BUCKET, Key="later"))
+        assert reply["Body"].read() == content("later", OBJECT_BYTES)
+
+
+def list_keys(cluster: Cluster) -> set[str]:
+    listing = until("it is listed", lambda: connect(cluster, "n2").list_objects_v2(Bucket=BUCKET))
+    return {item["Key"] for item in listing["Contents"]}
+
+
+@pytest.mark.campaign
+@pytest.mark.parametrize(("leave", "come_back"), [("kill", "start"), ("pause", "resume")])
+def test_later_changes_can_be_taken_back_when_the_mirror_returns_late(copied: Cluster, leave, come_back) -> None:
+    cluster = copied
+    write_past_the_copy(cluster)
+    cluster.act("kill", "n1")
+    cluster.act(leave, "n2")
+    restore_voter(cluster)
+    cluster.act("start", "n1")
+    until("n1 serves", lambda: connect(cluster, "n1").put_object(Bucket=BUCKET, Key="since", Body=b"since"))
+    cluster.act(come_back, "n2")
+    wait_for_mirror(cluster)
+    assert list_keys(cluster) & {"later", "since"} == {"since"}
+    (directory,) = re.findall(r"`dwd restore-metadata --take-back (\S+)`", cluster.log("n2"))
+    (recovery,) = cluster.dwctl("cluster", "recover", "history").good().json["recoveries"]
+    assert recovery["ordered_by"] == "dwd restore-metadata", "this record keeps the unreferenced fragments"
+    until("the alert fires", lambda: "MetadataSetAside" in cluster.dwctl("alert", "list").out, seconds=120)
+    assert restore(cluster, "n2", "--take-back", directory).code != 0, "the daemon is running"
+    cluster.act("stop", "n2")
+    assert "metadata_copy.missing" in restore(cluster, "n2", "--take-back", str(cluster.data("n2"))).err
+    taken = restore(cluster, "n2", "--take-back", directory, "--json").good()
+    cluster.act("start", "n2")
+    check_later_object(cluster)
+    wait_for_mirror(cluster)
+    assert "since" not in list_keys(cluster)
+    assert not list(cluster.root.glob("n?/data/set-aside/*/later-changes"))
+    s3 = connect(cluster, "n1")
+    until("a block is written", lambda: s3.put_object(Bucket=BUCKET, Key="large", Body=bytes(OBJECT_BYTES)))
+    cluster.wait_whole(pages=True)
+
+    cluster.act("stop", "n2")
+    restore(cluster, "n2", "--take-back", taken.json["set_aside"]).good()
+    cluster.act("start", "n2")
+    check_serves(cluster, "n2", ("since",))
+    wait_for_mirror(cluster)
+
+
+@pytest.mark.campaign
+def test_late_mirror_rejoins_quietly_when_it_has_nothing_newer(copied: Cluster) -> None:
+    copied.act("kill", "n2")
+    copied.act("stop", "n1")
+    restore_voter(copied)
+    copied.act("start", "n1", "n2")
+    wait_for_mirror(copied)
+    check_serves(copied, "n2")
+    assert "--take-back" not in copied.log("n2")
+
+
+@pytest.mark.campaign
+def test_restored_voter_does_not_start_alone_when_the_mirror_is_required(copied: Cluster) -> None:
+    write_past_the_copy(copied)
+    copied.act("kill", "n1", "n2")
+    restore_voter(copied, "--require-mirror")
+    assert "node.mirror_required" in dwd("run", "--config", str(copied.config("n1"))).err
+    copied.start_all(copied.names)
+    check_later_object(copied)

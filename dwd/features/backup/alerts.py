@@ -134,5 +134,21 @@ RULES = (
         mitigation="Free up space, or replace the failed disks. The first copy of a large store takes some minutes.",
         runbook="docs/how-to/disks.md#recover-from-a-dead-metadata-disk",
     ),
+    Rule(
+        name="MetadataSetAside",
+        condition=Threshold(
+            build_gauge_signal("dwd.meta.copy.set_aside", NODE), Is.ABOVE, 0, "Directories set aside: {value}"
+        ),
+        severity=Severity.CRITICAL,
+        for_seconds=0,
+        clear_seconds=MINUTE,
+        summary="{node} has set aside changes that the cluster lacks",
+        meaning="The other node was restored from an older metadata copy, and started while this node was away.",
+        impact="Acknowledged writes may be missing. Their fragments are kept for 14 days after the restore.",
+        diagnosis="Check when the restored node started. This node's log names the directory.",
+        command="dwctl cluster recover history",
+        mitigation="Run `dwd restore-metadata --take-back`, or delete the file `later-changes` in that directory.",
+        runbook="docs/how-to/disks.md#take-back-the-changes-of-a-late-mirror",
+    ),
 )
 SECTIONS = {"Jobs and backups": RULES}

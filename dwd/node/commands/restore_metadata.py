@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 from pathlib import Path
@@ -9,6 +10,7 @@ from typing import Annotated
 
 import typer
 
+from dwd.base.errors import InvalidArgument
 from dwd.base.escaping import quote_for_shell
 from dwd.node.commands.common import ConfigOption, JsonFlag, print_line
 from dwd.runtime.importing import speed_up_imports
@@ -21,12 +23,31 @@ def restore_metadata(
         Path | None, typer.Option(help="Your copy of identity_dir/sealing.key. Needed if identity_dir is lost.")
     ] = None,
     force: Annotated[bool, typer.Option("--force", help="Continue although a newer copy may exist.")] = False,
+    require_mirror: Annotated[
+        bool, typer.Option("--require-mirror", help="With two nodes, refuse to start until the other one answers.")
+    ] = False,
+    take_back: Annotated[
+        Path | None,
+        typer.Option(help="With two nodes, return to this directory of data_dir/set-aside. Undoes all changes since."),
+    ] = None,
     as_json: JsonFlag = False,
 ) -> None:
     """Restore a lost data_dir or identity_dir from the copy on this node's devices.
 
     Run it as root or as the daemon's user, with the daemon stopped. If it is interrupted, run it again.
     """
+    if take_back is None:
+        _restore_copy(config, key, force=force, require_mirror=require_mirror, as_json=as_json)
+    elif key or force or require_mirror:
+        message = "--take-back cannot be combined with --key, --force or --require-mirror"
+        raise InvalidArgument("metadata_copy.options", message, hint="pass --take-back alone")
+    else:
+        _take_back(config, take_back, as_json=as_json)
+    if not as_json:
+        print_line(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")
+
+
+def _restore_copy(config: Path | None, key: Path | None, *, force: bool, require_mirror: bool, as_json: bool) -> None:
     with speed_up_imports():
         from dwd.base.ids import hex_id
         from dwd.base.units import format_instant
@@ -39,7 +60,9 @@ def restore_metadata(
 
     settings = load(config, os.environ)
     logs.configure(level=logs.Level.ERROR)
-    result = restore.restore_metadata(settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force)
+    result = restore.restore_metadata(
+        settings, key, files=OsFiles(), clock=SystemClock(), rng=SystemRng(), force=force, require_mirror=require_mirror
+    )
     manifest, key_file = result.manifest, settings.node.identity_dir / SEALING_FILE
     restored = ["identity_dir"] * result.identity + ["data_dir"] * result.data
     has_mirror = result.data and len(manifest.nodes) > 1
@@ -73,4 +96,35 @@ def restore_metadata(
     print_line(f"  key file  {key_file}  (unchanged; keep a copy away from this machine)")
     for warning in (*result.warnings, restore.MIRROR_ADVICE) if has_mirror else result.warnings:
         print_line(f"warning: {warning}")
-    print_line(f"next: dwd run{f' --config {quote_for_shell(config)}' if config else ''} (or start the service)")
+
+
+def _take_back(config: Path | None, directory: Path, *, as_json: bool) -> None:
+    with speed_up_imports():
+        from dwd.base.units import format_instant
+        from dwd.node.config.load import load
+        from dwd.node.context import load_context
+        from dwd.node.data_dir.ownership import become_owner
+        from dwd.node.data_dir.paths import paths_of
+        from dwd.node.metadata_copy.late_mirror import take_replicas_back
+        from dwd.node.ports import Ports
+        from dwd.runtime.observability import logs
+        from dwd.runtime.portable import exists
+
+    settings = load(config, os.environ)
+    logs.configure(level=logs.Level.WARNING)
+    if exists(data := paths_of(settings).data):
+        become_owner(data)
+    context = load_context(settings, Ports(), lambda _: None)
+    try:
+        report, former = asyncio.run(take_replicas_back(context, directory))
+    finally:
+        context.claim.release()
+    until_ms = max(entry.unix_ms for entry in report.last_entries)
+    if as_json:
+        print_line(json.dumps({"kept_until_unix_ms": until_ms, "set_aside": str(former)}))
+        return
+    print_line(f"took back the replicas in {directory}")
+    print_line(f"  kept       the changes that this node had until {format_instant(until_ms)}")
+    print_line(f"  set aside  all changes since, in {former}; the other node follows when this one starts")
+    print_line("  check      objects that were deleted, overwritten or moved between disks since then may be listed")
+    print_line("             but unreadable; `dwctl cluster verify` finds them")

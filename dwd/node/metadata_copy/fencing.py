@@ -25,10 +25,15 @@ def discard_copies_if_fenced(context: NodeContext) -> None:
     This call blocks. Call it only after the copy worker has stopped.
     """
     if context.epochs.fenced_by:
-        devices = (device.path for device in context.settings.devices)
-        _, faults = ask_devices(devices, partial(_set_copy_aside, context), CALL_SECONDS)
-        for fault in faults:
-            _log.warning("cannot set the metadata copy aside", error=fault)
+        set_copies_aside(context)
+
+
+def set_copies_aside(context: NodeContext) -> None:
+    """Renames this node's metadata copies, with blocking I/O. The copy worker must not be running."""
+    devices = (device.path for device in context.settings.devices)
+    _, faults = ask_devices(devices, partial(_set_copy_aside, context), CALL_SECONDS)
+    for fault in faults:
+        _log.warning("cannot set the metadata copy aside", error=fault)
 
 
 def _set_copy_aside(context: NodeContext, device: Path) -> None:

@@ -4,6 +4,9 @@ A copy can be seconds old, while the mirror of a two-node cluster has every ackn
 restored node therefore compares each group with the other members. If one of them is ahead, the node deletes the
 restored replicas that add nothing, and runs a recovery from quorum loss, which restarts those groups on that member.
 
+If the mirror does not answer, the node starts alone, in a new recovery epoch. The mirror then sets its replicas aside
+when it returns (`late_mirror`), and the record of that recovery keeps their fragments from being removed as orphans.
+
 Invariant: a restored replica is deleted only if a working replica elsewhere has all of its entries. After an
 interruption, either the node asks for another restore, or `dwctl status` names the command that recovers the groups.
 """
@@ -12,21 +15,30 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import closing
+from contextlib import closing, suppress
 
 import structlog
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.recoveries import build_record_command, list_recovery_records
 from dwd.api.admin.rpc.recovery import apply_recovery, plan_recovery
-from dwd.base.errors import DwError
-from dwd.base.ids import GroupId, NodeId, hex_id
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, hex_id
 from dwd.meta.store.databases import Databases
 from dwd.net.rpc.channels import Channels
 from dwd.node.context import NodeContext
 from dwd.node.metadata_copy.rebuild import has_just_been_restored
+from dwd.node.metadata_copy.search import MIRROR_REQUIRED
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.log.store import RaftLog
-from dwd.raft.quorum_loss.plan import NodeReport
+from dwd.raft.quorum_loss.plan import (
+    RESTORE_CHANCE_BITS,
+    GroupPlan,
+    NodeReport,
+    RecoveryOrder,
+    RecoveryPlan,
+    next_restore_epoch,
+)
 from dwd.raft.rpc.epoch_check import fetch_reports
 
 WAIT_SECONDS = 20.0
@@ -34,17 +46,24 @@ WAIT_SECONDS = 20.0
 RECOVER_SECONDS = 120.0
 PAUSE_SECONDS = 0.5
 ORDERED_BY = "dwd restore-metadata"
+TAKEN_BACK_BY = "dwd restore-metadata --take-back"
 _log = structlog.get_logger("dwd.node")
 
 
 async def drop_outdated_replicas(context: NodeContext, channels: Channels, log: RaftLog) -> bool:
     """Deletes the restored replicas that another node can replace with newer ones. Call it before Raft starts.
 
-    Returns whether it deleted any, in which case `recover_from_mirror` must follow.
+    Returns whether it deleted any, in which case `finish_restore` must recover them. Raises Unavailable if the mirror
+    is required and does not answer.
     """
     restored = {group: found.compacted for group, found in log.recovered().items() if has_just_been_restored(found)}
     members = {member.node for position in restored.values() for member in position.configuration.members}
-    reports = await _wait_for_reports(context, channels, members - {context.identity.node_id})
+    peers = members - {context.identity.node_id}
+    reports = await _wait_for_reports(context, channels, peers)
+    # A new epoch fences all other nodes, so it is only for the voter of two nodes whose shards are mirrored.
+    is_mirrored = len(peers) == 1 and CONTROL_GROUP in restored and restored.keys() - {CONTROL_GROUP, AUDIT_GROUP}
+    if is_mirrored and not reports:
+        await context.epochs.commit(build_restore_order(context, peers, restored, ordered_by=ORDERED_BY))
     outdated = select_outdated(restored, (report for report in reports if report.epoch == context.epochs.current))
     if not outdated:
         return False
@@ -72,8 +91,50 @@ def select_outdated(restored: Mapping[GroupId, SnapshotMeta], reports: Iterable[
     return sorted({group for group, theirs, own in ends if theirs >= own})
 
 
+def build_restore_order(
+    context: NodeContext, peers: Iterable[NodeId], restored: Mapping[GroupId, SnapshotMeta], *, ordered_by: str
+) -> RecoveryOrder:
+    """Describes a recovery that fences `peers` and installs nothing, because this node's replicas are in place."""
+    node, epoch = context.identity.node_id, context.epochs.current
+    groups = tuple(
+        GroupPlan(
+            group=group, voters=(), survivors=(), chosen=node, committed=end.index, kept=end.index, losses_possible=True
+        )
+        for group, end in sorted(restored.items())
+    )
+    return RecoveryOrder(
+        epoch=next_restore_epoch(epoch, context.rng.bits(RESTORE_CHANCE_BITS)),
+        plan=RecoveryPlan(epoch=epoch, nodes=(node,), gone=tuple(sorted(peers)), alive=(), groups=groups),
+        installations=(),
+        ordered_by=ordered_by,
+        ordered_unix_ms=context.clock.unix_ms(),
+    )
+
+
+async def finish_restore(context: AdminContext, order: RecoveryOrder | None, *, mirror_is_newer: bool) -> None:
+    """Recovers the groups that a restore has left without a voter, and records the epoch that it started.
+
+    `order` is the last one that this node executed. Call it at every start, since the last may have been cut short.
+    """
+    if mirror_is_newer:
+        await recover_from_mirror(context)
+    if order is None or order.installations or _is_recorded(context, order):
+        return
+    if order.ordered_by == TAKEN_BACK_BY:
+        await recover_from_mirror(context)
+    while not _is_recorded(context, order):
+        with suppress(DwError):
+            await context.meta.control(build_record_command(order), deadline=context.deadline())
+        await asyncio.sleep(PAUSE_SECONDS)
+
+
+def _is_recorded(context: AdminContext, order: RecoveryOrder) -> bool:
+    topology = context.meta.view.topology_or_none()
+    return topology is not None and any(record.epoch >= order.epoch for record in list_recovery_records(topology))
+
+
 async def recover_from_mirror(context: AdminContext) -> None:
-    """Restarts the groups that `drop_outdated_replicas` left without a voter. It never fences a node."""
+    """Restarts the groups that a restore has left without a voter. It never fences a node."""
     deadline = context.clock.monotonic() + RECOVER_SECONDS
     plan_hash, reason = "", "a node does not respond"
     while context.clock.monotonic() < deadline:
@@ -85,6 +146,8 @@ async def recover_from_mirror(context: AdminContext) -> None:
                     _log.info("recovering from the other node", step=progress.step)
                 return
         except DwError as error:
+            if error.code == "recover.quorum_alive":
+                return
             reason, plan_hash = error.message, plan_hash if error.retryable else ""
         await asyncio.sleep(PAUSE_SECONDS)
     _log.error("cannot recover from the other node", error=reason, hint="run `dwctl cluster recover plan`")
@@ -99,6 +162,11 @@ async def _wait_for_reports(context: NodeContext, channels: Channels, peers: Col
         await asyncio.sleep(PAUSE_SECONDS)
         reports |= await fetch_reports(channels, silent)
         silent -= reports.keys()
+    if context.files.exists(required := context.paths.data / MIRROR_REQUIRED):
+        if silent:
+            hint = f"start the other node, and then this one; to start without it, delete {required}"
+            raise Unavailable("node.mirror_required", "the other node may have later changes, and is down", hint=hint)
+        context.files.remove(required)
     if silent:
-        _log.warning("starting from the restored copy; later changes are lost", nodes=sorted(map(hex_id, silent)))
+        _log.warning("starting from the restored copy, without later changes", nodes=sorted(map(hex_id, silent)))
     return list(reports.values())

@@ -40,7 +40,7 @@ from dwd.node.metadata_copy.disk_calls import CALL_SECONDS
 from dwd.node.metadata_copy.manifest import DIRECTORY, MANIFEST, Manifest, compute_key_fingerprint, sort_newest_first
 from dwd.node.metadata_copy.node_files import decrypt_node_files
 from dwd.node.metadata_copy.rebuild import Rebuilder
-from dwd.node.metadata_copy.search import RESTORING, ask_devices, find_manifests, lacks_newer_nodes
+from dwd.node.metadata_copy.search import MIRROR_REQUIRED, RESTORING, ask_devices, find_manifests, lacks_newer_nodes
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.private_files import PRIVATE_DIRECTORY, write_private
@@ -53,7 +53,7 @@ OUTDATED_SECONDS = 3600.0
 Such a restore is risky, because the node deletes fragments that its metadata does not list. A cluster backup (see
 `dwd init --from-backup`) may also be newer than the copy.
 """
-MIRROR_ADVICE = "start the other node before this one: later changes are kept only if it is running"
+MIRROR_ADVICE = "start the other node before this one: if it is not running, its later changes are set aside"
 _KEY_HINT = f"pass --key with your copy of this node's identity_dir/{identities.SEALING_FILE}"
 
 
@@ -69,7 +69,14 @@ class Restored:
 
 
 def restore_metadata(
-    settings: Settings, key_file: Path | None, *, files: Files, clock: Clock, rng: Rng, force: bool = False
+    settings: Settings,
+    key_file: Path | None,
+    *,
+    files: Files,
+    clock: Clock,
+    rng: Rng,
+    force: bool = False,
+    require_mirror: bool = False,
 ) -> Restored:
     """Restores data_dir and identity_dir if they are missing. If run as root, switches to the user who owns the copy.
 
@@ -108,13 +115,20 @@ def restore_metadata(
         if needs_identity:
             _write_identity(paths, manifest, key)
         if needs_data:
-            for configured in settings.devices:  # the node replaces a device that was lost with data_dir
-                if configured.path.is_relative_to(paths.data):
-                    files.make_directory(configured.path)
+            _create_inner_devices(settings, files, paths)
+            if require_mirror:
+                files.write_durably(paths.data / MIRROR_REQUIRED, b"")
             StartTokens(paths, files, rng).drop_tokens(paths.data)
             files.rename(paths.data / RESTORING, paths.data_marker)
             files.sync_directory(paths.data)
     return Restored(device=device, manifest=manifest, identity=needs_identity, data=needs_data, warnings=(*warnings,))
+
+
+def _create_inner_devices(settings: Settings, files: Files, paths: Paths) -> None:
+    """Creates the directories of the devices that were lost with data_dir, so that the node replaces them."""
+    for device in settings.devices:
+        if device.path.is_relative_to(paths.data):
+            files.make_directory(device.path)
 
 
 def _read_key(paths: Paths, key_file: Path | None, *, has_identity: bool) -> NodeKeyPair:

@@ -25,6 +25,10 @@ from dwd.runtime.files import Files
 
 RESTORING = "restoring"
 """The name of the file that marks a data_dir as being restored. The restore's last step renames it to node.json."""
+TAKING_BACK = "taking-back"
+"""The name of the file that marks a data_dir whose replicas are being exchanged for some that were set aside."""
+MIRROR_REQUIRED = "mirror-required"
+"""The name of the file that keeps a restored node from starting without its mirror."""
 START_SECONDS = 1.0
 """How long a start waits for the manifests if a disk may be hung."""
 _DISCARD = f"to discard the copy instead, remove the directory `{DIRECTORY}` from each device"
@@ -70,6 +74,9 @@ def require_nothing_to_restore(settings: Settings, files: Files) -> None:
     if files.exists(paths.data / RESTORING):
         message = f"the restore of {paths.data} was interrupted"
         raise SafetyRefused("node.metadata_lost", message, hint="run `dwd restore-metadata` again")
+    if files.exists(paths.data / TAKING_BACK):
+        message = f"taking back the replicas of {paths.data} was interrupted"
+        raise SafetyRefused("node.metadata_lost", message, hint="run `dwd restore-metadata --take-back` again")
     has_identity = identities.exists(paths.identity)
     if has_identity and list_stored_groups(files, paths.groups):
         return

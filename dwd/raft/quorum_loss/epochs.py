@@ -9,7 +9,8 @@ The state is kept in this file:
 
     data_dir/recovery.json   {"format": 1, "epoch": N, "fenced_by": N, "order": {...} or null, "done": {...} or null}
 
-`dwd rejoin` sets the replicas of a fenced node aside, and allows it to start again (`dwd.node.set_aside`).
+`dwd rejoin` sets the replicas of a fenced node aside, and allows it to start again (`dwd.node.set_aside`). A node
+that was fenced by a restore does so by itself (`dwd.node.metadata_copy.late_mirror`).
 
 Invariant: the epoch never decreases, and is durable before any message carries it.
 """
@@ -29,7 +30,7 @@ from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, SafetyRefused, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
-from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, RecoveryOrder, decode_order, encode_order
+from dwd.raft.quorum_loss.plan import EPOCH_CHANCE_BITS, RESTORE_DISTANCE_MAX, RecoveryOrder, decode_order, encode_order
 from dwd.runtime.files import Files
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -115,6 +116,11 @@ class Epochs:
         """The epoch of the recovery that excluded this node, or 0 if it is not fenced."""
         return self._record.fenced_by
 
+    @property
+    def is_fenced_by_restore(self) -> bool:
+        """Whether a node that was restored without this one has fenced it, rather than a recovery from quorum loss."""
+        return 0 < self._record.fenced_by - self._record.epoch <= RESTORE_DISTANCE_MAX
+
     async def lift_fence(self) -> None:
         """Adopts the epoch that fenced this node. Call it only once the node has no replicas in use."""
         await self._save(Record(epoch=max(self._record.epoch, self._record.fenced_by)))
@@ -136,7 +142,8 @@ class Epochs:
             if epoch == record.epoch:
                 return EpochAction.ACCEPT
             if epoch < record.epoch:
-                self._log_refusal(peer, epoch, "rejected a node from an older recovery epoch: run `dwd rejoin` on it")
+                advice = "run `dwd rejoin` on it" if record.epoch - epoch > RESTORE_DISTANCE_MAX else "it will rejoin"
+                self._log_refusal(peer, epoch, f"rejected a node from an older recovery epoch: {advice}")
                 return EpochAction.REFUSE_OLD
             if record.order is None or record.order.epoch != epoch:
                 if self._has_replicas():
@@ -177,7 +184,8 @@ class Epochs:
             record = self._record
             await self._save(Record(epoch=record.epoch, fenced_by=epoch, order=record.order, done=record.done))
             error = make_fenced_error(record.epoch, epoch, self._path)
-            _log.critical("this node is fenced", error=error.message, hint=error.hint)
+            if not self.is_fenced_by_restore:
+                _log.critical("this node is fenced", error=error.message, hint=error.hint)
             self._on_fenced(error)
 
     async def _save(self, record: Record) -> None:

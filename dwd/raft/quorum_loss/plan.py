@@ -28,6 +28,9 @@ from dwd.base.ids import GroupId, LogIndex, NodeId, ReplicaId, Term
 
 EPOCH_CHANCE_BITS = 32
 """The number of random low bits in a recovery epoch. They distinguish independent recoveries."""
+RESTORE_CHANCE_BITS = 12
+RESTORE_DISTANCE_MAX = 16 << RESTORE_CHANCE_BITS
+"""An epoch that is at most this far ahead comes from restores alone (`next_restore_epoch`)."""
 
 
 @frozen
@@ -311,6 +314,14 @@ def next_epoch(present: int, chance: int) -> int:
     `chance` supplies the random low bits, so that two concurrent recoveries get different epochs.
     """
     return ((present >> EPOCH_CHANCE_BITS) + 1) << EPOCH_CHANCE_BITS | (chance & ((1 << EPOCH_CHANCE_BITS) - 1))
+
+
+def next_restore_epoch(present: int, chance: int) -> int:
+    """Returns the epoch in which a restored node goes on alone.
+
+    It is only a small, random step ahead, so that it gives way to a recovery that the other node has run meanwhile.
+    """
+    return present + 1 + (chance & ((1 << RESTORE_CHANCE_BITS) - 1))
 
 
 def encode_report(report: NodeReport) -> bytes:

@@ -18,7 +18,7 @@ from dwd.raft.core.configuration_codec import decode_configuration
 from dwd.raft.core.types import EntryKind
 from dwd.raft.ports import RecoveredLog
 from dwd.raft.quorum_loss.epochs import Epochs
-from dwd.raft.quorum_loss.plan import NodeReport, decode_report
+from dwd.raft.quorum_loss.plan import NodeReport, RecoveryOrder, decode_order, decode_report
 from dwd.runtime.concurrency import for_each_concurrent
 
 ASK_SECONDS = 2.0
@@ -42,13 +42,26 @@ async def fetch_reports(channels: Channels, peers: Collection[NodeId]) -> dict[N
 
     async def ask_peer(peer: NodeId) -> None:
         with suppress(DwError):
-            async with channels.once(channels.address(peer), peer) as channel:
-                inspect = consensus_pb2_grpc.ConsensusStub(channel).Inspect
-                reply = await call(inspect, consensus_pb2.InspectRequest(), seconds=ASK_SECONDS, mutation=False)
-            reports[peer] = decode_report(reply.report)
+            reports[peer] = decode_report((await _inspect_peer(channels, peer)).report)
 
     await for_each_concurrent(list(peers), ask_peer, at_once=ASKED_AT_ONCE)
     return reports
+
+
+async def fetch_order(channels: Channels, peers: Iterable[NodeId], epoch: int) -> RecoveryOrder | None:
+    """Returns the recovery instructions that started `epoch`, or None if no peer that answers has them."""
+    for peer in peers:
+        with suppress(DwError):
+            for order in map(decode_order, (await _inspect_peer(channels, peer)).orders):
+                if order.epoch == epoch:
+                    return order
+    return None
+
+
+async def _inspect_peer(channels: Channels, peer: NodeId) -> consensus_pb2.InspectReply:
+    async with channels.once(channels.address(peer), peer) as channel:
+        inspect = consensus_pb2_grpc.ConsensusStub(channel).Inspect
+        return await call(inspect, consensus_pb2.InspectRequest(), seconds=ASK_SECONDS, mutation=False)
 
 
 def _is_sole_voter(log: RecoveredLog) -> bool:

@@ -2,7 +2,7 @@
 
 from dwd.node.metadata_copy.newer_mirror import select_outdated
 from dwd.raft.core.types import Configuration, SnapshotMeta
-from dwd.raft.quorum_loss.plan import NodeReport, ReplicaReport
+from dwd.raft.quorum_loss.plan import RESTORE_DISTANCE_MAX, NodeReport, ReplicaReport, next_epoch, next_restore_epoch
 
 RESTORED = {
     group: SnapshotMeta(index=10, term=2, stamp=1, configuration=Configuration(members=())) for group in (1, 2, 3, 4)
@@ -30,3 +30,10 @@ def test_only_replicas_that_add_nothing_are_dropped_when_the_mirror_is_ahead_in_
 
 def test_replica_is_kept_when_the_newer_one_is_unusable():
     assert select(replica(1, 11), replica(2, 11, unfit="quarantined: damaged")) == [1]
+
+
+def test_epoch_of_a_restore_gives_way_to_a_recovery_on_the_mirror():
+    present = next_epoch(0, 12345)
+    for chance in (0, 2**64 - 1):
+        restored = next_restore_epoch(present, chance)
+        assert 0 < restored - present <= RESTORE_DISTANCE_MAX < next_epoch(present, 0) - restored

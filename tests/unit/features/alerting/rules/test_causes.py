@@ -52,8 +52,10 @@ from dwd.node import network
 from dwd.node.blocks.devices import DeviceDir, DeviceSet
 from dwd.node.blocks.reports import NodeBlockReports
 from dwd.node.membership.directory import Membership
+from dwd.node.metadata_copy import late_mirror
 from dwd.raft import telemetry as raft
 from dwd.runtime.clock import SystemRng
+from dwd.runtime.os_files import OsFiles
 from dwd.runtime.tasks import Tasks
 from dwd.runtime.worker import Progress
 from dwd.runtime.workers import WorkerRunner
@@ -344,6 +346,20 @@ async def test_link_is_named_while_a_detour_is_in_use(alerts: Bench) -> None:
     await alerts.fires("NodeLinkBroken")
     routes.clear()
     await alerts.resolves("NodeLinkBroken")
+
+
+@proves("MetadataSetAside")
+async def test_later_changes_raise_an_alert_until_their_mark_is_deleted(alerts: Bench, tmp_path) -> None:
+    mark = tmp_path / "epoch" / late_mirror.LATER_CHANGES
+    mark.parent.mkdir()
+    mark.touch()
+    await alerts.is_quiet("MetadataSetAside")
+    context: Any = SimpleNamespace(files=OsFiles(), paths=SimpleNamespace(set_aside=tmp_path))
+    unwatch = late_mirror.report_later_changes(context)
+    await alerts.fires("MetadataSetAside")
+    mark.unlink()
+    await alerts.resolves("MetadataSetAside")
+    unwatch()
 
 
 @proves("NodeRunsTwice")
