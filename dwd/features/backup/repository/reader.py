@@ -97,14 +97,14 @@ class Reader:
         ]
 
     async def tree(self, manifest: Manifest) -> Tree:
-        """Returns the tree of a backup in format 1, which lists its pages, checked against its Merkle root."""
+        """Returns a backup's tree as `Repository.tree` does, checked against its Merkle root."""
         tree = await self.repository.tree(manifest.tree)
         if await asyncio.to_thread(lambda: tree.merkle_root) != manifest.merkle_root:
             raise make_damaged_error(manifest.tree, f"does not match the Merkle root in {manifest.path}")
         return tree
 
     async def read_top(self, manifest: Manifest) -> Root | Tree:
-        """Works like `tree` for a backup in either format."""
+        """Works like `tree`, but reads only the root of a backup in format 2."""
         if not manifest.tree.endswith(ROOT):
             return await self.tree(manifest)
         if merkle_root_of(plain := await self.repository.load(manifest.tree)) != manifest.merkle_root:

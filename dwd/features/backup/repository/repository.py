@@ -56,7 +56,8 @@ from dwd.features.backup.repository.core.rows import Row
 from dwd.features.backup.repository.core.values import Config, Recipient, Tree, numbered_path, parse_path_number
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
-from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, Target
+from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target
+from dwd.features.backup.repository.virtual_pages import build_virtual_tree, is_virtual_page, load_virtual_page
 from dwd.runtime.request_window import RequestWindow
 
 CONDEMNED = "condemned/"
@@ -172,6 +173,8 @@ class Repository:
 
     async def load(self, path: str) -> bytes:
         """Reads and decrypts a file."""
+        if is_virtual_page(path):
+            return await load_virtual_page(self, path)
         return await asyncio.to_thread(self.key.unseal, path, await self.target.get(path))
 
     async def store(self, path: str, plain: bytes) -> int:
@@ -187,14 +190,19 @@ class Repository:
             try:
                 _ = await self.check(path)
             except (Corrupt, VersionRefused):  # a new backup must not inherit the damage
-                await self.target.delete(path)
-                _ = await self.target.put(path, [sealed])
+                if isinstance(self.target, OverwritingTarget):
+                    await self.target.overwrite(path, sealed)
+                else:
+                    await self.target.delete(path)
+                    _ = await self.target.put(path, [sealed])
             else:
                 return 0
         return len(sealed)
 
     async def check(self, path: str) -> int:
         """Reads a file of any kind and authenticates every byte. Returns its size."""
+        if is_virtual_page(path):
+            return len(await self.load(path))
         stored = await self.target.get(path)
         await asyncio.to_thread(authenticate_file, self.key, path, stored)
         return len(stored)
@@ -211,9 +219,12 @@ class Repository:
         return {file.path.removeprefix(CONDEMNED) async for file in self.target.files(CONDEMNED)}
 
     async def tree(self, path: str) -> Tree:
-        """Reads a tree, which is the index of a backup's pages in format 1. An empty path gives an empty tree."""
+        """Reads a tree, which is the index of a backup's pages. An empty path gives an empty tree.
+
+        In format 2, this reads all rows, and the pages are no files of the target. A `View` costs less.
+        """
         if path.endswith((ROOT, LOG)):
-            raise InvalidArgument("repository.format", f"{path} has format 2", hint="read the backup through a view")
+            return await build_virtual_tree(self, path)
         return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
 
     async def rows(self, page: str) -> list[Row]:
@@ -439,7 +450,7 @@ class Index:
             except (Corrupt, VersionRefused) as error:
                 damage.append(error)
 
-        if packs:
+        if packs := [pack for pack in packs if not pack.endswith(BODIES)]:
             window = RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX)
             await window.run(await self.filter_unread(packs), read)
         return damage
@@ -448,8 +459,7 @@ class Index:
         """Indexes every intact pack that the target lists."""
         packs = []
         async for file in self._target.files("packs/"):
-            if not file.path.endswith(BODIES):
-                packs.append(file.path)
+            packs.append(file.path)
             if len(packs) == PACKS_AT_ONCE:
                 _ = await self.index_packs(packs)
                 packs = []

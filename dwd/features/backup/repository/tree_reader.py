@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import groupby
 from operator import attrgetter, itemgetter
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 import zstandard
 
@@ -20,6 +20,7 @@ from dwd.base.errors import Corrupt
 from dwd.base.json_form import from_json
 from dwd.base.units import KIB, MIB
 from dwd.features.backup.repository.core.damage import add_affected_objects
+from dwd.features.backup.repository.core.keys import RepositoryKey
 from dwd.features.backup.repository.core.nodes import ROOT, Branch, BranchLink, Partition, Root, Run, partition_of_pages
 from dwd.features.backup.repository.core.packs import BlobPlace
 from dwd.features.backup.repository.core.pages import decode_page
@@ -38,7 +39,7 @@ from dwd.features.backup.repository.core.run_files import (
     size_of,
 )
 from dwd.features.backup.repository.core.values import Tree
-from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.port import Target
 from dwd.runtime.concurrency import for_each_concurrent, map_concurrent
 
 N = TypeVar("N")
@@ -52,12 +53,25 @@ _OBJECT_BYTES = 200
 _KEY, _LAST = itemgetter(0), attrgetter("last")
 
 
-async def load_node(repository: Repository, shape: type[N], path: str) -> N:
+class TreeSource(Protocol):
+    """The part of a `Repository` from which trees are read."""
+
+    target: Target
+    key: RepositoryKey
+
+    async def load(self, path: str) -> bytes: ...
+
+    async def tree(self, path: str) -> Tree: ...
+
+    async def rows(self, page: str) -> list[Row]: ...
+
+
+async def load_node(repository: TreeSource, shape: type[N], path: str) -> N:
     """Reads a JSON file of a tree."""
     return await asyncio.to_thread(from_json, shape, await repository.load(path))
 
 
-async def load_top(repository: Repository, path: str) -> Root | Tree:
+async def load_top(repository: TreeSource, path: str) -> Root | Tree:
     """Reads the top of a finished tree in either format."""
     return await load_node(repository, Root, path) if path.endswith(ROOT) else await repository.tree(path)
 
@@ -85,7 +99,7 @@ class _Cursor:
 class TreeReader:
     """Reads trees, and caches what short reads fetch. Errors for damaged files name the objects affected."""
 
-    def __init__(self, repository: Repository) -> None:
+    def __init__(self, repository: TreeSource) -> None:
         self._repository = repository
         self._cache: dict[tuple[str, int], tuple[Any, int]] = {}
         self._cached_bytes = 0

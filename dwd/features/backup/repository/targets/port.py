@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Sequence
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 from dwd.base.errors import DwError, NoSpace
 from dwd.base.frozen import frozen
@@ -29,6 +29,15 @@ class StoredFile:
     path: str
     size: int
     modified_unix_ms: int
+
+
+@runtime_checkable
+class OverwritingTarget(Protocol):
+    """A target whose deletions may arrive late, so that a file must not be deleted in order to write it again."""
+
+    async def overwrite(self, path: str, content: bytes) -> None:
+        """Replaces a damaged file in one step."""
+        ...
 
 
 class Target(Protocol):

@@ -1,0 +1,101 @@
+"""Presents a tree of format 2 as pages of format 1, for callers of `Repository.tree` and `Repository.rows`.
+
+A virtual page is no file. Its path is TREE#AFTER-LAST, with the sort keys that enclose its rows in hex.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Sequence
+
+from dwd.base.frozen import frozen
+from dwd.features.backup.repository.core.nodes import LOG, ROOT, Log, Partition, Run, merkle_root_of
+from dwd.features.backup.repository.core.pages import PAGE_BYTES, encode_page
+from dwd.features.backup.repository.core.placed_rows import (
+    count_pack_bytes,
+    insert_body,
+    measure_rows,
+    pack_path,
+    split_places,
+    weigh,
+)
+from dwd.features.backup.repository.core.rows import Row
+from dwd.features.backup.repository.core.run_files import cut_rows
+from dwd.features.backup.repository.core.values import Page, Tree
+from dwd.features.backup.repository.spool import END
+from dwd.features.backup.repository.tree_reader import TreeReader, TreeSource, load_node, load_top
+
+
+@frozen
+class _VirtualTree(Tree):
+    digest: str = ""
+
+    @property
+    def merkle_root(self) -> str:
+        return self.digest
+
+
+def is_virtual_page(path: str) -> bool:
+    """Returns whether the path is that of a page from `build_virtual_tree`."""
+    return f"{ROOT}#" in path or f"{LOG}#" in path
+
+
+async def build_virtual_tree(source: TreeSource, tree: str) -> Tree:
+    """Divides a root or a log into pages. It reads all rows, but no packs."""
+    reader, pages = TreeReader(source), list[Page]()
+    async for partition in _iter_partitions(source, tree, b"", END):
+        shared = [pack for run in partition.base if not run.rows for pack in await reader.list_packs(run)]
+        async for merged, _ in reader.merge_runs(partition.runs, b"", partition.last):
+            for rows in cut_rows([row for row in merged if row[1]], PAGE_BYTES, weigh):
+                path = f"{tree}#{pages[-1].last.hex() if pages else ''}-{rows[-1][0].hex()}"
+                pages.append(await asyncio.to_thread(_describe_page, path, rows, shared))
+    return _VirtualTree(pages=tuple(pages), digest=merkle_root_of(await source.load(tree)))
+
+
+async def load_virtual_page(source: TreeSource, path: str) -> bytes:
+    """Returns the content that the page would have in format 1, whose rows include their bodies."""
+    tree, _, bounds = path.partition("#")
+    (after, last), reader, rows = map(bytes.fromhex, bounds.split("-")), TreeReader(source), list[Row]()
+    async for partition in _iter_partitions(source, tree, after, last):
+        async for merged, _ in reader.merge_runs(partition.runs, after, last):
+            rows += [row for row in merged if row[1]]
+    bodies, errors = await reader.read_bodies(rows)
+    if errors:
+        raise errors[min(errors)]
+    plain = ((key, insert_body(row, bodies[key]) if key in bodies else split_places(row)[1]) for key, row in rows)
+    return await asyncio.to_thread(lambda: encode_page(list(plain)))
+
+
+async def _iter_partitions(source: TreeSource, tree: str, after: bytes, last: bytes) -> AsyncIterator[Partition]:
+    """Yields the partitions of a root. A log gives one partition with all the runs below it, oldest first."""
+    waiting, runs = [tree], list[Run]()
+    while waiting:
+        if (path := waiting.pop()).endswith(LOG):
+            log = await load_node(source, Log, path)
+            waiting += log.previous
+            runs[:0] = [entry.run for entry in log.entries]
+            continue
+        async for partition in TreeReader(source).iter_partitions(await load_top(source, path), after, last):
+            if path == tree:
+                yield partition
+            else:
+                runs[:0] = (*partition.base, *partition.deltas)
+    yield Partition(base=tuple(runs))
+
+
+def _describe_page(path: str, rows: Sequence[Row], shared: Collection[bytes]) -> Page:
+    """`shared` has the packs of the partition's pages in format 1, whose rows do not say which of them they use."""
+    totals, used = measure_rows(rows), count_pack_bytes(rows)
+    packs = sorted({*used, *shared}, key=pack_path)
+    return Page(
+        path=path,
+        first=rows[0][0],
+        last=rows[-1][0],
+        closed=True,
+        versions=totals.versions,
+        object_bytes=totals.object_bytes,
+        content_root=totals.content_root,
+        packs=tuple(map(pack_path, packs)),
+        unsaved=totals.unsaved,
+        pack_bytes=() if shared else tuple(used[pack] for pack in packs),
+    )
