@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 
 import structlog
 
@@ -188,7 +189,7 @@ class RunKind:
             try:
                 return await self._take_backup(job, policy, writer, cursor)
             except (Conflict, Corrupt) as error:
-                inherited = cursor.previous and error.code.startswith("repository.")
+                inherited = (cursor.previous or _is_about_pack(error)) and error.code.startswith("repository.")
                 if error.code == HISTORY_LOST:
                     await self._keep_copied_data(job, policy)
                 if not (error.code == HISTORY_LOST or inherited) or cursor.bases >= BASES_MAX:
@@ -198,6 +199,7 @@ class RunKind:
                     covered, _ = await find_archive_end(writer.repository, previous)
                     await end_archive(dr, name, cursor.archive, covered, error.message)
             cursor = await self._start_base(job, policy, cursor)
+            writer = await open_writer(repository, dr.cluster)  # the old one remembers which packs were usable
 
     async def _keep_copied_data(self, job: RunningJob, policy: Policy) -> None:
         """Protects the abandoned trees from prunes, so that the next base backup need not copy their blocks."""
@@ -346,6 +348,7 @@ class RunKind:
             newest=max(await read_manifest_digests(dr, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
             archived=archive_ends(await repo_lock.read_archive_stamps(dr, policy.repo), name),
+            announce=partial(_protect_manifest, dr, policy.repo, job),
         )
         run = Run(
             backup=manifest.number,
@@ -369,8 +372,7 @@ class RunKind:
                 fence=job.fence,
             )
         else:
-            trim = TrimHistory(hold=cursor.hold, through=cursor.cut)
-            await builder.use_hold(lambda hold: hold.send(trim))
+            await builder.use_hold(lambda hold: hold.send(TrimHistory(hold=cursor.hold, through=cursor.cut)))
             track = PolicyCursor(
                 source=cursor.source,
                 hold=cursor.hold,
@@ -405,6 +407,23 @@ class RunKind:
                     "the archiver had not caught up when a new base backup was taken",
                 )
         await self._cursors.update(name, lambda old: replace(old or PolicyCursor(), archive=0), fence=job.fence)
+
+
+async def _protect_manifest(dr: DrContext, repo: str, job: RunningJob, path: str, files: tuple[str, ...]) -> None:
+    """Makes prunes keep a manifest's files until its number is taken, because its upload may outlive the job."""
+    new = repo_lock.PendingSegment(visitor=job_name(job.id), path=path, files=files)
+
+    def add_pending(old: repo_lock.RepoLock | None) -> repo_lock.RepoLock:
+        lock = old or repo_lock.RepoLock()
+        others = [upload for upload in lock.pending if upload != new and not "manifests/" < upload.path < path]
+        return replace(lock, pending=(*others, new)[-repo_lock.PENDING_MAX :])
+
+    await repo_lock.repo_locks(dr).update(repo, add_pending, fence=job.fence)
+
+
+def _is_about_pack(error: DwError) -> bool:
+    """Returns whether a pack is damaged or lost. Even a full backup inherits packs, until they are marked."""
+    return error.code == "repository.blob_lacking" or str(error.fields.get("file")).startswith("packs/")
 
 
 async def _find_loss(repository: Repository, manifest: values.Manifest, job: JobId) -> Loss | None:

@@ -3,6 +3,9 @@
 Each hold is an encrypted file in the repository, `holds/<backup number>`, which contains the reason as text. A hold
 therefore stays in force when another cluster takes over the repository. If the repository's storage (the target)
 supports S3 object lock, a job also applies the hold there.
+
+The deletion for a release may arrive after the hold was placed again. The control group therefore keeps a copy of each
+hold, from which prunes and verifications restore the file.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ import secrets
 from contextlib import suppress
 
 from dwd.base.errors import Corrupt, NotFound, PermissionDenied
+from dwd.base.frozen import frozen
 from dwd.base.ids import JobId
 from dwd.base.remarks import sanitize_remark
 from dwd.features.backup.catalogue import repo_lock
@@ -21,8 +25,32 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.meta.records import Records
 
 LOCK_KIND = "backup.lock"
+
+
+@frozen
+class HoldCopy:
+    """The control group's copy of a legal hold."""
+
+    reason: str
+
+
+def hold_copies(dr: DrContext, repo: str) -> Records[HoldCopy]:
+    """Returns the holds that this cluster has placed, keyed by backup number."""
+    return dr.records(f"backup.legal_hold/{repo}", HoldCopy)
+
+
+async def restore_legal_holds(dr: DrContext, repo: str, repository: Repository) -> bool:
+    """Writes the missing files of holds that were not released. Returns whether there were any."""
+    copies, target, restored = hold_copies(dr, repo), repository.target, False
+    async for record in copies.each():
+        path, stub = (numbered_path(folder, int(record.name)) for folder in ("holds", "stubs"))
+        if not await target.exists(path) and not await target.exists(stub) and await copies.find(record.name):
+            await repository.store(path, record.value.reason.encode())
+            restored = True
+    return restored
 
 
 async def read_legal_hold(repository: Repository, manifest: Manifest) -> str:
@@ -48,14 +76,19 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
     repository = await open_named_repo(dr, repo, writable=True)
     async with repo_lock.repo_lease(dr, repo, f"hold {secrets.token_hex(8)}"):
         if reason is None:  # its manifest may be lost
+            await restore_legal_holds(dr, repo, repository)
             numbers = [held for held in await list_backup_numbers(repository, "holds/") if backup == f"b{held}"]
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
-            await repository.target.delete(numbered_path("holds", number := numbers[0]))
+            await hold_copies(dr, repo).remove(str(number := numbers[0]))
+            await repository.target.delete(numbered_path("holds", number))
         else:
             await finish_pending_prune(dr, repo, repository)
-            number = (await Reader(repository).manifest(backup)).number
-            await repository.store(numbered_path("holds", number), reason.encode())
+            manifest = await Reader(repository).manifest(backup)
+            await repository.store(numbered_path("holds", number := manifest.number), reason.encode())
+            if repository.newest_format > 1:  # release 1.3 would leave the copy when it releases the hold
+                copy = HoldCopy(reason=await read_legal_hold(repository, manifest) or reason)
+                await hold_copies(dr, repo).put(str(number), copy)
     return (
         await _start_lock_job(dr, repo, number, held=reason is not None) if await has_object_lock(repository) else None
     )
@@ -63,6 +96,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
 
 async def sync_legal_holds(dr: DrContext, repo: str, repository: Repository) -> None:
     """Starts a `backup.lock` job for each legal hold or release that is not yet fully applied to the target."""
+    await restore_legal_holds(dr, repo, repository)
     held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):

@@ -44,7 +44,7 @@ from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
 from dwd.features.backup.catalogue.withdrawal import write_removal_markers
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
+from dwd.features.backup.maintenance.legal_holds import restore_legal_holds, sync_legal_holds
 from dwd.features.backup.maintenance.prune_plan import PrunePlan, plan_prune
 from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, process_in_batches
 from dwd.features.backup.maintenance.status import PRUNE
@@ -109,6 +109,7 @@ class PruneKind:
             await scan.recheck_damaged_files()
             claims = await repo_lock.read_claims(dr, name)
             pending = {segment for segment in claims.pending if scan.would_need_segment(segment.path)}
+            pending |= {manifest for manifest in claims.pending if scan.would_list_manifest(manifest.path)}
             kept = await repo_lock.list_kept_trees(dr, name)
             unfinished = (kept, *claims.waiting.values(), *(segment.files for segment in pending))
             await scan.mark_unfinished([path for files in unfinished for path in files])
@@ -188,6 +189,8 @@ class PruneKind:
         dr, name = self._dr, job.arguments["repo"]
         chain = await scan.read_manifests(await read_manifest_digests(dr, name))
         current, _ = await plan_prune(dr, name, repository, chain, _parse_forget(job.arguments))
+        if await restore_legal_holds(dr, name, repository):
+            raise Busy("backup.repo_in_use", f"a legal hold in repository {name} was written again", hint="try again")
         pruning, claims = (
             current.restrict_to(from_json(PrunePlan, job.plan.details)),
             await repo_lock.read_claims(dr, name),

@@ -117,6 +117,7 @@ class RepoScan:
         self._named: dict[tuple[str, int], int] = {}
         self._walked: set[int] = set()
         self._oldest: list[Manifest] = []
+        self._newest = 0
         self._archive_listed = False
         self._marked: set[int] = set()
         self._trees = TreeFiles(repository, tick)
@@ -132,6 +133,7 @@ class RepoScan:
     async def read_manifests(self, written: Mapping[int, str]) -> Chain:
         """Reads and checks the manifests. `written` maps backup numbers to the digests that the cluster recorded."""
         chain = await read_chain(self._repository, newest=max(written, default=0))
+        self._newest = chain.newest
         for error in chain.damage:
             self._record_finding(error)
         for manifest in chain.manifests:
@@ -172,6 +174,10 @@ class RepoScan:
         """Returns whether a segment at `path` would belong to an archive that the last `mark` call kept."""
         entry = parse_archive_path(path)
         return entry is not None and any(is_needed_after(entry, base) for base in self._oldest)
+
+    def would_list_manifest(self, path: str) -> bool:
+        """Returns whether `path` is that of a manifest whose number was still free in the last `read_manifests`."""
+        return path.startswith("manifests/") and parse_path_number(path) > self._newest
 
     async def mark_unfinished(self, files: Iterable[str]) -> None:
         """Marks the files of unfinished backups and archive uploads as needed. Call it after `list_and_record_missing`.

@@ -21,6 +21,7 @@ from __future__ import annotations
 import hashlib
 import re
 import secrets
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from itertools import pairwise
@@ -49,6 +50,11 @@ HOLE_NUMBERS_MAX = 1000
 LINK_BYTES_MAX = 1 << 20
 REACHED = "reached/"
 _MARKER = re.compile(REACHED + r"([^/]+)/([0-9a-f]{16})-([0-9a-f]{16})")
+Announce = Callable[[str, tuple[str, ...]], Awaitable[None]]
+"""A callback that protects the files of a segment or manifest from pruning, called before that is written.
+
+It receives the path of the segment or manifest, and the paths of the files to keep.
+"""
 
 
 @frozen
@@ -97,7 +103,9 @@ async def read_manifest_or_stub(repository: Repository, path: str) -> tuple[Mani
     return from_json(Manifest, plain), hashlib.sha256(stored).hexdigest()
 
 
-async def append_manifest(repository: Repository, draft: Manifest, known: int = 0) -> Manifest:
+async def append_manifest(
+    repository: Repository, draft: Manifest, known: int = 0, announce: Announce | None = None
+) -> Manifest:
     """Writes a manifest under the next free number, and returns it.
 
     If a manifest with the same policy, archive (`hold`) and timestamp (`cut`) exists, returns that manifest instead.
@@ -119,6 +127,8 @@ async def append_manifest(repository: Repository, draft: Manifest, known: int = 
                 if link.cut < draft.cut:
                     break
         manifest = replace(draft, number=newest + 1, previous=previous)
+        if announce:
+            await announce(manifest.path, (manifest.tree, manifest.control))
         if await _put_or_skip(repository, manifest):
             return manifest
     raise Busy(

@@ -21,7 +21,7 @@ a new writer after each prune.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 
@@ -31,7 +31,7 @@ from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS
 from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
 from dwd.features.backup.repository.blobs import BlobWriter
-from dwd.features.backup.repository.chain import append_manifest
+from dwd.features.backup.repository.chain import Announce, append_manifest
 from dwd.features.backup.repository.checkpoints import extend_log, join_logs, make_overlap_error, open_log
 from dwd.features.backup.repository.compaction import Compactor
 from dwd.features.backup.repository.core.content_root import content_root
@@ -69,11 +69,6 @@ ANNOUNCED_PACKS_MAX = 2
 """The maximum number of packs that are passed directly to the `Announce` callback.
 
 Longer lists are stored in a file in `partial/`, in a segment header's format, and that file is passed instead.
-"""
-Announce = Callable[[str, tuple[str, ...]], Awaitable[None]]
-"""A callback that protects a segment's files from pruning, called before the segment is written.
-
-It receives the segment's path and the paths of the files to keep.
 """
 
 
@@ -144,6 +139,7 @@ class Writer:
         newest: int = 0,
         automatic: bool = False,
         archived: tuple[ArchiveEnd, ...] = (),
+        announce: Announce | None = None,
     ) -> Manifest:
         """Completes a backup by writing the manifest for a saved tree. The call is idempotent.
 
@@ -180,7 +176,7 @@ class Writer:
             archived=archived,
         )
         await self._apply_object_lock([self.repository.config.path, tree, draft.control], cut)
-        manifest = await append_manifest(self.repository, draft, newest)
+        manifest = await append_manifest(self.repository, draft, newest, announce)
         await self._apply_object_lock([manifest.path], cut)
         return manifest
 
@@ -262,7 +258,7 @@ class Writer:
         await self._check_present("packs/", packs)
         for path in (await self.repository.list_unusable()).intersection([*pages, *packs]):
             if path.startswith("packs/"):
-                raise make_damaged_error(path, "was marked as damaged by a verification")
+                raise make_damaged_error(path, "was marked as damaged")
             _ = await self.repository.load(path)  # a base writes a damaged page anew under its name
         if self.repository.config.lock_days:
             await self.repository.check_owner(self._cluster)

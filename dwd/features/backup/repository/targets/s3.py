@@ -1,6 +1,6 @@
 """Stores a backup repository under a prefix of an S3 bucket.
 
-An existing file must never be overwritten, so files are created with `If-None-Match: *`. If the server does not support
+An intact file must never be overwritten, so files are created with `If-None-Match: *`. If the server does not support
 that header, the writers of a manifest or configuration agree on its content through lock files. All other files need no
 lock, because every writer stores equivalent data under one name.
 """
@@ -100,6 +100,11 @@ class S3Target:
             if is_absent := not await bucket.has_key(key):
                 _ = await bucket.insist(lambda: bucket.put(key, body))
             return is_absent
+
+    async def overwrite(self, path: str, content: bytes) -> None:
+        """Replaces a damaged file in one step."""
+        async with self._request(path) as key:
+            _ = await self._bucket.insist(lambda: self._bucket.put(key, _Pieces([content])))
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
         wanted = None if (offset, length) == (0, FILE_BYTES_MAX) else ByteRange(start=offset, end=offset + length)

@@ -10,6 +10,7 @@ import pytest
 from dwd.base.errors import DwError
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance import kept_versions
+from dwd.features.backup.maintenance.legal_holds import read_legal_hold, set_legal_hold
 from tests.support.fakes.cloud import DENIED, FAULTS, LATE, _error
 from tests.support.fakes.features import FakeContext
 
@@ -98,6 +99,52 @@ async def test_packs_stay_protected_when_a_segment_may_still_arrive(keep, cloud)
     cloud.deliver()
     await keep.done("backup.verify", repo="r", depth="content")
     assert await keep.ship("c") in await keep.restorable()
+
+
+@pytest.mark.parametrize("cloud", [True], indirect=True)
+async def test_backup_is_whole_when_its_manifest_arrives_after_a_prune(keep, cloud):
+    await keep.retain(last=1)
+    await keep.put("a")
+    faults = iter([LATE])
+    cloud.fault = lambda kind, key: next(faults, DENIED) if kind == "PUT" and key.startswith("r/manifests/") else None
+    assert (await keep.node.run("backup.run", policy="p")).error_code == "remote.denied"
+    cloud.fault, packs = lambda *_: None, cloud.current("r/packs/")
+    await keep.done("backup.prune", repo="r")
+    cloud.deliver()
+    assert len(await (await keep.reader()).manifests()) == 1
+    await keep.done("backup.verify", repo="r", depth="content")
+    await keep.back_up("a")
+    await keep.done("backup.prune", repo="r")
+    assert not packs.keys() & cloud.current().keys()
+
+
+def delay_next_deletion(cloud):
+    faults = iter([LATE])
+    cloud.fault = lambda kind, _: next(faults, None) if kind == "DELETE" else None
+
+
+async def test_repaired_file_stays_when_deletions_arrive_late(keep, cloud):
+    repository = (await keep.reader()).repository
+    cloud.store("r/control/file", b"damaged")
+    delay_next_deletion(cloud)
+    await repository.store("control/file", b"intact")
+    cloud.deliver()
+    assert await repository.load("control/file") == b"intact"
+
+
+async def test_legal_hold_stays_when_an_earlier_release_arrives_late(keep, cloud):
+    await keep.retain(last=1)
+    await keep.back_up("a")
+    await keep.back_up("a")
+    await set_legal_hold(keep.parts, "r", "b1", "first case")
+    delay_next_deletion(cloud)
+    await set_legal_hold(keep.parts, "r", "b1", None)
+    await set_legal_hold(keep.parts, "r", "b1", "second case")
+    cloud.deliver()
+    assert not cloud.current("r/holds/")
+    await keep.done("backup.prune", repo="r")
+    reader = await keep.reader()
+    assert await read_legal_hold(reader.repository, await reader.manifest("b1")) == "second case"
 
 
 def leave_old_lock(cloud, path):

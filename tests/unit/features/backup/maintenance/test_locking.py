@@ -10,6 +10,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.maintenance import lock_job
+from dwd.features.backup.maintenance.legal_holds import hold_copies
 from dwd.features.backup.repository.inventory import list_needed_files
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from tests.support.fakes.meta_nodes import soon
@@ -72,6 +73,7 @@ async def test_prune_passes_on_what_the_target_was_not_told(keep: Keep, monkeypa
     await keep.done("backup.prune", repo="r")
     first = await needed(keep, "b1")
     await until(lambda: held == first and not keep.parts.jobs.live())
+    await hold_copies(keep.parts, "r").remove("1")  # a release that ends before it starts its job
     keep.files("holds")[0].unlink()
     await keep.done("backup.prune", repo="r")
     await until(lambda: not keep.files("locks"))
