@@ -11,11 +11,11 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 
-from dwd.base.errors import Conflict, Corrupt, InvalidArgument
+from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument
 from dwd.features.backup.repository.core.keys import SALT_BYTES
 from dwd.features.backup.repository.core.packs import (
     BLOB_BYTES_MAX,
@@ -70,7 +70,7 @@ class BlobWriter:
         self._avoided = frozenset(packs)
 
     async def find_missing(self, blobs: Collection[bytes]) -> set[bytes]:
-        """Returns the blobs that are neither stored nor buffered."""
+        """Returns the blobs that are neither stored nor buffered. A pack counts only if its table is intact."""
         if self._stale and blobs:
             async with self._lock:
                 if self._stale:
@@ -78,7 +78,20 @@ class BlobWriter:
                     self._stale = False
         held = (self._open, *self._closed)
         wanted = {blob for blob in blobs if not any(blob in pack.boxes for pack in held)}
-        return wanted - (await self._locate_blobs(wanted)).keys()
+        while True:  # each round rules out a pack
+            located = await self._locate_blobs(wanted)
+            damage = await self._repository.index.index_packs({place.pack for place in located.values()})
+            if not await self.mark_damaged(damage):
+                return wanted - located.keys()
+
+    async def mark_damaged(self, errors: Iterable[DwError]) -> set[str]:
+        """Marks and returns the packs in which reading found damage, so that no backup is committed with them."""
+        packs = {str(error.fields["file"]) for error in errors}
+        for pack in packs:
+            await self._repository.mark_unusable(pack)
+            self._cache_presence(pack, present=False)
+            self._marks = None
+        return packs
 
     async def put(self, blob: bytes, data: bytes) -> None:
         """Adds a blob. It is durable after the next `flush`."""

@@ -43,7 +43,7 @@ async def check_files(repository: Repository, root: Root) -> str:
         for path in sorted(await files.intersect(paths)):
             has_marked_file = True  # it may be damaged again, under the same mark
             if path.startswith("packs/") and not path.endswith(BODIES):
-                error = make_damaged_error(path, "was marked as damaged by a verification")
+                error = make_damaged_error(path, "was marked as damaged")
                 raise add_affected_objects(error, await files.describe_objects(path))
             await repository.check(path)  # a full backup writes a damaged file anew under its name
 

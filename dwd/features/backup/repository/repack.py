@@ -78,10 +78,10 @@ async def _choose_sparse_packs(writer: Writer, root: Root) -> tuple[set[str], bo
 
 
 class _Repacker:
-    """Rewrites the partitions that use mostly unused packs. Damaged data stays in place, for a verification to find."""
+    """Rewrites the partitions that use mostly unused packs. Damaged data stays in place, and its pack is marked."""
 
     def __init__(self, writer: Writer, editor: PartitionEditor, sparse: set[str], spend: Spend) -> None:
-        self._writer, self._editor, self._sparse, self._spend = writer, editor, sparse, spend
+        self._writer, self._editor, self._spend = writer, editor, spend
         self._ids = set(map(pack_id_of, sparse))
         self._window, self._pacing = RequestWindow(most=REPACKED_AT_ONCE_MAX), asyncio.Lock()
         writer.blobs.set_excluded_packs(sparse)
@@ -105,9 +105,8 @@ class _Repacker:
             for place in own or await self._writer.repository.index.find([blob]):
                 try:
                     data = await _read_blob(self._writer, place)
-                except Corrupt:
-                    self._sparse.discard(place.pack)
-                    self._writer.blobs.set_excluded_packs(self._sparse)
+                except Corrupt as error:
+                    await self._writer.blobs.mark_damaged([error])
                     continue
                 await self._writer.blobs.put(blob, data)
                 async with self._pacing:  # a pause delays all concurrent copies
@@ -140,9 +139,8 @@ async def _repack_pages(writer: Writer, tree: str, spend: Spend) -> str:
             if place.pack in sparse and await blobs.find_missing([place.blob]):
                 try:
                     data = await _read_blob(writer, place)
-                except Corrupt:  # it stays in the tree, where a verification of the content finds it
-                    sparse.discard(place.pack)
-                    blobs.set_excluded_packs(sparse)
+                except Corrupt as error:
+                    await blobs.mark_damaged([error])
                 else:
                     await blobs.put(place.blob, data)
                     async with pacing:  # a pause delays all concurrent copies

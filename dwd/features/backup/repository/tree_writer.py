@@ -128,11 +128,7 @@ class TreeWriter:
         return {key: row for key, row in rows if pack_path(row[:PACK_ID_BYTES]) not in damaged}
 
     async def mark_damaged(self, errors: Iterable[Corrupt]) -> set[str]:
-        """Marks and returns the packs in which reading found damage, so that no backup is committed with them."""
-        packs = {str(error.fields["file"]) for error in errors}
-        for pack in packs:
-            await self.repository.mark_unusable(pack)
-        return packs
+        return await self.blobs.mark_damaged(errors)
 
     async def _put(self, path: str, stored: bytes) -> None:
         written = await self.repository.store_sealed(path, stored)

@@ -75,13 +75,15 @@ async def test_pack_is_rewritten_once_when_the_last_tree_gives_no_sizes(
     assert keep.files("packs") == packs
 
 
-async def test_run_ends_when_a_blob_that_it_would_move_is_damaged(keep: Keep) -> None:
+@pytest.mark.parametrize("full", ["false", "true"])
+async def test_run_stores_a_blob_again_when_repacking_finds_it_damaged(keep: Keep, full: str) -> None:
     await keep.back_up()
     (pack,) = keep.files("packs")
     data = pack.read_bytes()
     pack.write_bytes(data[:10_000] + bytes([data[10_000] ^ 1]) + data[10_001:])
     flip(pack)  # one of the two places lies in the small object
     await keep.put("large", b"")
-    await keep.back_up()
-    assert keep.files("packs") == [pack]
-    assert "b1 to b2" in await keep.failed("backup.verify", depth="content")
+    await keep.done("backup.run", policy="p", full=full)
+    assert [mark.name for mark in keep.files("condemned")] == [pack.name]
+    await keep.done("backup.prune", repo="r")
+    await keep.done("backup.verify", repo="r", depth="content")

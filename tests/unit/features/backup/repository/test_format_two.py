@@ -27,10 +27,10 @@ from dwd.features.backup.repository.archive import read_segment
 from dwd.features.backup.repository.chain import replace_with_stub
 from dwd.features.backup.repository.core import nodes
 from dwd.features.backup.repository.core.content_root import content_root
-from dwd.features.backup.repository.core.rows import split_fields
+from dwd.features.backup.repository.core.rows import decode_row, split_fields
 from dwd.features.backup.repository.core.run_files import open_section
 from dwd.features.backup.repository.index_files import IndexFiles
-from dwd.features.backup.repository.inventory import list_needed_files
+from dwd.features.backup.repository.inventory import check_file, list_needed_files
 from dwd.features.backup.repository.protection import check_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repack import repack_tree
@@ -250,7 +250,7 @@ async def test_an_incremental_backup_neither_lists_nor_reads_the_rest_when_few_v
     old = hashed(1, blocks=True)
     await store.back_up([hashed(700, blocks=True), replace(old, content=replace(old.content, headers=b"tags"))])
     calls = store.target.calls
-    assert (calls["list", "packs"], calls["list", "pages"], calls["get", "packs"]) == (0, 0, 0)
+    assert (calls["list", "packs"], calls["list", "pages"], calls["get", "packs"]) == (0, 0, 1)
     assert calls["exists", "packs"] == 1
     assert calls["get", "pages"] <= 6 < runs // 3
     assert store.target.size - before < before / 30
@@ -388,7 +388,7 @@ async def test_the_index_is_rebuilt_from_the_packs_when_it_is_harmed(store, harm
     assert store.target.below("packs/") == packs
     store.target.calls.clear()
     await store.back_up(full=True)
-    assert store.target.calls["get", "packs"] == 0
+    assert store.target.calls["get", "packs"] == len(packs)  # each table once, and no rebuild
 
 
 @pytest.mark.usefixtures("_large")
@@ -546,6 +546,36 @@ async def test_all_lost_packs_are_marked_when_a_backup_finds_one_missing(store):
     with pytest.raises(Corrupt):
         await check_files(repository, replace(await reader.read_top(await reader.manifest("b1")), is_draft=True))
     assert await repository.list_unusable() == set(packs)
+
+
+@pytest.mark.usefixtures("_large")
+async def test_a_full_backup_stores_blocks_again_when_the_table_of_their_pack_is_damaged(store):
+    await store.back_up([hashed(n, blocks=True) for n in range(20)])
+    pack = store.target.below("packs/")[0]
+    store.target.stored[pack] = bytes(len(store.target.stored[pack]))
+    await store.back_up(full=True)
+    assert await (await store.open()).list_unusable() == {pack}
+    await store.check()
+
+
+@pytest.mark.parametrize("first_format", [1, 2])
+async def test_pages_give_all_versions_when_a_program_for_format_one_reads_them(store, first_format):
+    async def read_pages(tree):
+        return [decode_row(*row) for page in tree.pages for row in await repository.rows(page.path)]
+
+    store.format = first_format
+    await store.back_up([hashed(n, blocks=n % 2) for n in range(80)])
+    store.format = 2
+    manifest, state = await store.back_up([hashed(2, salt=1), hashed(90, 5)], [hashed(4)]), store.saved[2]
+    tree = await Reader(repository := await store.open()).tree(manifest)
+    assert await read_pages(tree) == state
+    assert (sum(page.versions for page in tree.pages), tree.merkle_root) == (len(state), manifest.merkle_root)
+    assert tree.packs == [path for path in await list_needed_files(repository, manifest) if path.startswith("packs/")]
+    assert await check_file(repository, tree.pages[0].path)
+    assert not await repository.index.index_packs(tree.packs)
+    draft = (await store.writer()).draft(manifest.tree)
+    await draft.apply([change(5, state[0], removed=True)])
+    assert await read_pages(await repository.tree(await draft.save())) == state[1:]
 
 
 async def test_a_full_backup_stores_small_objects_again_when_their_pack_is_damaged(store):
