@@ -346,8 +346,19 @@ async def _list_unrecovered_shards(context: AdminContext, unfinished: Sequence[R
 
 
 async def _repair_shard_map(context: AdminContext, order: RecoveryOrder) -> RepairReport:
+    """Repairs the map once all survivors answer. A new shard on a silent one would count as lost, and be dropped."""
+
     async def collect_reports() -> list[NodeReport]:
-        return [answer.report for answer in await _inspect_all_nodes(context)]
+        reports = [answer.report for answer in await _inspect_all_nodes(context)]
+        if silent := set(order.plan.nodes).intersection(context.known_nodes()) - {report.node for report in reports}:
+            names = _map_node_names(context)
+            listed = join_first_few(sorted(names.get(node, hex_id(node)) for node in silent))
+            raise Unavailable(
+                "recover.survivor_silent",
+                f"the groups have restarted, but the shard map cannot be checked without {listed}",
+                hint="retry the same command; if that node is also lost, remove it first, or create a new plan",
+            )
+        return reports
 
     may_lack_ids = any(plan.group == CONTROL_GROUP and plan.losses_possible for plan in order.plan.groups)
     return await MapRepairer(context.meta, context.clock, collect_reports).run(skip_ids=may_lack_ids)

@@ -8,7 +8,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from dwd.api.admin.rpc import recovery
-from dwd.meta.core.control.shard_map import Resharding
+from dwd.base.errors import Unavailable
+from dwd.cluster.sharding.map_repairer import REPAIR_VERSION, RETRY_SECONDS
+from dwd.meta.core.control.rows import ShardRange
+from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.raft.quorum_loss.plan import BROKEN, GroupMember
 from tests.support.node.recovery import ASKED, GONE, MOVED, Finder, context, report
 
@@ -35,3 +38,19 @@ async def test_shard_that_closed_for_a_split_on_the_lost_voter_is_not_recovered(
     node.meta.read_group = AsyncMock(return_value=SimpleNamespace(closed_for=closed_for))
     unfinished = await recovery._wait_for_reshardings(node, SimpleNamespace(find_installation=bool))
     assert await recovery._list_unrecovered_shards(node, unfinished) == unrecovered
+
+
+async def test_no_shard_ids_are_skipped_while_a_survivor_is_silent(monkeypatch):
+    node = context(monkeypatch, Finder(), tells=False)
+    node.clock = SimpleNamespace(monotonic=count(step=RETRY_SECONDS + 1).__next__)
+    shard_map = ShardMap(epoch=1, ranges=(ShardRange(start=b"", group=1),))
+    node.meta.read = AsyncMock(return_value=SimpleNamespace(shard_map=shard_map))
+    node.meta.control, node.meta.version = AsyncMock(), lambda _: REPAIR_VERSION
+    plan = SimpleNamespace(nodes=(ASKED, GONE), groups=[SimpleNamespace(group=0, losses_possible=True)])
+    node.known_nodes = lambda: (ASKED, GONE)
+    with pytest.raises(Unavailable, match="shard map"):
+        await recovery._repair_shard_map(node, SimpleNamespace(plan=plan))
+    node.meta.control.assert_not_called()
+    node.known_nodes = lambda: (ASKED,)
+    await recovery._repair_shard_map(node, SimpleNamespace(plan=plan))
+    node.meta.control.assert_called_once()
