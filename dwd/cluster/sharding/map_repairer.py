@@ -50,6 +50,7 @@ SKIPPED_IDS = 10_000
 """How many shard IDs stay unused, because the lost nodes may have given them to shards that no survivor knows."""
 RETRY_SECONDS = 60.0
 PAUSE_SECONDS = 0.5
+STILL_OPEN = "was still open beside its successors, which lack any writes that it accepted during the recovery"
 _log = structlog.get_logger("dwd.sharding")
 
 
@@ -104,6 +105,9 @@ class MapRepairer:
         unavailable: list[GroupId] = []
         for mismatch in mismatches:
             groups = sorted(span.group for span in mismatch.shards)
+            for group in (span.group for span in mismatch.shards if span not in mismatch.owners):
+                if group in mapped and group in standings and not standings[group].closed_for:
+                    self._warn(f"shard {group} {STILL_OPEN}")
             if is_supported and mismatch.is_repairable:
                 await self._repair_range(mismatch, standings)
             else:

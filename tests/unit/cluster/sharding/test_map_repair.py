@@ -1,10 +1,14 @@
 """After a quorum loss, each key goes to the newest surviving shard that covers it."""
 
 from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from dwd.cluster.sharding.core.map_repair import NO_JOB, find_mismatches
+from dwd.cluster.sharding.map_repairer import MapRepairer
+from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
 from dwd.meta.core.shard.ranges import LAST
@@ -58,3 +62,29 @@ def test_newest_shard_gets_each_key_unless_the_range_cannot_be_repaired(shard_ma
 def test_unplaced_shard_does_not_count_as_replaced():
     shard_map = replace(ONE, last_group=9, unplaced=(5,))
     assert [shard_map.has_replaced(group) for group in (4, 5)] == [True, False]
+
+
+def make_meta(shard_map):
+    topology = SimpleNamespace(shard_map=shard_map)
+    meta = Mock(version=lambda _: REPAIR_VERSION, control=AsyncMock(), shard=AsyncMock())
+    meta.read, meta.propose_encoded = AsyncMock(return_value=topology), AsyncMock(return_value=(None, 0))
+    meta.view.live_jobs = tuple
+    return meta
+
+
+@pytest.mark.parametrize(("parent", "is_named"), [(shard(), True), (CLOSED, False)])
+async def test_replaced_parent_is_named_when_it_could_still_accept_writes(parent, is_named):
+    repairer = MapRepairer(make_meta(ONE), Mock(monotonic=float), AsyncMock())
+    repairer._survey = AsyncMock(return_value=({1, 2, 3}, {1: parent, 2: LEFT, 3: RIGHT}))
+    report = await repairer.run(skip_ids=False)
+    assert any("shard 1 was still open" in warning for warning in report.warnings) is is_named
+
+
+@pytest.mark.parametrize(("kept", "is_aborted"), [({1}, True), ({1, 3}, False)])
+async def test_split_without_a_job_is_aborted_unless_a_child_survived(kept, is_aborted):
+    meta, order = make_meta(SPLITTING), Mock(has_kept=kept.__contains__)
+    resharder = Resharder(
+        node=7, host=Mock(), databases=Mock(), meta=meta, clock=Mock(monotonic=float), get_last_recovery=lambda: order
+    )
+    await resharder._end_if_complete_or_abandoned(SPLIT)
+    assert (meta.shard.called, meta.control.called) == (is_aborted, is_aborted)
