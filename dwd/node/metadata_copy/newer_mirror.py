@@ -32,6 +32,7 @@ from dwd.node.metadata_copy.search import MIRROR_REQUIRED
 from dwd.raft.core.types import SnapshotMeta
 from dwd.raft.log.store import RaftLog
 from dwd.raft.quorum_loss.plan import (
+    BROKEN,
     RESTORE_CHANCE_BITS,
     GroupPlan,
     NodeReport,
@@ -64,7 +65,10 @@ async def drop_outdated_replicas(context: NodeContext, channels: Channels, log: 
     is_mirrored = len(peers) == 1 and CONTROL_GROUP in restored and restored.keys() - {CONTROL_GROUP, AUDIT_GROUP}
     if is_mirrored and not reports:
         await context.epochs.commit(build_restore_order(context, peers, restored, ordered_by=ORDERED_BY))
-    outdated = select_outdated(restored, (report for report in reports if report.epoch == context.epochs.current))
+    current = [report for report in reports if report.epoch == context.epochs.current]
+    if unusable := list_unusable(restored, current):
+        _log.error("another node's replicas are unusable, so any later changes in them are lost", groups=unusable)
+    outdated = select_outdated(restored, current)
     if not outdated:
         return False
     _log.warning("another node has later changes than the restored copy; recovering from it", groups=outdated)
@@ -89,6 +93,18 @@ def select_outdated(restored: Mapping[GroupId, SnapshotMeta], reports: Iterable[
     if not any(theirs > own for _, theirs, own in ends):
         return []
     return sorted({group for group, theirs, own in ends if theirs >= own})
+
+
+def list_unusable(restored: Mapping[GroupId, SnapshotMeta], reports: Iterable[NodeReport]) -> list[GroupId]:
+    """Returns the restored groups of which another node has a replica that may be newer, but cannot be used."""
+    groups = {
+        replica.group
+        for report in reports
+        for replica in report.replicas
+        if replica.unfit and (position := restored.get(replica.group)) is not None
+        if replica.last_index > position.index or replica.unfit.startswith(BROKEN)
+    }
+    return sorted(groups)
 
 
 def build_restore_order(

@@ -22,13 +22,14 @@ from dwd.base.errors import Conflict, Corrupt, InvalidArgument, NotFound, Safety
 from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.frozen import frozen
-from dwd.base.ids import hex_id
+from dwd.base.ids import CONTROL_GROUP, hex_id
 from dwd.base.units import format_duration, format_instant
 from dwd.base.user_files import read_secret
 from dwd.blocks.devices.marker import lock_directory, read_marker
 from dwd.features.audit.recording.core.backlog import Batch
 from dwd.features.audit.recording.spool import Spool
 from dwd.meta.copy_status import LOSS_SECONDS_MAX
+from dwd.meta.core.divergence import MIRRORED
 from dwd.meta.store.databases import list_stored_groups
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki import identity as identities
@@ -116,12 +117,20 @@ def restore_metadata(
             _write_identity(paths, manifest, key)
         if needs_data:
             _create_inner_devices(settings, files, paths)
-            if require_mirror:
+            if require_mirror or needs_other_node(manifest):
                 files.write_durably(paths.data / MIRROR_REQUIRED, b"")
             StartTokens(paths, files, rng).drop_tokens(paths.data)
             files.rename(paths.data / RESTORING, paths.data_marker)
             files.sync_directory(paths.data)
     return Restored(device=device, manifest=manifest, identity=needs_identity, data=needs_data, warnings=(*warnings,))
+
+
+def needs_other_node(manifest: Manifest) -> bool:
+    """Returns whether the other of two nodes is the control group's voter.
+
+    The restored node cannot serve without it, so starting alone would only give up that node's later changes.
+    """
+    return len(manifest.nodes) == MIRRORED and all(copy.group != CONTROL_GROUP for copy in manifest.groups)
 
 
 def _create_inner_devices(settings: Settings, files: Files, paths: Paths) -> None:

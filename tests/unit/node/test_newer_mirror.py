@@ -1,6 +1,11 @@
 """Which restored replicas give way to those of another node."""
 
-from dwd.node.metadata_copy.newer_mirror import select_outdated
+from types import SimpleNamespace
+
+import pytest
+
+from dwd.node.metadata_copy.newer_mirror import list_unusable, select_outdated
+from dwd.node.metadata_copy.restore import needs_other_node
 from dwd.raft.core.types import Configuration, SnapshotMeta
 from dwd.raft.quorum_loss.plan import RESTORE_DISTANCE_MAX, NodeReport, ReplicaReport, next_epoch, next_restore_epoch
 
@@ -37,3 +42,16 @@ def test_epoch_of_a_restore_gives_way_to_a_recovery_on_the_mirror():
     for chance in (0, 2**64 - 1):
         restored = next_restore_epoch(present, chance)
         assert 0 < restored - present <= RESTORE_DISTANCE_MAX < next_epoch(present, 0) - restored
+
+
+def test_unusable_replica_is_named_when_it_may_be_newer():
+    damaged = "quarantined: damaged"
+    replicas = (replica(1, 11), replica(2, 11, unfit=damaged), replica(3, 10, unfit=damaged))
+    failed = replica(4, 0, term=0, unfit="broken: cannot open")
+    assert list_unusable(RESTORED, [NodeReport(node=2, epoch=0, replicas=(*replicas, failed))]) == [2, 4]
+
+
+@pytest.mark.parametrize(("nodes", "groups", "is_needed"), [(2, [1], True), (2, [0, 1], False), (3, [1], False)])
+def test_other_node_is_needed_when_it_is_the_only_voter_of_the_control_group(nodes, groups, is_needed):
+    manifest = SimpleNamespace(nodes=range(nodes), groups=[SimpleNamespace(group=group) for group in groups])
+    assert needs_other_node(manifest) is is_needed
