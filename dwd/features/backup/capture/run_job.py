@@ -337,6 +337,7 @@ class RunKind:
             raise history_lost_error("the shard map changed")
         if not cursor.archive:
             await self._stop_old_archive(job, policy, cursor)
+        writer.announce_manifest = partial(_protect_manifest, dr, policy.repo, job)
         manifest = await writer.commit(
             cursor.tree,
             policy=name,
@@ -348,7 +349,6 @@ class RunKind:
             newest=max(await read_manifest_digests(dr, policy.repo), default=0),
             automatic=job.arguments.get("automatic") == "true",
             archived=archive_ends(await repo_lock.read_archive_stamps(dr, policy.repo), name),
-            announce=partial(_protect_manifest, dr, policy.repo, job),
         )
         run = Run(
             backup=manifest.number,

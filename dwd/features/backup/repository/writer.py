@@ -95,6 +95,7 @@ class Writer:
         self.repository = repository
         self.blobs = blobs
         self.trees = TreeWriter(repository, blobs)
+        self.announce_manifest: Announce | None = None
         self._cluster = cluster
         self._generation = repository.config.generation
         self._sealed_bytes = 0
@@ -139,7 +140,6 @@ class Writer:
         newest: int = 0,
         automatic: bool = False,
         archived: tuple[ArchiveEnd, ...] = (),
-        announce: Announce | None = None,
     ) -> Manifest:
         """Completes a backup by writing the manifest for a saved tree. The call is idempotent.
 
@@ -176,7 +176,7 @@ class Writer:
             archived=archived,
         )
         await self._apply_object_lock([self.repository.config.path, tree, draft.control], cut)
-        manifest = await append_manifest(self.repository, draft, newest, announce)
+        manifest = await append_manifest(self.repository, draft, newest, self.announce_manifest)
         await self._apply_object_lock([manifest.path], cut)
         return manifest
 
