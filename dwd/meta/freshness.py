@@ -68,6 +68,8 @@ class Freshness:
     def __init__(self, host: Consensus, clock: Clock) -> None:
         self._host = host
         self._clock = clock
+        self.explain_unfit: Callable[[], str] = lambda: ""
+        """Returns why even a current replica must not serve clients yet, or an empty string."""
         self._confirmed: tuple[float, int] | None = None
         """When the newest confirmation began: monotonic seconds, Unix milliseconds."""
         self._refused_at = self._leader_wait_expired_at = self._startup_grace_until = float("-inf")
@@ -165,7 +167,7 @@ class Freshness:
             _ = await self._host.read_index(CONTROL_GROUP, deadline=began[0] + seconds)
         except DwError:
             return False  # the copy grows older; `require` says why once it is too old
-        if self._confirmed is None or self._confirmed[0] < began[0]:
+        if (self._confirmed is None or self._confirmed[0] < began[0]) and not self.explain_unfit():
             self._confirmed = began
         return True
 
@@ -179,7 +181,7 @@ class Freshness:
             return f"{subject} is quarantined and being replaced: {status.quarantined}"
         if status.failed is not None:
             return f"{subject} stopped: {status.failed.message}"
-        return f"{subject} is stale: {self._explain_staleness(status)}"
+        return f"{subject} is stale: {self.explain_unfit() or self._explain_staleness(status)}"
 
     def _explain_staleness(self, status: GroupStatus) -> str:
         if status.hindered:

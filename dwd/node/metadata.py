@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 
+from dwd.api.admin.recoveries import explain_unchecked_map
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, NodeId
 from dwd.features.audit.recording import metrics
@@ -107,12 +108,7 @@ class Metadata:
             clock=node_context.clock,
             rng=node_context.rng,
         )
-        recovery = Execution(
-            node_context.identity.node_id, host, node_context.epochs, SetAsideReplicas(node_context, host)
-        )
-        node_context.epochs.set_callbacks(
-            holds=lambda: bool(host.groups()), obey=recovery.obey, on_fenced=node_context.on_fatal
-        )
+        recovery = _connect_recovery(node_context, host, client)
         try:
             await host.start()
             network.sync_with_control(node_context, client.view, client.freshness)
@@ -168,6 +164,19 @@ async def open_audit_log(
         stack.enter_context(metrics.export_gauges(recorder.status))
         async with recorder.running(node_context.on_fatal):
             yield audit
+
+
+def _connect_recovery(context: NodeContext, host: Host, client: MetaClient) -> Execution:
+    epochs = context.epochs
+    recovery = Execution(context.identity.node_id, host, epochs, SetAsideReplicas(context, host))
+    epochs.set_callbacks(holds=lambda: bool(host.groups()), obey=recovery.obey, on_fenced=context.on_fatal)
+
+    def explain_unfit() -> str:
+        orders = (order for order in recovery.orders() if order.epoch >= epochs.current)
+        return max((explain_unchecked_map(order, client.view, context.clock.unix_ms()) for order in orders), default="")
+
+    client.freshness.explain_unfit = explain_unfit
+    return recovery
 
 
 def _report_poor_links(network: Network, host: Host) -> None:

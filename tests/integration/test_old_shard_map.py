@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
 
@@ -63,10 +64,14 @@ class Pair:
         self.processes["n1"].wait()
         (self.directory / "n2").write_text("")
         plan = until("a plan is made", lambda: self.cluster.dwctl("cluster", "recover", "plan").good().json)
-        result = apply(self.cluster, plan["hash"]).good().json
+        write = partial(self.second.put_object, Bucket=BUCKET, Key="b-meanwhile", Body=b"meanwhile")
+        with ThreadPoolExecutor() as pool:
+            written = pool.submit(until, "a client's retry succeeds", write, seconds=180)
+            result = apply(self.cluster, plan["hash"]).good().json
+            written.result()
         assert result["unrecovered"] == []
         assert apply(self.cluster, plan["hash"]).good().json["unrecovered"] == [], "it can be repeated"
-        expected = OBJECTS | {f"{key}-later": b"later" for key in later}
+        expected = OBJECTS | {"b-meanwhile": b"meanwhile"} | {f"{key}-later": b"later" for key in later}
         listed = until("it is listed", partial(self.second.list_objects_v2, Bucket=BUCKET))["Contents"]
         assert [row["Key"] for row in listed] == sorted(expected)
         for key, body in expected.items():

@@ -11,14 +11,17 @@ import json
 from dwd.base.errors import DwError
 from dwd.base.formats.audit.events import CRASH_ACTION, AuditEvent, Kind, Outcome
 from dwd.base.frozen import frozen
-from dwd.base.ids import AUDIT_GROUP, NodeId, hex_id, parse_hex_id
+from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, NodeId, group_kind, hex_id, parse_hex_id
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.queries import Topology
+from dwd.meta.view import ControlView
 from dwd.raft.quorum_loss.plan import RecoveryOrder
 
 PREFIX = "recovery."
 SURVIVORS_MAX = 40
 """The most surviving nodes that a recovery record lists. The record must fit in the value of one setting."""
+MAP_CHECK_MS = 600_000
+"""How long after a recovery was ordered clients wait for its check of the shard map."""
 
 
 @frozen
@@ -46,6 +49,25 @@ def build_record_command(order: RecoveryOrder) -> SetSetting:
         "losses": sum(1 for plan in order.plan.groups if plan.losses_possible),
     }
     return SetSetting(name=f"{PREFIX}{hex_id(order.epoch)}", value=json.dumps(document, separators=(",", ":")))
+
+
+def explain_unchecked_map(order: RecoveryOrder | None, view: ControlView, now_unix_ms: int) -> str:
+    """Returns why clients must wait for the recovery `order`, or an empty string.
+
+    If a surviving shard is not in the recovered map, it may be about to replace one that is. Writes to that one would
+    be lost. The recovery is recorded only after it has repaired the map.
+    """
+    if order is None or now_unix_ms - order.ordered_unix_ms > MAP_CHECK_MS:
+        return ""
+    if not order.find_installation(CONTROL_GROUP) or (topology := view.topology_or_none()) is None:
+        return ""
+    if any(record.epoch >= order.epoch for record in list_recovery_records(topology)):
+        return ""
+    kept = {*order.plan.alive, *(installation.group for installation in order.installations)}
+    if all(group_kind(group) != "shard" for group in kept - {shard.group for shard in topology.shard_map.ranges}):
+        return ""
+    command = f"dwctl cluster recover apply --hash {order.plan.hash}"
+    return f"a recovery has yet to check its shard map; if that was interrupted, run `{command}`"
 
 
 def build_audit_gap_event(order: RecoveryOrder) -> AuditEvent | None:

@@ -56,7 +56,7 @@ _log = structlog.get_logger("dwd.sharding")
 
 @frozen
 class RepairReport:
-    """What the operator must know about a repair, and the shards of the map that it could not bring back."""
+    """What the operator must know about a repair, and the shards that it could not bring back."""
 
     warnings: tuple[str, ...]
     unavailable: tuple[GroupId, ...]
@@ -105,8 +105,9 @@ class MapRepairer:
         unavailable: list[GroupId] = []
         for mismatch in mismatches:
             groups = sorted(span.group for span in mismatch.shards)
+            clients_wait = bool(self._meta.freshness.explain_unfit())
             for group in (span.group for span in mismatch.shards if span not in mismatch.owners):
-                if group in mapped and group in standings and not standings[group].closed_for:
+                if group in mapped and group in standings and not (standings[group].closed_for or clients_wait):
                     self._warn(f"shard {group} {STILL_OPEN}")
             if is_supported and mismatch.is_repairable:
                 await self._repair_range(mismatch, standings)
@@ -117,6 +118,7 @@ class MapRepairer:
                 self._warn(_describe_failure(mismatch, is_supported=is_supported))
         for group in sorted(unmapped - standings.keys()):
             self._warn(f"shard {group} is newer than the shard map, but does not respond; its replicas are kept")
+            unavailable.append(group)
         return tuple(unavailable)
 
     async def _survey(self, shard_map: ShardMap) -> tuple[set[GroupId], dict[GroupId, ShardStanding]]:

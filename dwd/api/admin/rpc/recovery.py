@@ -131,9 +131,9 @@ async def apply_recovery(
     if gap := build_audit_gap_event(order):
         context.note_event(gap)  # it waits in the spool until the audit group has a leader
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
-    await _record_recovery(context, order)
-    _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     repair = await _repair_shard_map(context, order)
+    await _record_recovery(context, order)  # clients may be waiting for this (`explain_unchecked_map`)
+    _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     if context.meta.view.topology().shard_map.reshardings:
         yield pb.RecoveryProgress(step="waiting for the new shards of a split or merge")
     unfinished = await _wait_for_reshardings(context, order)

@@ -68,7 +68,7 @@ def make_meta(shard_map):
     topology = SimpleNamespace(shard_map=shard_map)
     meta = Mock(version=lambda _: REPAIR_VERSION, control=AsyncMock(), shard=AsyncMock())
     meta.read, meta.propose_encoded = AsyncMock(return_value=topology), AsyncMock(return_value=(None, 0))
-    meta.view.live_jobs = tuple
+    meta.view.live_jobs, meta.freshness.explain_unfit = tuple, str
     return meta
 
 
@@ -78,6 +78,12 @@ async def test_replaced_parent_is_named_when_it_could_still_accept_writes(parent
     repairer._survey = AsyncMock(return_value=({1, 2, 3}, {1: parent, 2: LEFT, 3: RIGHT}))
     report = await repairer.run(skip_ids=False)
     assert any("shard 1 was still open" in warning for warning in report.warnings) is is_named
+
+
+async def test_silent_child_counts_as_unrecovered_beside_an_open_parent():
+    repairer = MapRepairer(make_meta(ONE), Mock(monotonic=float), AsyncMock())
+    repairer._survey = AsyncMock(return_value=({1, 2}, {1: shard()}))
+    assert (await repairer.run(skip_ids=False)).unavailable == (2,)
 
 
 @pytest.mark.parametrize(("kept", "is_aborted"), [({1}, True), ({1, 3}, False)])
