@@ -20,6 +20,7 @@ from perf.upgrade.interruptions import absences, most_away
 from perf.upgrade.lab import BUCKET, KEY, Lab, dwd, outcome, stock
 from perf.upgrade.wheels import CRASHING, FAILING, FIRST, LEAKING, NEXT, SLOW, TAGGED, THIS
 from tests.support import child_processes
+from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
@@ -93,6 +94,41 @@ def test_tagged_release_is_refused_after_finalizing_until_a_rollback_has_undone_
         roll_back(lab, TAGGED)
         assert versions(lab) == {TAGGED_VERSION}
     require_no_failure(traffic)
+
+
+def test_one_repository_continues_through_mixed_releases_a_rollback_and_finalizing(tmp_path: Path) -> None:
+    with serving(tmp_path, TAGGED, THIS, rate=SPARSE_RATE) as (lab, _):
+        s3, bodies = client_at(lab.document["s3"], lab.document["s3"]["endpoint"]), {}
+        s3.create_bucket(Bucket="saved")
+        recipient = lab.ask("backup", "keygen", str(tmp_path / "key"))["recipient"]
+        lab.ask("backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient)
+        lab.ask("backup", "policy", "set", "all", "--repo", "vault", "--bucket", "saved", "--continuous")
+
+        def back_up_and_restore(stage: str) -> None:
+            lab.await_whole()
+            for size in (100, 4_000, 300_000):
+                bodies[key := f"{stage}-{size}"] = content(stage, size)
+                s3.put_object(Bucket="saved", Key=key, Body=bodies[key])
+            lab.ask("backup", "run", "all")
+            lab.ask("backup", "verify", "vault", "--depth", "content")
+            lab.ask("restore", "vault", "--bucket", "saved", "--to-bucket", stage, "--yes")
+            assert {key: s3.get_object(Bucket=stage, Key=key)["Body"].read() for key in bodies} == bodies
+            assert any((tmp_path / "vault").rglob("*.root")) == (stage == "finalized")
+
+        back_up_and_restore("tagged")
+        lab.activate("n1", THIS)
+        back_up_and_restore("mixed")
+        upgrade(lab, THIS)
+        back_up_and_restore("upgraded")
+        lab.ask("upgrade", "rollback", "--yes")
+        lab.await_whole()
+        if lab.releases()["n1"] != TAGGED:  # the upgrade did not switch this node
+            lab.activate("n1", TAGGED)
+        back_up_and_restore("rolled-back")
+        assert set(lab.releases().values()) == {TAGGED}
+        upgrade(lab, THIS)
+        lab.ask("upgrade", "finalize", "--yes")
+        back_up_and_restore("finalized")
 
 
 def test_next_release_migrates_online_and_has_no_way_back_once_finalized(tmp_path: Path) -> None:
