@@ -92,7 +92,7 @@ async def check_claim(world, verdict, stopped, disks, *, is_settled):
     if verdict.reads_continue and not is_readable:
         return "reads stop"
     if verdict.outcome is Outcome.SERVES:
-        return "" if await can_write(after) else "writes fail"
+        return "" if await can_keep_writing(after) else "writes fail"
     if verdict.outcome is Outcome.RECOVERABLE:
         if is_settled and is_readable and after.list_running() == running and await can_write(after):
             return "it keeps serving"
@@ -113,6 +113,14 @@ async def can_write(world):
         if not all(await world.write_everywhere(policy)):
             return False
     return True
+
+
+async def can_keep_writing(world):
+    can_write_now = await can_write(world)
+    if not (can_write_now and world.is_layout_due):
+        return can_write_now
+    world.apply_layout()
+    return await can_write(world)
 
 
 def can_recover(world, running):

@@ -67,6 +67,7 @@ class World:
     disks: dict = field(default_factory=dict)
     """The physical disk of each device, and of each node's data_dir."""
     layouts: list = field(default_factory=list)
+    is_layout_due: bool = False
     settings: tuple = ()
     removed: tuple = ()
     groups: dict = field(default_factory=dict)
@@ -343,6 +344,10 @@ async def draw_world(seed):
     if random.random() < 0.8:
         world.scan_blocks()
     await world.write(random.sample(range(PARTITIONS), random.choice((0, 3))))
+    if steps and random.random() < 0.2:
+        add_node()
+        world.story.append("a node joins, and the layout does not have it yet")
+        world.is_layout_due = True
     return world, not steps
 
 

@@ -26,6 +26,7 @@ from dwd.blocks.placement.core.choice import (
 from dwd.blocks.placement.core.domains import Domains
 from dwd.blocks.placement.core.profiles import Kind, Profile, scheme_for
 from dwd.blocks.placement.policies import device_domains, layout_domains
+from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
 from dwd.cluster.survival.core.loss import Hardware, Loss
 from dwd.cluster.survival.core.rebuild_space import RebuildSpace
@@ -121,6 +122,10 @@ class WriteCheck:
             frozenset(placed.device for placed in snapshot.layout.devices) if snapshot.layout else frozenset()
         )
         self._readable, self._unreachable_now = readable, len(self._placed - readable)
+        placeable = [view for view in snapshot.devices if view.is_placeable]
+        self._placed_next = frozenset(view.device for view in placeable)
+        is_due = self._placed_next != self._placed and AUTOMATIC_LAYOUT.effective_value(snapshot.topology)
+        self._next_layout = device_domains(placeable) if placeable and is_due else None
         self._writable = {
             view.device: view
             for view in snapshot.devices
@@ -131,11 +136,18 @@ class WriteCheck:
         self._shapes: dict[tuple[object, ...], Domains] = {}
 
     def find_capacity(self, gone: Set[DeviceId]) -> Capacity | None:
-        """Returns where blocks can be written without these devices, or None if the cluster has no layout."""
+        """Returns where blocks can be written without these devices, or None if the cluster has no layout.
+
+        After devices have joined or left, a new layout follows even if they are down. The worse of the two counts.
+        """
         if self._layout is None:
             return None
         unreachable = self._unreachable_now + len(self._placed & gone & self._readable)
-        return Capacity(layout=self._layout, writable=self._find_writable(gone), unreachable=unreachable)
+        present = Capacity(layout=self._layout, writable=self._find_writable(gone), unreachable=unreachable)
+        if self._next_layout is None:
+            return present
+        later = replace(present, layout=self._next_layout, unreachable=len(self._placed_next - (self._readable - gone)))
+        return max(present, later, key=lambda capacity: len(self._list_unwritable(capacity)))
 
     def list_unwritable_buckets(self, gone: Set[DeviceId]) -> list[str]:
         """Returns the buckets that would reject new objects as soon as these devices are gone."""

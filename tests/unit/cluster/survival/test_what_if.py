@@ -60,6 +60,13 @@ async def test_writes_stop_without_the_second_of_two_nodes(disks):
     assert verdict.commands == ("dwctl node remove n2 --force",)
 
 
+async def test_writes_depend_on_a_second_node_before_the_layout_has_it():
+    world = await build_world(1)
+    world.add_node("a", [1])
+    verdict = judge(world.take_snapshot(), 2)
+    assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, ("dwctl node remove n2 --force",))
+
+
 async def test_bucket_with_a_fixed_profile_needs_a_new_node():
     verdict = judge((await build_world(2, profile="replica-2")).take_snapshot(), 2)
     assert verdict.commands[0].startswith("dwctl node join-token")
