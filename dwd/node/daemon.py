@@ -31,6 +31,7 @@ from dwd.node.data_dir.version_guard import guard_version
 from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
+from dwd.node.membership.recovery_record import record_abandoned_recoveries
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
 from dwd.node.metadata_copy.late_mirror import rejoin_after_restore, report_later_changes
@@ -147,8 +148,7 @@ class Daemon:
         await start_workers(listeners.context, FEATURES, before_drain=stack, after_drain=listeners.after_drain)
         if collector is not None and self._settings.telemetry.otlp_metrics_seconds:
             background.workers.add(MetricsPush(collector, self._settings, node_context.clock))
-        order = node_context.epochs.last_executed_order
-        _ = tasks.spawn(finish_restore(listeners.context, order, mirror_is_newer=mirror_is_newer), name="restore")
+        _finish_recoveries(tasks, listeners.context, node_context.epochs, mirror_is_newer=mirror_is_newer)
         self._shutdown = shutdown
         self._readiness = tasks.spawn(self._finish_startup(node_context, listeners), name="readiness")
         if self._notifier.ping_seconds:
@@ -216,6 +216,12 @@ class Daemon:
         while True:
             self._notifier.ping_watchdog()
             await asyncio.sleep(self._notifier.ping_seconds)
+
+
+def _finish_recoveries(tasks: Tasks, context: AdminContext, epochs: Epochs, *, mirror_is_newer: bool) -> None:
+    order = epochs.last_executed_order
+    _ = tasks.spawn(finish_restore(context, order, mirror_is_newer=mirror_is_newer), name="restore")
+    _ = tasks.spawn(record_abandoned_recoveries(context, epochs), name="recovery record")
 
 
 async def _require_current_metadata(context: NodeContext, network: Network, storage: Storage) -> None:

@@ -51,6 +51,12 @@ def build_record_command(order: RecoveryOrder) -> SetSetting:
     return SetSetting(name=f"{PREFIX}{hex_id(order.epoch)}", value=json.dumps(document, separators=(",", ":")))
 
 
+def is_recorded(order: RecoveryOrder, view: ControlView) -> bool:
+    """Returns whether the control group has recorded this recovery, or a later one."""
+    topology = view.topology_or_none()
+    return topology is not None and any(record.epoch >= order.epoch for record in list_recovery_records(topology))
+
+
 def explain_unchecked_map(order: RecoveryOrder | None, view: ControlView, now_unix_ms: int) -> str:
     """Returns why clients must wait for the recovery `order`, or an empty string.
 
@@ -61,7 +67,7 @@ def explain_unchecked_map(order: RecoveryOrder | None, view: ControlView, now_un
         return ""
     if not order.find_installation(CONTROL_GROUP) or (topology := view.topology_or_none()) is None:
         return ""
-    if any(record.epoch >= order.epoch for record in list_recovery_records(topology)):
+    if is_recorded(order, view):
         return ""
     kept = {*order.plan.alive, *(installation.group for installation in order.installations)}
     if all(group_kind(group) != "shard" for group in kept - {shard.group for shard in topology.shard_map.ranges}):

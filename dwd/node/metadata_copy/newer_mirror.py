@@ -20,7 +20,7 @@ from contextlib import closing, suppress
 import structlog
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.recoveries import build_record_command, list_recovery_records
+from dwd.api.admin.recoveries import build_record_command, is_recorded
 from dwd.api.admin.rpc.recovery import apply_recovery, plan_recovery
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, hex_id
@@ -134,19 +134,14 @@ async def finish_restore(context: AdminContext, order: RecoveryOrder | None, *, 
     """
     if mirror_is_newer:
         await recover_from_mirror(context)
-    if order is None or order.installations or _is_recorded(context, order):
+    if order is None or order.installations or is_recorded(order, context.meta.view):
         return
     if order.ordered_by == TAKEN_BACK_BY:
         await recover_from_mirror(context)
-    while not _is_recorded(context, order):
+    while not is_recorded(order, context.meta.view):
         with suppress(DwError):
             await context.meta.control(build_record_command(order), deadline=context.deadline())
         await asyncio.sleep(PAUSE_SECONDS)
-
-
-def _is_recorded(context: AdminContext, order: RecoveryOrder) -> bool:
-    topology = context.meta.view.topology_or_none()
-    return topology is not None and any(record.epoch >= order.epoch for record in list_recovery_records(topology))
 
 
 async def recover_from_mirror(context: AdminContext) -> None:

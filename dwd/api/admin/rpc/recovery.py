@@ -356,7 +356,10 @@ async def _repair_shard_map(context: AdminContext, order: RecoveryOrder) -> Repa
             raise Unavailable(
                 "recover.survivor_silent",
                 f"the groups have restarted, but the shard map cannot be checked without {listed}",
-                hint="retry the same command; if that node is also lost, remove it first, or create a new plan",
+                hint=(
+                    "retry the same command; if that node is also lost, create a new plan, or stop the clients and "
+                    "remove it first, which can be refused for ten minutes"
+                ),
             )
         return reports
 
