@@ -121,7 +121,7 @@ def _client(session: boto3.session.Session, s3: dict[str, Any], url: str, client
         region_name=s3["region"],
         config=Config(
             retries={"total_max_attempts": 1},
-            connect_timeout=2,
+            connect_timeout=10,  # urllib3 also applies this while it sends a body
             read_timeout=10,
             max_pool_connections=2 * clients,
             s3={"addressing_style": "path"},
