@@ -100,12 +100,14 @@ class WhatIf:
         if others or node not in self._reports or self._reports[node].copy_devices <= loss.devices:
             return
         (name,) = self.hardware.list_names(damaged)
+        has_all_devices = self.hardware.list_devices(damaged) <= self.readable - loss.devices
+        restore = "dwd restore-metadata" if has_all_devices else "dwd restore-metadata --force"
         if node in loss.identity_dirs:
             text = f"{name} can be restored from the copy on its devices only with a sealing.key that you have saved"
-            outcome, command = Outcome.UNKNOWN, f"dwd restore-metadata --key sealing.key # on {name}"
+            outcome, command = Outcome.UNKNOWN, f"{restore} --key sealing.key # on {name}"
         else:
             text = f"{name} would stop until it is restored from the copy on its devices, without its last 5 seconds"
-            outcome, command = Outcome.RECOVERABLE, f"dwd restore-metadata # on {name}"
+            outcome, command = Outcome.RECOVERABLE, f"{restore} # on {name}"
         yield Finding(outcome=outcome, need=Need.METADATA, text=text, commands=(command,))
         yield from self._check_without(loss, loss.nodes)
 

@@ -123,6 +123,16 @@ async def test_metadata_disk_of_one_node_is_recoverable_only_with_a_current_copy
     assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, ("dwd restore-metadata # on n1",))
 
 
+@pytest.mark.parametrize("is_dead_already", [True, False])
+async def test_restore_needs_force_when_a_data_disk_is_dead_too(is_dead_already):
+    world = await build_world(1, disks=(1, 2, 3))
+    if is_dead_already:
+        world.set_device_state(101, DeviceState.FAILED)
+    snapshot = change_node(world.take_snapshot(), 1, copy_devices=frozenset({100}), identity_disks=())
+    verdict = WhatIf(snapshot).ask(Loss(), devices=[] if is_dead_already else [101], data_dirs=[1])
+    assert verdict.commands[0] == "dwd restore-metadata --force # on n1"
+
+
 async def test_devices_outlive_the_metadata_disk_of_their_node():
     model = WhatIf((await build_world(3, profile="none")).take_snapshot())
     assert model.ask(Loss(), data_dirs=[1]).commands == ("dwctl help reinstall-one-of-several-nodes # for n1",)
