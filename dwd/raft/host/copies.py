@@ -222,6 +222,7 @@ class Copies:
         self._transfers.pop((request.group, request.target), None)
         while (making := self._making.get(request.group)) is not None:
             await asyncio.shield(making.work)
+            await asyncio.sleep(0)  # awaiting finished work does not yield, and `_register_copy` may not have run yet
         copies = [c for c in self._copies.values() if c.group == request.group]
         usable = next((c for c in copies if c.meta.index >= request.index_min), None)
         return self._add_reader(usable or await self._create_copy(request, make))
