@@ -25,9 +25,12 @@ async def test_request_is_answered_when_it_arrives_just_as_the_copy_finishes(tmp
     lanes.lane().submit.return_value = work
     copies = Copies(tmp_path, node=1, lanes=lanes, options=PATIENT, clock=SystemClock(), rng=SeededRng())
     first, second = (copies.serve(Mock(group=GROUP, target=n, token=0, index_min=1), Mock()) for n in (2, 3))
-    waiting = asyncio.ensure_future(anext(first))
-    await asyncio.sleep(0)
-    work.set_result((Mock(index=1), 4096, b""))
-    assert (await anext(second)).token == (await waiting).token
+
+    async def ask_as_it_finishes():
+        work.set_result((Mock(index=1), 4096, b""))
+        return await anext(second)
+
+    early, late = await asyncio.gather(anext(first), ask_as_it_finishes())
+    assert early.token == late.token
     await first.aclose()
     await second.aclose()
