@@ -31,7 +31,7 @@ from dwd.node.data_dir.version_guard import guard_version
 from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
 from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
-from dwd.node.membership.recovery_record import record_abandoned_recoveries
+from dwd.node.membership.recovery_record import finish_abandoned_recoveries
 from dwd.node.metadata import Metadata
 from dwd.node.metadata_copy.fencing import discard_copies_if_fenced
 from dwd.node.metadata_copy.late_mirror import rejoin_after_restore, report_later_changes
@@ -219,9 +219,11 @@ class Daemon:
 
 
 def _finish_recoveries(tasks: Tasks, context: AdminContext, epochs: Epochs, *, mirror_is_newer: bool) -> None:
-    order = epochs.last_executed_order
-    _ = tasks.spawn(finish_restore(context, order, mirror_is_newer=mirror_is_newer), name="restore")
-    _ = tasks.spawn(record_abandoned_recoveries(context, epochs), name="recovery record")
+    async def finish() -> None:
+        await finish_restore(context, epochs.last_executed_order, mirror_is_newer=mirror_is_newer)
+        await finish_abandoned_recoveries(context, epochs)
+
+    _ = tasks.spawn(finish(), name="recovery")
 
 
 async def _require_current_metadata(context: NodeContext, network: Network, storage: Storage) -> None:

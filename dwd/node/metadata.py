@@ -173,7 +173,7 @@ def _connect_recovery(context: NodeContext, host: Host, client: MetaClient) -> E
 
     def explain_unfit() -> str:
         orders = (order for order in recovery.orders() if order.epoch >= epochs.current)
-        return max((explain_unchecked_map(order, client.view, context.clock.unix_ms()) for order in orders), default="")
+        return max((explain_unchecked_map(order, client.view) for order in orders), default="")
 
     client.freshness.explain_unfit = explain_unfit
     return recovery

@@ -58,12 +58,15 @@ class Pair:
         for key in OBJECTS:
             until("it is written", partial(self.first.put_object, Bucket=BUCKET, Key=f"{key}-later", Body=b"later"))
 
-    def recover(self, later):
-        """Loses n1, and checks that n2 has the old objects and these `later` ones. Returns the warnings."""
+    def lose_voter(self):
         self.processes["n1"].kill()
         self.processes["n1"].wait()
         (self.directory / "n2").write_text("")
-        plan = until("a plan is made", lambda: self.cluster.dwctl("cluster", "recover", "plan").good().json)
+        return until("a plan is made", lambda: self.cluster.dwctl("cluster", "recover", "plan").good().json)
+
+    def recover(self, later):
+        """Loses n1, and checks that n2 has the old objects and these `later` ones. Returns the warnings."""
+        plan = self.lose_voter()
         write = partial(self.second.put_object, Bucket=BUCKET, Key="b-meanwhile", Body=b"meanwhile")
         with ThreadPoolExecutor() as pool:
             written = pool.submit(until, "a client's retry succeeds", write, seconds=180)
@@ -123,3 +126,17 @@ def test_closed_parent_that_kept_its_quorum_serves_again(pair):
     pair.cluster.dwctl(*SPLIT, "--no-wait").good()
     until("the parent has closed", lambda: "shard created" in pair.cluster.log("n1"))
     assert "shard 1 serves all keys" in pair.recover(later="")
+
+
+def test_node_repairs_the_map_when_the_command_is_interrupted(request, monkeypatch):
+    monkeypatch.setenv("ABANDON_RECOVERY", "1")
+    pair = request.getfixturevalue("pair")
+    pair.lag_in(0, 1)
+    pair.cluster.dwctl(*SPLIT).good()
+    pair.wait_for_mirror([2, 3])
+    pair.write_later()
+    assert "interrupted" in apply(pair.cluster, pair.lose_voter()["hash"]).err
+    until("it is written", partial(pair.second.put_object, Bucket=BUCKET, Key="b", Body=b"meanwhile"), seconds=180)
+    assert pair.list_shards() == [2, 3]
+    for key, body in {"b": b"meanwhile", "a-later": b"later", "z-later": b"later"}.items():
+        assert pair.second.get_object(Bucket=BUCKET, Key=key)["Body"].read() == body

@@ -20,8 +20,6 @@ from dwd.raft.quorum_loss.plan import RecoveryOrder
 PREFIX = "recovery."
 SURVIVORS_MAX = 40
 """The most surviving nodes that a recovery record lists. The record must fit in the value of one setting."""
-MAP_CHECK_MS = 600_000
-"""How long after a recovery was ordered clients wait for its check of the shard map."""
 
 
 @frozen
@@ -57,20 +55,19 @@ def is_recorded(order: RecoveryOrder, view: ControlView) -> bool:
     return topology is not None and any(record.epoch >= order.epoch for record in list_recovery_records(topology))
 
 
-def explain_unchecked_map(order: RecoveryOrder | None, view: ControlView, now_unix_ms: int) -> str:
+def explain_unchecked_map(order: RecoveryOrder, view: ControlView) -> str:
     """Returns why clients must wait for the recovery `order`, or an empty string.
 
     If a surviving shard is not in the recovered map, it may be about to replace one that is. Writes to that one would
     be lost. The recovery is recorded only after it has repaired the map.
     """
-    if order is None or now_unix_ms - order.ordered_unix_ms > MAP_CHECK_MS:
-        return ""
     if not order.find_installation(CONTROL_GROUP) or (topology := view.topology_or_none()) is None:
         return ""
     if is_recorded(order, view):
         return ""
     kept = {*order.plan.alive, *(installation.group for installation in order.installations)}
-    if all(group_kind(group) != "shard" for group in kept - {shard.group for shard in topology.shard_map.ranges}):
+    unmapped = kept - {shard.group for shard in topology.shard_map.ranges}
+    if all(group_kind(group) != "shard" or topology.shard_map.has_replaced(group) for group in unmapped):
         return ""
     command = f"dwctl cluster recover apply --hash {order.plan.hash}"
     return f"a recovery has yet to check its shard map; if that was interrupted, run `{command}`"

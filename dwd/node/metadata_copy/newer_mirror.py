@@ -15,12 +15,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import closing, suppress
+from contextlib import closing
 
 import structlog
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.recoveries import build_record_command, is_recorded
+from dwd.api.admin.recoveries import is_recorded
 from dwd.api.admin.rpc.recovery import apply_recovery, plan_recovery
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, hex_id
@@ -128,20 +128,12 @@ def build_restore_order(
 
 
 async def finish_restore(context: AdminContext, order: RecoveryOrder | None, *, mirror_is_newer: bool) -> None:
-    """Recovers the groups that a restore has left without a voter, and records the epoch that it started.
+    """Recovers the groups that a restore has left without a voter.
 
     `order` is the last one that this node executed. Call it at every start, since the last may have been cut short.
     """
-    if mirror_is_newer:
+    if mirror_is_newer or (order and order.ordered_by == TAKEN_BACK_BY and not is_recorded(order, context.meta.view)):
         await recover_from_mirror(context)
-    if order is None or order.installations or is_recorded(order, context.meta.view):
-        return
-    if order.ordered_by == TAKEN_BACK_BY:
-        await recover_from_mirror(context)
-    while not is_recorded(order, context.meta.view):
-        with suppress(DwError):
-            await context.meta.control(build_record_command(order), deadline=context.deadline())
-        await asyncio.sleep(PAUSE_SECONDS)
 
 
 async def recover_from_mirror(context: AdminContext) -> None:

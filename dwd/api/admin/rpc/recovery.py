@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -62,6 +62,7 @@ RESHARDING_SECONDS = 120.0
 ROUNDS_MAX = 3
 """The most rounds of a search for nodes. Each round may reveal more nodes, which the next round contacts."""
 PLACES_MAX = 64
+_SILENT_HINT = "retry the same command; if that node is also lost, create a new plan, or add --force if none is needed"
 _log = structlog.get_logger("dwd.admin")
 
 
@@ -99,8 +100,8 @@ async def apply_recovery(
 ) -> AsyncIterator[pb.RecoveryProgress]:
     """Applies the plan with the hash `wanted`, and yields progress. An interrupted call can be retried.
 
-    Without `force`, it refuses to fence a node that may have the only current copy of a group. Raises SafetyRefused,
-    Conflict or Unavailable.
+    Without `force`, it refuses to fence a node that may have the only current copy of a group. If the groups have
+    restarted already, `force` also gives up on silent survivors. Raises SafetyRefused, Conflict or Unavailable.
     """
     discovered = await _discover_nodes(context, places)
     answers = await _inspect_all_nodes(context)
@@ -117,7 +118,8 @@ async def apply_recovery(
         raise _make_excluded_error()
     names = _map_node_names(context)
     done = {answer.report.node for answer in answers if answer.report.epoch == order.epoch}
-    waiting = [node for node in order.plan.nodes if node not in done]
+    abandoned = set(order.plan.nodes) - {answer.report.node for answer in answers} if force and done else set()
+    waiting = [node for node in order.plan.nodes if node not in done | abandoned]
     if waiting:
         await _save_order_on_nodes(context, order, waiting, names)
         yield pb.RecoveryProgress(
@@ -131,7 +133,7 @@ async def apply_recovery(
     if gap := build_audit_gap_event(order):
         context.note_event(gap)  # it waits in the spool until the audit group has a leader
     yield pb.RecoveryProgress(step="waiting for the control group to record the recovery")
-    repair = await _repair_shard_map(context, order)
+    repair = await repair_shard_map(context, order, without=abandoned)
     await _record_recovery(context, order)  # clients may be waiting for this (`explain_unchecked_map`)
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     if context.meta.view.topology().shard_map.reshardings:
@@ -139,6 +141,9 @@ async def apply_recovery(
     unfinished = await _wait_for_reshardings(context, order)
     unrecovered = sorted({*await _list_unrecovered_shards(context, unfinished), *repair.unavailable})
     warnings = [*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished), *repair.warnings]
+    warnings += (
+        f"any shard that only {names.get(node, hex_id(node))} has counts as lost" for node in sorted(abandoned)
+    )
     yield pb.RecoveryProgress(
         step="partly recovered" if unrecovered else "recovered",
         finished=True,
@@ -345,21 +350,21 @@ async def _list_unrecovered_shards(context: AdminContext, unfinished: Sequence[R
     return sorted(span.group for span in topology.shard_map.ranges if span.group not in serving)
 
 
-async def _repair_shard_map(context: AdminContext, order: RecoveryOrder) -> RepairReport:
+async def repair_shard_map(
+    context: AdminContext, order: RecoveryOrder, *, without: Collection[NodeId] = ()
+) -> RepairReport:
     """Repairs the map once all survivors answer. A new shard on a silent one would count as lost, and be dropped."""
 
     async def collect_reports() -> list[NodeReport]:
         reports = [answer.report for answer in await _inspect_all_nodes(context)]
-        if silent := set(order.plan.nodes).intersection(context.known_nodes()) - {report.node for report in reports}:
+        expected = set(order.plan.nodes).intersection(context.known_nodes()).difference(without)
+        if silent := expected - {report.node for report in reports}:
             names = _map_node_names(context)
             listed = join_first_few(sorted(names.get(node, hex_id(node)) for node in silent))
             raise Unavailable(
                 "recover.survivor_silent",
                 f"the groups have restarted, but the shard map cannot be checked without {listed}",
-                hint=(
-                    "retry the same command; if that node is also lost, create a new plan, or stop the clients and "
-                    "remove it first, which can be refused for ten minutes"
-                ),
+                hint=_SILENT_HINT,
             )
         return reports
 
@@ -444,7 +449,7 @@ async def _save_order_on_nodes(
             raise Unavailable(
                 "recover.survivor_silent",
                 f"node {names.get(node, hex_id(node))} did not save the recovery plan: {error.message}",
-                hint="retry the same command; if that node is also lost, create a new plan",
+                hint=_SILENT_HINT,
             )
 
 

@@ -29,7 +29,7 @@ async def test_gap_is_noted_when_records_may_be_lost(
     node.meta.read = AsyncMock(return_value=topology)
     node.clock, node.deadline, node.note_event = ManualClock(), float, events.append
     nothing_to_repair = recovery.RepairReport(warnings=(), unavailable=())
-    monkeypatch.setattr(recovery, "_repair_shard_map", AsyncMock(return_value=nothing_to_repair))
+    monkeypatch.setattr(recovery, "repair_shard_map", AsyncMock(return_value=nothing_to_repair))
     plan = await recovery.plan_recovery(node, ())
     *_, last = [one async for one in recovery.apply_recovery(node, plan.hash, (), ordered_by="ann")]
     assert [said in one for one in last.warnings] == ([True] if said else [])

@@ -1,9 +1,10 @@
 """A recovery does not replace a newer replica unasked, and does not call a closed shard recovered."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -12,7 +13,7 @@ from dwd.base.errors import Unavailable
 from dwd.cluster.sharding.map_repairer import REPAIR_VERSION, RETRY_SECONDS
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
-from dwd.raft.quorum_loss.plan import BROKEN, GroupMember
+from dwd.raft.quorum_loss.plan import BROKEN, GroupMember, RecoveryOrder, RecoveryPlan
 from tests.support.node.recovery import ASKED, GONE, MOVED, Finder, context, report
 
 
@@ -49,8 +50,27 @@ async def test_no_shard_ids_are_skipped_while_a_survivor_is_silent(monkeypatch):
     plan = SimpleNamespace(nodes=(ASKED, GONE), groups=[SimpleNamespace(group=0, losses_possible=True)])
     node.known_nodes = lambda: (ASKED, GONE)
     with pytest.raises(Unavailable, match="shard map"):
-        await recovery._repair_shard_map(node, SimpleNamespace(plan=plan))
+        await recovery.repair_shard_map(node, SimpleNamespace(plan=plan))
     node.meta.control.assert_not_called()
     node.known_nodes = lambda: (ASKED,)
-    await recovery._repair_shard_map(node, SimpleNamespace(plan=plan))
+    await recovery.repair_shard_map(node, SimpleNamespace(plan=plan))
     node.meta.control.assert_called_once()
+
+
+@pytest.mark.parametrize("force", [False, True])
+async def test_repeated_recovery_gives_up_on_a_silent_survivor_only_by_force(monkeypatch, force):
+    node = context(monkeypatch, Finder(), tells=False)
+    plan = RecoveryPlan(epoch=0, nodes=(ASKED, GONE), gone=(), alive=(), groups=())
+    order = RecoveryOrder(epoch=7, plan=plan, installations=(), ordered_by="admin", ordered_unix_ms=0)
+    answer = recovery._Answer(report=replace(report(ASKED), epoch=7), orders=(order,))
+    monkeypatch.setattr(recovery, "_inspect_all_nodes", AsyncMock(return_value=[answer]))
+    monkeypatch.setattr(recovery, "stub_of", Mock(side_effect=Unavailable("rpc.unreachable", "down")))
+    topology = SimpleNamespace(shard_map=ShardMap(epoch=1, ranges=(ShardRange(start=b"", group=1),)))
+    node.clock, node.deadline = SimpleNamespace(monotonic=count(step=RETRY_SECONDS + 1).__next__), float
+    node.meta.read, node.meta.view.topology = AsyncMock(return_value=topology), lambda: topology
+    node.meta.control, node.meta.version = AsyncMock(), lambda _: REPAIR_VERSION
+    node.known_nodes = lambda: (ASKED, GONE)
+    with nullcontext() if force else pytest.raises(Unavailable, match="down"):
+        steps = [step async for step in recovery.apply_recovery(node, plan.hash, (), ordered_by="admin", force=force)]
+        assert "counts as lost" in steps[-1].warnings[-1]
+    assert node.meta.control.called is force
