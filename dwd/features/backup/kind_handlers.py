@@ -26,7 +26,7 @@ from dwd.base.errors import DwError
 from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture.intervals import choose_first_interval
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
-from dwd.features.backup.catalogue.entries import Policy, check_name, policies, repos
+from dwd.features.backup.catalogue.entries import HOLD_BYTES_DEFAULT, Policy, check_name, policies, repos
 from dwd.features.backup.catalogue.lookup import open_named_repo, open_target_at, parse_location, require_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved import Scope
@@ -77,9 +77,10 @@ class BackupPolicyEntry(Entry):
     continuous: bool = False
     urgent: bool = False
     bytes_per_second: Bytes = 0
-    hold_bytes: Bytes = Policy(repo="").hold_bytes
-    """At its default value, the limit follows the free space instead, unless `hold_bytes_fixed` is set."""
+    hold_bytes: Bytes = HOLD_BYTES_DEFAULT
+    """If omitted, the limit follows the free space."""
     hold_bytes_fixed: bool = False
+    """Whether `hold_bytes` is the limit even at its default value. An entry with only `hold_bytes` implies it."""
     rpo_objective_seconds: Seconds = 0
     archive_interval_seconds: Seconds | None = None
     """How long a continuous policy collects changes; 0 follows the RPO. If omitted, a policy keeps its interval."""
@@ -244,6 +245,8 @@ class BackupPolicyHandler(Handler[BackupPolicyEntry]):
     def normalize(
         self, _name: str, wanted: BackupPolicyEntry, current: BackupPolicyEntry | None, /
     ) -> BackupPolicyEntry:
+        if "hold_bytes" in wanted.model_fields_set and "hold_bytes_fixed" not in wanted.model_fields_set:
+            wanted = wanted.model_copy(update={"hold_bytes_fixed": wanted.hold_bytes == HOLD_BYTES_DEFAULT})
         if wanted.archive_interval_seconds is not None:
             return wanted
         interval = current.archive_interval_seconds if current else choose_first_interval(wanted.rpo_objective_seconds)

@@ -105,7 +105,8 @@ def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.Backu
         urgent=policy.urgent,
         bytes_per_second=policy.bytes_per_second,
         hold_bytes=policy.hold_bytes,
-        hold_bytes_fixed=policy.hold_bytes_fixed,
+        # A client may send these settings back with another limit, which a stray False would make adaptive.
+        hold_bytes_fixed=False if policy.is_hold_adaptive else policy.hold_bytes_fixed or None,
         rpo_objective_seconds=policy.rpo_seconds,
         archive_interval_seconds=policy.archive_interval_seconds,
         keep_last=keep.last,

@@ -18,6 +18,7 @@ from dwd.base.json_form import from_json
 from dwd.base.replication import Consistency, Replication
 from dwd.base.versions import Versioning
 from dwd.features.backup.api import backups
+from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture import archiver, copier, holds, tree_builder
 from dwd.features.backup.capture.archiver import Archiver
 from dwd.features.backup.capture.policy_cursors import policy_cursors
@@ -35,6 +36,7 @@ from dwd.features.backup.catalogue.entries import (
 )
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.core.saved_control import SavedControl
+from dwd.features.backup.kind_handlers import BackupPolicyEntry, BackupPolicyHandler
 from dwd.features.backup.repository.identities import new_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import create_repository
@@ -436,3 +438,19 @@ async def test_hold_limit_is_fixed_only_while_an_operator_has_set_it(scene: Scen
     for settings, is_adaptive in steps:
         await scene.set(**settings)
         assert (await policies(scene.parts).find("p")).value.is_hold_adaptive == is_adaptive
+
+
+async def test_hold_limit_is_fixed_when_a_cluster_file_names_the_default(scene: Scene) -> None:
+    await scene.set()
+    repo = (await policies(scene.parts).find("p")).value.repo
+    for fields in ({"hold_bytes": "8GiB"}, {}, {"hold_bytes_fixed": True}):
+        await scene.set(**dict(BackupPolicyHandler.normalize(None, "p", BackupPolicyEntry(repo=repo, **fields), None)))
+        assert (await policies(scene.parts).find("p")).value.is_hold_adaptive == (not fields)
+
+
+async def test_hold_limit_is_fixed_when_a_client_edits_the_settings_that_it_read(scene: Scene) -> None:
+    await scene.set(hold_bytes=1 << 30)
+    settings = build_policy_settings((await policies(scene.parts).find("p")).value, None)
+    settings.hold_bytes = 8 << 30
+    await scene.set(**{field.name: value for field, value in settings.ListFields()})
+    assert not (await policies(scene.parts).find("p")).value.is_hold_adaptive
