@@ -4,8 +4,8 @@ Each hold is an encrypted file in the repository, `holds/<backup number>`, which
 therefore stays in force when another cluster takes over the repository. If the repository's storage (the target)
 supports S3 object lock, a job also applies the hold there.
 
-The deletion for a release may arrive after the hold was placed again. The control group therefore keeps a copy of each
-hold, from which prunes and verifications restore the file.
+On S3, the deletion for a release may arrive after the hold was placed again. The control group therefore keeps a copy
+of such a hold, from which prunes and verifications restore the file. Any other hold ends when its file is deleted.
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.port import OverwritingTarget
 from dwd.meta.records import Records
 
 LOCK_KIND = "backup.lock"
@@ -32,13 +33,13 @@ LOCK_KIND = "backup.lock"
 
 @frozen
 class HoldCopy:
-    """The control group's copy of a legal hold."""
+    """The control group's copy of a legal hold. An empty reason records that the hold was released."""
 
     reason: str
 
 
 def hold_copies(dr: DrContext, repo: str) -> Records[HoldCopy]:
-    """Returns the holds that this cluster has placed, keyed by backup number."""
+    """Returns the holds whose files this cluster has ever deleted on S3, keyed by backup number."""
     return dr.records(f"backup.legal_hold/{repo}", HoldCopy)
 
 
@@ -47,7 +48,9 @@ async def restore_legal_holds(dr: DrContext, repo: str, repository: Repository) 
     copies, target, restored = hold_copies(dr, repo), repository.target, False
     async for record in copies.each():
         path, stub = (numbered_path(folder, int(record.name)) for folder in ("holds", "stubs"))
-        if not await target.exists(path) and not await target.exists(stub) and await copies.find(record.name):
+        if await target.exists(stub):
+            await copies.remove(record.name)
+        elif record.value.reason and not await target.exists(path) and await copies.find(record.name) == record:
             await repository.store(path, record.value.reason.encode())
             restored = True
     return restored
@@ -80,13 +83,16 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
             numbers = [held for held in await list_backup_numbers(repository, "holds/") if backup == f"b{held}"]
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
-            await hold_copies(dr, repo).remove(str(number := numbers[0]))
+            number = numbers[0]
+            # Release 1.3 would leave a copy in force when it releases the hold.
+            if repository.newest_format > 1 and isinstance(repository.target, OverwritingTarget):
+                await hold_copies(dr, repo).put(str(number), HoldCopy(reason=""))
             await repository.target.delete(numbered_path("holds", number))
         else:
             await finish_pending_prune(dr, repo, repository)
             manifest = await Reader(repository).manifest(backup)
             await repository.store(numbered_path("holds", number := manifest.number), reason.encode())
-            if repository.newest_format > 1:  # release 1.3 would leave the copy when it releases the hold
+            if await hold_copies(dr, repo).find(str(number)):
                 copy = HoldCopy(reason=await read_legal_hold(repository, manifest) or reason)
                 await hold_copies(dr, repo).put(str(number), copy)
     return (

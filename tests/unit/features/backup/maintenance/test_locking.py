@@ -10,7 +10,7 @@ import pytest
 from dwd.base.errors import InvalidArgument, PermissionDenied
 from dwd.features.backup.catalogue.entries import read_manifest_digests
 from dwd.features.backup.maintenance import lock_job
-from dwd.features.backup.maintenance.legal_holds import hold_copies
+from dwd.features.backup.maintenance.legal_holds import set_legal_hold
 from dwd.features.backup.repository.inventory import list_needed_files
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from tests.support.fakes.meta_nodes import soon
@@ -73,8 +73,7 @@ async def test_prune_passes_on_what_the_target_was_not_told(keep: Keep, monkeypa
     await keep.done("backup.prune", repo="r")
     first = await needed(keep, "b1")
     await until(lambda: held == first and not keep.parts.jobs.live())
-    await hold_copies(keep.parts, "r").remove("1")  # a release that ends before it starts its job
-    keep.files("holds")[0].unlink()
+    keep.files("holds")[0].unlink()  # a release that ends before it starts its job
     await keep.done("backup.prune", repo="r")
     await until(lambda: not keep.files("locks"))
     assert (held, list(await read_manifest_digests(keep.parts, "r"))) == (set(), [1, 2])
@@ -101,3 +100,16 @@ async def test_hold_is_passed_on_again_when_its_job_failed(
 async def test_job_is_refused_when_it_names_no_backup(keep: Keep, backup: str) -> None:
     with pytest.raises(InvalidArgument):
         await keep.node.start("backup.lock", repo="r", backup=backup, after="hold")
+
+
+@pytest.mark.usefixtures("cloud")
+@pytest.mark.parametrize("reasons", [["case 7"], ["case 7", None, "case 8", None]])
+async def test_backup_on_s3_is_pruned_when_the_file_of_its_hold_was_deleted(keep: Keep, reasons: list) -> None:
+    await keep.retain(last=1)
+    for key in "ab":
+        await keep.back_up(key)
+    for reason in reasons:
+        await set_legal_hold(keep.parts, "r", "b1", reason)
+    await (await keep.reader()).repository.target.delete("holds/0000000001")
+    await keep.done("backup.prune", repo="r")
+    assert list(await read_manifest_digests(keep.parts, "r")) == [2]
