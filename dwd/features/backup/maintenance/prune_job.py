@@ -264,6 +264,8 @@ class PruneKind:
         async for files in batches(scan.iter_unused_files()):
             swept = [file.path for file in files if _is_prunable(file.path)]
             doomed |= bool(swept)
+            for mark in (file.path for file in files if file.path.startswith(CONDEMNED)):  # its file may be lost
+                doomed = doomed or not await scan.is_needed(mark.removeprefix(CONDEMNED))
             await process_in_batches(list(filter(_is_pack, swept)), mark_for_deletion, job.report)
         if doomed:
             await repository.start_generation(self._dr.cluster)

@@ -2,6 +2,9 @@
 
 With the argument `depth` set to `content`, the job also reads and verifies every byte. It marks each damaged file as
 unusable. The next backup then stores that file's data again, instead of referencing the file.
+
+In a directory, the job clears the mark of a file that is intact again. On S3 the mark stays until the file is pruned,
+because a deletion that arrives late would remove a later mark.
 """
 
 from __future__ import annotations
@@ -43,6 +46,7 @@ from dwd.features.backup.repository.core.values import parse_path_number
 from dwd.features.backup.repository.index_files import IndexFiles
 from dwd.features.backup.repository.inventory import check_file
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
+from dwd.features.backup.repository.targets.port import OverwritingTarget
 from dwd.meta.core.fencing import FENCED
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -178,7 +182,7 @@ class _Verification:
         return not repo.read_only and repository.config.owner == self._dr.cluster
 
     async def _help_later_backups(self, repository: Repository, scan: RepoScan, *, deep: bool) -> None:
-        """Marks the missing files, which a large incremental backup does not look for, and repairs the index."""
+        """Marks the missing files, so that no writer reuses them, and repairs the index."""
         with suppress(NoSpace, PermissionDenied, StorageFailed):  # the verdict stands on a target that is not writable
             for path in () if scan.blind else scan.findings:
                 await repository.mark_unusable(path)
@@ -187,7 +191,8 @@ class _Verification:
 
     async def _verify_contents(self, repository: Repository, scan: RepoScan) -> None:
         owned = await self._is_owned(repository)
-        condemned = {file.path async for file in scan.iter_unusable_files()}
+        may_clear = owned and not isinstance(repository.target, OverwritingTarget)
+        clearable = {file.path async for file in scan.iter_unusable_files() if may_clear}
         async for file in scan.iter_needed_files(self._cursor.after):
             await self._heartbeat_or_time_out()
             cursor = self._cursor
@@ -202,7 +207,7 @@ class _Verification:
                 if owned:
                     await repository.mark_unusable(file.path)
             else:
-                if owned and file.path in condemned:
+                if file.path in clearable:
                     await repository.target.delete(CONDEMNED + file.path)
             await self._save_cursor(
                 replace(cursor, after=file.path, read_bytes=cursor.read_bytes + file.size, trouble="")

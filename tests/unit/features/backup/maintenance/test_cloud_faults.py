@@ -208,3 +208,25 @@ async def test_backup_is_whole_when_the_target_was_full_at_its_manifest(keep, cl
     assert not (await keep.node.run("backup.run", policy="p")).error
     assert stages == ["full", "freed"]
     assert not (await keep.node.run("backup.verify", repo="r", depth="content")).error
+
+
+async def test_backup_inherits_no_damage_when_deletions_of_a_verification_arrive_late(keep, cloud):
+    await keep.retain(last=1)
+    await keep.back_up("a")
+    repository = (await keep.reader()).repository
+    (pack,) = [file.path async for file in repository.target.files("packs/")]
+    await repository.mark_unusable(pack)
+    delay_next_deletion(cloud)
+    await keep.done("backup.verify", repo="r", depth="content")
+    cloud.fault = lambda *_: None
+    cloud.store(f"r/{pack}", (await repository.target.get(pack))[:-16] + bytes(16))
+    await keep.failed("backup.verify", depth="content")
+    cloud.deliver()
+    assert await keep.back_up("b") in await keep.restorable()
+
+
+async def test_name_of_a_lost_file_is_not_used_again_when_a_prune_deletes_its_mark(keep):
+    repository = (await keep.reader()).repository
+    await repository.mark_unusable(f"pages/{'0' * 40}.run")
+    await keep.done("backup.prune", repo="r")
+    assert (await repository.list_unusable(), (await repository.reload()).generation) == (set(), 2)
