@@ -1,12 +1,13 @@
 """Checks that the files of a new backup in format 2 are intact, and applies object lock to them.
 
 Both are done for all files only where that is cheap, or for a full backup. An incremental backup of a large tree relies
-on the marks that verifications leave, and on locks that last somewhat longer than its predecessor needed.
+on a listing that shows no file to be gone since its predecessor, and on locks that last somewhat longer than needed.
 """
 
 from __future__ import annotations
 
 import hashlib
+from dataclasses import replace
 
 from dwd.base.units import DAY_MS
 from dwd.features.backup.repository.core.damage import add_affected_objects, make_damaged_error, make_missing_error
@@ -19,23 +20,66 @@ from dwd.runtime.concurrency import for_each_concurrent
 LOCK_MARGIN = 4
 """The files of a large tree are locked for longer, by this fraction of the repository's lock period."""
 CALLS_AT_ONCE = 16
+_LISTED_FOLDERS = ("pages/", "packs/")
 
 
-async def check_files(repository: Repository, root: Root) -> str:
-    """Raises Corrupt if a file of a draft is marked as damaged, or is found to be missing.
+async def check_files(repository: Repository, root: Root) -> Root:
+    """Raises Corrupt if a file of a draft is missing or marked as damaged.
 
-    Returns a digest of the marks. Writers avoid marked files, so the next backup need not check the same marks again.
+    Returns the root with digests of the marks and of the listing. While those still match, the next backup checks only
+    the files that it adds.
     """
-    target, is_listed = repository.target, root.is_full_backup or root.is_small
     marks = await _digest_marks(repository)
-    if not is_listed and marks in {"", root.checked_marks}:
-        return marks
-    files = TreeFiles(repository)
-    await files.add_top(root)
-    await files.expand()
-    if is_listed:
-        await _check_present(repository, files)
+    is_partial = bool(root.origin and root.listed_digest) and not root.is_small and marks in {"", root.checked_marks}
+    files = await _collect_files(repository, root, only_added=is_partial)
+    if root.is_small:
+        checked = replace(root, listed_digest="", listed_unix_ms=0)
+        for folder in _LISTED_FOLDERS:
+            await files.list_sizes(folder)
+    else:
+        checked, is_unchanged = await _compare_listing(repository, root, files)
+        if is_partial and not is_unchanged:
+            return await check_files(repository, replace(root, listed_digest=""))
+    await _check_present(repository, files)
+    has_marked_file = not is_partial and await _check_marked_files(repository, files)
+    return replace(checked, checked_marks="" if has_marked_file else marks)
 
+
+async def _collect_files(repository: Repository, root: Root, *, only_added: bool) -> TreeFiles:
+    """Returns a draft's files. With `only_added`, the runs of its origin are not read, and have 0 as `first`."""
+    files = TreeFiles(repository)
+    if only_added:
+        await files.add_top(await load_node(repository, Root, root.origin), 0)
+        await files.expand(packs=False)
+    await files.add_top(root, 1)
+    await files.expand()
+    return files
+
+
+async def _compare_listing(repository: Repository, root: Root, files: TreeFiles) -> tuple[Root, bool]:
+    """Lists the runs and packs, and notes their sizes in `files`.
+
+    Returns the root with the new listing's digest, and whether all files of its earlier listing are known to remain.
+    A wrong clock on the target can only make that answer False.
+    """
+    earlier, current, newest_unix_ms, batch = hashlib.sha256(), hashlib.sha256(), 0, []
+    for folder in _LISTED_FOLDERS:
+        async for file in repository.target.files(folder):
+            current.update(name := file.path.encode(errors="replace") + b"\0")
+            if file.modified_unix_ms <= root.listed_unix_ms:
+                earlier.update(name)
+            newest_unix_ms = max(newest_unix_ms, file.modified_unix_ms)
+            batch.append(file)
+            if len(batch) == BATCH:
+                await files.note_sizes(batch)
+                batch = []
+    await files.note_sizes(batch)
+    listed = replace(root, listed_digest=current.hexdigest(), listed_unix_ms=newest_unix_ms)
+    return listed, earlier.hexdigest() == root.listed_digest
+
+
+async def _check_marked_files(repository: Repository, files: TreeFiles) -> bool:
+    """Returns whether any of the files has a mark. Raises Corrupt if such a file must not be used."""
     has_marked_file = False
 
     async def check_marked(paths: list[str]) -> None:
@@ -48,13 +92,13 @@ async def check_files(repository: Repository, root: Root) -> str:
             await repository.check(path)  # a full backup writes a damaged file anew under its name
 
     marked = []
-    async for mark in target.files(CONDEMNED):
+    async for mark in repository.target.files(CONDEMNED):
         marked.append(mark.path.removeprefix(CONDEMNED))
         if len(marked) == BATCH:
             await check_marked(marked)
             marked = []
     await check_marked(marked)
-    return "" if has_marked_file else marks
+    return has_marked_file
 
 
 async def _digest_marks(repository: Repository) -> str:
@@ -68,15 +112,11 @@ async def _digest_marks(repository: Repository) -> str:
 
 async def lock_files(repository: Repository, root: Root, until_unix_ms: int) -> int:
     """Locks the files below a draft root at least until the given time. Returns the time until which all are locked."""
-    files = TreeFiles(repository)
-    if root.origin and root.locked_until_unix_ms >= until_unix_ms:
+    if is_origin_locked := bool(root.origin) and root.locked_until_unix_ms >= until_unix_ms:
         until_unix_ms = root.locked_until_unix_ms
-        await files.add_top(await load_node(repository, Root, root.origin), 0)
-        await files.expand(packs=False)
     elif not root.is_small:
         until_unix_ms += repository.config.lock_days * DAY_MS // LOCK_MARGIN
-    await files.add_top(root, 1)
-    await files.expand()
+    files = await _collect_files(repository, root, only_added=is_origin_locked)
     async for batch in files.iter_batches():
         added = [file.path for file in batch if file.first]
         await for_each_concurrent(added, lambda p: repository.target.retain(p, until_unix_ms), at_once=CALLS_AT_ONCE)
@@ -93,10 +133,10 @@ async def _check_present(repository: Repository, files: TreeFiles) -> None:
             await repository.mark_unusable(path)  # other nodes may have cached that it exists
             missing = missing or path
 
-    for folder in ("pages/", "packs/"):
-        await files.list_sizes(folder)
     async for batch in files.iter_batches():
-        unseen = [file.path for file in batch if file.size is None and not file.path.startswith("trees/")]
+        unseen = [
+            file.path for file in batch if file.first and file.size is None and not file.path.startswith("trees/")
+        ]
         await for_each_concurrent(unseen, check, at_once=CALLS_AT_ONCE)
     if missing:
         raise add_affected_objects(make_missing_error(missing), await files.describe_objects(missing))

@@ -20,6 +20,7 @@ from dwd.features.backup.repository.core.rows import decode_sort_key, join_field
 from dwd.features.backup.repository.core.values import Tree
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.spool import ScratchDatabase
+from dwd.features.backup.repository.targets.port import StoredFile
 from dwd.features.backup.repository.tree_reader import READS_AT_ONCE, TreeReader, describe_keys, load_node, load_top
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -115,15 +116,19 @@ class TreeFiles:
         if not (count := await self.count(folder + "~") - await self.count(folder)):
             return
         left, rows = LISTED_MIN + LISTED_FOR_EACH_FILE * count, []
-        statement = "UPDATE files SET size = ?2 WHERE path = ?1"
         async for file in self._repository.target.files(folder):
-            rows.append((file.path.encode(errors="replace").decode(), file.size))
+            rows.append(file)
             if len(rows) == BATCH:
-                await self._execute(statement, rows)
+                await self.note_sizes(rows)
                 left, rows = left - BATCH, []
                 if left <= 0:
                     break
-        await self._execute(statement, rows)
+        await self.note_sizes(rows)
+
+    async def note_sizes(self, listed: Iterable[StoredFile]) -> None:
+        """Records the sizes of those listed files that are in the set."""
+        rows = [(file.path.encode(errors="replace").decode(), file.size) for file in listed]
+        await self._execute("UPDATE files SET size = ?2 WHERE path = ?1", rows)
 
     async def list_sparse_packs(self, dead_bytes_min: int, limit: int) -> list[NeededFile]:
         """Returns the listed packs that are less than half used, the emptiest first."""

@@ -233,7 +233,7 @@ class Writer:
         """Completes, checks and locks a tree in format 2. Returns its path, its totals and its Merkle root."""
         compactor, now = Compactor(self.trees), stamp_ms(cut)
         root = await compactor.drop_expired_rows(await compactor.settle(tree), now)
-        marks = await check_files(self.repository, root)
+        root = await check_files(self.repository, root)
         if until := self._locked_until(cut):
             await self.repository.check_owner(self._cluster)
             until = await lock_files(self.repository, root, until)
@@ -242,7 +242,6 @@ class Writer:
             cut_unix_ms=now,
             is_draft=False,
             origin="",
-            checked_marks=marks,
             locked_until_unix_ms=until,
             repacked_unix_ms=root.repacked_unix_ms or now,
         )

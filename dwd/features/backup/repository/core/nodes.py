@@ -122,6 +122,10 @@ class Root:
     """The time of that search. It is 0 in the draft that made it."""
     checked_marks: str = ""
     """A digest of the marks in `condemned/`, if none of them is for a file of that backup."""
+    listed_digest: str = ""
+    """A digest of the paths in `pages/` and `packs/`, which included all that backup's. It is empty in a small tree."""
+    listed_unix_ms: int = 0
+    """The latest modification time among those files."""
 
     @property
     def totals(self) -> Totals:

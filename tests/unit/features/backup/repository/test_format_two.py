@@ -57,7 +57,7 @@ class CountingTarget(LyingTarget):
 
     def __init__(self, stored=()):
         super().__init__(stored)
-        self.calls = Counter()
+        self.calls, self.times = Counter(), {}
 
     def count(self, method, path):
         self.calls[method, path.partition("/")[0]] += 1
@@ -70,9 +70,14 @@ class CountingTarget(LyingTarget):
         self.count("exists", path)
         return await super().exists(path)
 
-    def files(self, folder="", *, after=""):
+    async def put(self, path, pieces):
+        self.times.setdefault(path, len(self.times) + 1)
+        return await super().put(path, pieces)
+
+    async def files(self, folder="", *, after=""):
         self.count("list", folder)
-        return super().files(folder, after=after)
+        async for file in super().files(folder, after=after):
+            yield replace(file, modified_unix_ms=self.times.get(file.path, 0))
 
     async def retain(self, path, until_unix_ms):
         self.count("retain", path)
@@ -243,14 +248,14 @@ async def test_a_checkpoint_reads_one_file_and_writes_only_its_rows_when_the_dra
 
 
 @pytest.mark.usefixtures("_large")
-async def test_an_incremental_backup_neither_lists_nor_reads_the_rest_when_few_versions_change(store):
+async def test_an_incremental_backup_lists_once_and_does_not_read_the_rest_when_few_versions_change(store):
     await store.back_up([hashed(n, blocks=n % 2) for n in range(600)])
     runs, before = len(store.target.below("pages/")), store.target.size
     store.target.calls.clear()
     old = hashed(1, blocks=True)
     await store.back_up([hashed(700, blocks=True), replace(old, content=replace(old.content, headers=b"tags"))])
     calls = store.target.calls
-    assert (calls["list", "packs"], calls["list", "pages"], calls["get", "packs"]) == (0, 0, 1)
+    assert (calls["list", "packs"], calls["list", "pages"], calls["get", "packs"]) == (1, 1, 1)
     assert calls["exists", "packs"] == 1
     assert calls["get", "pages"] <= 6 < runs // 3
     assert store.target.size - before < before / 30
@@ -413,8 +418,9 @@ async def test_blobs_of_the_archive_are_found_without_a_listing_when_its_rows_ar
     store.target.calls.clear()
     draft = writer.draft(store.tree)
     await draft.apply_rows((await read_segment(writer.repository, segment))[1])
-    await back_up(writer, [], 20, tree=await draft.save())
+    tree = await draft.save()
     assert store.target.calls["list", "packs"] == 0
+    await back_up(writer, [], 20, tree=tree)
     assert late in await contents(await store.view(2))
     assert not await (await store.writer()).blobs.find_missing([late.blocks[0].blob])
 
@@ -603,3 +609,17 @@ async def test_the_tree_is_searched_once_when_a_mark_of_another_backup_stays(sto
     store.target.calls.clear()
     await store.back_up([hashed(301)])
     assert store.target.calls["get", "pages"] < len(store.target.below("pages/")) / 3
+
+
+@pytest.mark.usefixtures("_large")
+@pytest.mark.parametrize("blocks", [False, True])
+@pytest.mark.parametrize("is_new", [False, True])
+async def test_a_large_incremental_backup_fails_when_a_pack_is_lost(store, blocks, is_new):
+    await store.back_up([hashed(n, blocks=blocks) for n in range(100)])
+    old, writer, added = set(store.target.below("packs/")), await store.writer(), hashed(100, blocks=blocks)
+    await put_blobs(writer, [added])
+    await (draft := writer.draft(store.tree)).apply([change(5, added)])
+    tree = await repack_tree(writer, await draft.save(), spend)
+    del store.target.stored[pack := min(set(store.target.below("packs/")) - old if is_new else old)]
+    with pytest.raises(Corrupt, match=pack):
+        await back_up(writer, [], 20, tree=tree)
