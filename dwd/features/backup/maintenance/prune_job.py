@@ -44,6 +44,7 @@ from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.repo_lock import Withdrawal
 from dwd.features.backup.catalogue.withdrawal import write_removal_markers
 from dwd.features.backup.context import DrContext
+from dwd.features.backup.maintenance.former_owners import plan_fences, write_fences
 from dwd.features.backup.maintenance.legal_holds import restore_legal_holds, sync_legal_holds
 from dwd.features.backup.maintenance.prune_plan import PrunePlan, plan_prune
 from dwd.features.backup.maintenance.repo_scan import RepoScan, ScannedFile, batches, process_in_batches
@@ -104,6 +105,7 @@ class PruneKind:
         await self._wait_for_exclusive_lock(job)
         try:
             abandoned = await finish_interrupted_writes(repository.target)
+            fences = await plan_fences(job, repository)
             pruning = await self._mark_files_to_keep(job, repository, scan)
             await scan.list_and_record_missing()
             await scan.recheck_damaged_files()
@@ -115,7 +117,13 @@ class PruneKind:
             await scan.mark_unfinished([path for files in unfinished for path in files])
             _require_intact(scan, pruning)
             await _check_held_backups(job, repository, scan)
+            if fences:
+                abandoned += fences.numbers
+                with suppress(NoSpace):  # on a full target, they are written once there is room
+                    await write_fences(dr, job, repository, fences)
             await self._retire_backups(job, repository, scan, replace(pruning, remove=(*pruning.remove, *abandoned)))
+            if fences:
+                await repository.fence_archives(dr.cluster, fences.archives)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
             await repo_lock.release_exclusive(dr, name, job)

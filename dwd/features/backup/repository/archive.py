@@ -38,7 +38,7 @@ class SegmentWalk:
     def __init__(self, repository: Repository, manifest: Manifest, start: ShardPosition) -> None:
         self.covered = manifest.cut
         self.hole: Corrupt | None = None
-        self._target = repository.target
+        self._target, self._config = repository.target, repository.config
         self._folder = shard_folder(manifest.policy, manifest.hold, start.shard)
         self._position = start.position
 
@@ -52,7 +52,7 @@ class SegmentWalk:
             segment = parse_archive_path(path)
             if self.covered >= until:
                 break
-            if not isinstance(segment, Segment):
+            if not isinstance(segment, Segment) or self._config.is_fenced_off(path):
                 continue
             if segment.after > self._position:
                 self.hole = self.hole or make_missing_error(f"{self._folder}{segment.after:016x}-*")

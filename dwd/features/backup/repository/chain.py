@@ -40,6 +40,7 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_unlisted_error
 from dwd.features.backup.repository.core.keys import SALT_BYTES, verify_signed_file
+from dwd.features.backup.repository.core.segments import Segment, archive_folder_path, parse_archive_path
 from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Stub, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import STALE_LOCK
@@ -234,8 +235,17 @@ async def read_end_markers(repository: Repository) -> dict[str, ArchiveEnd]:
     for policy, marker in highest.items():
         with suppress(Corrupt, VersionRefused):
             _ = await repository.load(marker[0])
-            ends[policy] = ArchiveEnd(hold=int(marker[2], 16), stamp=int(marker[3], 16))
+            ends[policy] = _clip_to_fences(repository, policy, int(marker[2], 16), int(marker[3], 16))
     return ends
+
+
+def _clip_to_fences(repository: Repository, policy: str, hold: int, stamp: int) -> ArchiveEnd:
+    """Returns a marker's end without the segments that a former owner added too late."""
+    for fence in repository.config.fences:
+        if fence.last.startswith(archive_folder_path(policy, hold)):
+            last = parse_archive_path(fence.last)
+            stamp = min(stamp, last.watermark if isinstance(last, Segment) else 0)
+    return ArchiveEnd(hold=hold, stamp=stamp)
 
 
 async def sweep_markers(repository: Repository) -> None:

@@ -47,7 +47,7 @@ async def list_archive_entries(
 ) -> AsyncIterator[Segment | ControlEntry]:
     """Yields the files of archived changes in a folder, sorted by path."""
     async for file in repository.target.files(folder, after=after):
-        if (entry := parse_archive_path(file.path)) is not None:
+        if (entry := parse_archive_path(file.path)) is not None and not repository.config.is_fenced_off(file.path):
             yield entry
 
 

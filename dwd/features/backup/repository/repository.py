@@ -53,7 +53,14 @@ from dwd.features.backup.repository.core.nodes import BODIES, BRANCH, LOG, ROOT
 from dwd.features.backup.repository.core.packs import BlobPlace, parse_header_length, read_pack_table
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.core.rows import Row
-from dwd.features.backup.repository.core.values import Config, Recipient, Tree, numbered_path, parse_path_number
+from dwd.features.backup.repository.core.values import (
+    ArchiveFence,
+    Config,
+    Recipient,
+    Tree,
+    numbered_path,
+    parse_path_number,
+)
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target
@@ -116,11 +123,20 @@ class Repository:
         """Makes this cluster the repository's only writer. The previous writer can then add no backups or changes."""
         config = await self.reload()
         if config.owner != cluster:
+            newest = max([parse_path_number(file.path) async for file in self.target.files("manifests/")], default=0)
+            fences = tuple(fence for fence in config.fences if fence.cluster != cluster)  # it may continue its archives
+            config = replace(config, owner=cluster, takeover_number=newest + 1, fences=fences)
             try:
-                await self._write_next_config(replace(config, owner=cluster))
+                await self._write_next_config(config)
             except NoSpace:  # only the owner can prune
                 await self.release_reserve()
-                await self._write_next_config(replace(config, owner=cluster))
+                await self._write_next_config(config)
+
+    async def fence_archives(self, cluster: str, fences: tuple[ArchiveFence, ...]) -> None:
+        """Records where the archives of former owners end, once after a takeover. Raises as `start_generation` does."""
+        await self.check_owner(cluster)
+        if self.config.takeover_number:
+            await self._write_next_config(replace(self.config, takeover_number=0, fences=fences))
 
     async def reserve_space(self) -> None:
         """Reserves space, if there is any, for the small files that a prune or takeover writes."""

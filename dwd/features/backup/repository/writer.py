@@ -176,7 +176,7 @@ class Writer:
             archived=archived,
         )
         await self._apply_object_lock([self.repository.config.path, tree, draft.control], cut)
-        manifest = await append_manifest(self.repository, draft, newest, self.announce_manifest)
+        manifest = await append_manifest(self.repository, draft, newest, self._prepare_manifest)
         await self._apply_object_lock([manifest.path], cut)
         return manifest
 
@@ -228,6 +228,12 @@ class Writer:
         path = f"{folder}/{await asyncio.to_thread(self.repository.key.name_of, named)}"
         await self._store_at(path, plain)
         return path
+
+    async def _prepare_manifest(self, path: str, files: tuple[str, ...]) -> None:
+        """Checks the owner after the number is chosen, so that a successor knows the highest number that can arrive."""
+        if self.announce_manifest:
+            await self.announce_manifest(path, files)
+        await self._check_still_owner()
 
     async def _finish_root(self, tree: str, cut: Stamp) -> tuple[str, Totals, str]:
         """Completes, checks and locks a tree in format 2. Returns its path, its totals and its Merkle root."""

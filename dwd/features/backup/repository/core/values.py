@@ -26,6 +26,21 @@ class Recipient:
 
 
 @frozen
+class ArchiveFence:
+    """Ends a folder of segments that a former owner, `cluster`, wrote. Segments that sort after `last` do not count.
+
+    `last` is the path of a segment, or that of the folder if it had none.
+    """
+
+    cluster: str
+    last: str
+
+    @property
+    def folder(self) -> str:
+        return self.last.rpartition("/")[0] + "/"
+
+
+@frozen
 class Config:
     """A repository's configuration: which cluster may write to it, and which recipients can decrypt it.
 
@@ -39,6 +54,13 @@ class Config:
     lock_days: int = 0
     format: int = 1
     """The format in which backups are written. The file's header states it too, so that older releases refuse it."""
+    takeover_number: int = 0
+    """The number after the newest manifest at the last takeover. It is 0 once a prune has fenced off former owners."""
+    fences: tuple[ArchiveFence, ...] = ()
+
+    def is_fenced_off(self, path: str) -> bool:
+        """Returns whether the path is that of a former owner's segment which arrived too late to count."""
+        return any(path > fence.last and path.startswith(fence.folder) for fence in self.fences)
 
     @property
     def path(self) -> str:
