@@ -46,7 +46,7 @@ class Storage:
         Raises StorageFailed, Corrupt or VersionRefused.
         """
         settings = node_context.settings
-        machine = inspect_machine(str(settings.advertise))
+        machine = inspect_machine(str(settings.advertise), node_context.paths.identity)
         may_be_copy = settings.cluster.verify_moves and has_moved(node_context.files, node_context.paths, machine)
         if may_be_copy:
             _log.warning("this node last ran on another machine; it votes once the other voters have confirmed its log")

@@ -6,8 +6,10 @@ all voters together, have confirmed it. The original cannot have a quorum then.
 
     identity_dir/machine   the node's address, then the hardware addresses of its network cards, separated by spaces
 
-Hazard: a copy that keeps the address or a network card is not detected. Neither is one of a container, which sees no
-cards, and often changes its address without being copied.
+A container sees no cards, and often changes its address without being copied. There, the inode number of the identity
+directory stands in for them, which changes when the files are copied.
+
+Hazard: a copy that keeps the address, a network card or that number cannot be told from a restart.
 """
 
 from __future__ import annotations
@@ -28,10 +30,10 @@ class Machine:
     cards: frozenset[str]
 
 
-def inspect_machine(address: str, root: Path = ROOT) -> Machine:
+def inspect_machine(address: str, identity_dir: Path, root: Path = ROOT) -> Machine:
     """Describes this machine. Bridges, tunnels and the interfaces of containers have no device, and do not count."""
     cards = (read_kernel_file(device.with_name("address")) for device in root.glob("sys/class/net/*/device"))
-    return Machine(address=address, cards=frozenset(filter(None, cards)))
+    return Machine(address=address, cards=frozenset(filter(None, cards)) or _describe_directory(identity_dir))
 
 
 def has_moved(files: Files, paths: Paths, machine: Machine) -> bool:
@@ -50,3 +52,10 @@ def _load(files: Files, paths: Paths) -> Machine:
     text = files.read(paths.machine).decode(errors="replace") if files.exists(paths.machine) else ""
     address, _, cards = text.strip().partition(" ")
     return Machine(address=address, cards=frozenset(cards.split()))
+
+
+def _describe_directory(directory: Path) -> frozenset[str]:
+    try:
+        return frozenset({f"inode-{directory.stat().st_ino}"})
+    except OSError:
+        return frozenset()

@@ -1,5 +1,7 @@
 """Which starts count as a move to another machine."""
 
+import shutil
+
 import pytest
 
 from dwd.node.data_dir.machine import Machine, has_moved, inspect_machine, record_machine
@@ -18,7 +20,6 @@ def machine(address, *cards):
         pytest.param(machine("a:1", "x"), machine("b:1"), True, id="copied into a container"),
         pytest.param(machine("a:1", "x", "y"), machine("b:1", "y", "z"), False, id="new address"),
         pytest.param(machine("a:1", "x"), machine("a:1", "z"), False, id="new card"),
-        pytest.param(machine("a:1"), machine("b:1"), False, id="restarted container"),
     ],
 )
 def test_move_needs_another_address_and_other_cards(tmp_path, last, present, is_move):
@@ -35,4 +36,13 @@ def test_interfaces_without_a_device_are_not_cards(tmp_path):
         (tmp_path / "sys/class/net" / name).mkdir(parents=True)
         (tmp_path / "sys/class/net" / name / "address").write_text(f"{name}-address\n")
     (tmp_path / "sys/class/net/eth0/device").symlink_to(tmp_path)
-    assert inspect_machine("a:1", tmp_path) == machine("a:1", "eth0-address")
+    assert inspect_machine("a:1", tmp_path, tmp_path) == machine("a:1", "eth0-address")
+
+
+def test_container_has_moved_only_if_its_files_were_copied(tmp_path):
+    files, (first, copy) = OsFiles(), (Paths(identity=tmp_path / name, data=tmp_path) for name in "ab")
+    first.identity.mkdir()
+    record_machine(files, first, inspect_machine("a:1", first.identity, tmp_path))
+    shutil.copytree(first.identity, copy.identity)
+    assert not has_moved(files, first, inspect_machine("b:1", first.identity, tmp_path))
+    assert has_moved(files, copy, inspect_machine("b:1", copy.identity, tmp_path))
