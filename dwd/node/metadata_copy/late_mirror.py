@@ -4,7 +4,8 @@ The voter starts a recovery epoch (`newer_mirror`), which fences the mirror befo
 mirror then rejoins by itself, as with `dwd rejoin`. Taking its replicas back does the same to the voter.
 
     data_dir/set-aside/EPOCH/later-changes   marks replicas that may have changes which the restored copy lacked
-    data_dir/taking-back                     keeps the node from starting while its replicas are being exchanged
+    data_dir/taking-back                     keeps the node from starting while its replicas are being exchanged;
+                                             holds the EPOCH under which the former ones are set aside
 
 Invariant: replicas that were set aside are only ever copied, so every step can be repeated or undone.
 """
@@ -21,7 +22,7 @@ import structlog
 
 from dwd.base.errors import NotFound, SafetyRefused
 from dwd.base.escaping import quote_for_shell
-from dwd.base.ids import CONTROL_GROUP, NodeId
+from dwd.base.ids import CONTROL_GROUP, NodeId, hex_id, parse_hex_id
 from dwd.blocks.devices.fence import FENCE_FILE
 from dwd.meta.copy_status import SET_ASIDE
 from dwd.net.rpc.channels import Channels
@@ -90,9 +91,10 @@ async def take_replicas_back(context: NodeContext, directory: Path) -> tuple[Nod
     order = build_restore_order(context, _list_peers(context), {}, ordered_by=TAKEN_BACK_BY)
     marker, staging = paths.data / TAKING_BACK, paths.data / f"{TAKING_BACK}.new"
     await asyncio.to_thread(_copy_durably, files, directory, staging)
-    files.write_durably(marker, b"")
+    if not files.exists(marker):
+        files.write_durably(marker, hex_id(order.epoch).encode())
     await asyncio.to_thread(_reset_devices, context)
-    former = await set_replicas_aside(context, order.epoch)
+    former = await _set_aside_once(context, parse_hex_id(files.read(marker).decode(errors="replace")))
     for target in (paths.groups, paths.log):
         files.rename(staging / target.name, target)
     files.sync_directory(paths.data)
@@ -102,6 +104,15 @@ async def take_replicas_back(context: NodeContext, directory: Path) -> tuple[Nod
         files.sync_directory(mark.parent)
     await asyncio.to_thread(shutil.rmtree, staging, ignore_errors=True)
     return report, former
+
+
+async def _set_aside_once(context: NodeContext, epoch: int) -> Path:
+    """If an interrupted call has set the replicas aside, data_dir holds only its unused copies, which are deleted."""
+    paths = context.paths
+    if context.files.exists(paths.set_aside / hex_id(epoch) / paths.groups.name):
+        for copy in (paths.log, paths.groups):
+            await asyncio.to_thread(shutil.rmtree, copy, ignore_errors=True)
+    return await set_replicas_aside(context, epoch)
 
 
 def _read_usable_report(context: NodeContext, directory: Path) -> NodeReport:
