@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
+import subprocess
+import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any
@@ -12,6 +15,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 from dwctl.tables import format_utc
+from dwd.meta.store.databases import get_group_directory
+from dwd.meta.store.generations import Generations
 from dwd.node.metadata_copy.manifest import read_manifest
 from dwd.runtime.os_files import OsFiles
 from tests.support.daemons.clients import SIZES, client_at, content
@@ -223,6 +228,25 @@ def check_later_object(cluster: Cluster) -> None:
         assert reply["Body"].read() == content("later", OBJECT_BYTES)
 
 
+def check_take_back_is_refused_with_three_nodes(cluster: Cluster, directory: str) -> None:
+    (peers,) = (cluster.root / "n2").glob("*/peers.json")
+    two = peers.read_text()
+    peers.write_text(json.dumps(json.loads(two) | {"3" * 16: "127.0.0.1:1"}))
+    assert "only in a cluster of two nodes" in restore(cluster, "n2", "--take-back", directory).err
+    peers.write_text(two)
+
+
+def interrupt_take_back(cluster: Cluster, directory: str) -> None:
+    """Ends the command after it has exchanged the databases, and before it exchanges the log."""
+    program = (
+        "import os; from dwd.node.cli import main; from dwd.runtime.os_files import OsFiles; rename = OsFiles.rename\n"
+        "OsFiles.rename = lambda f, a, b: os._exit(9) if a.match('taking-back.new/log') else rename(f, a, b); main()"
+    )
+    config = ("--config", str(cluster.config("n2")))
+    assert subprocess.call([sys.executable, "-c", program, "restore-metadata", "--take-back", directory, *config]) == 9
+    assert "--take-back" in dwd("run", *config).err
+
+
 def list_keys(cluster: Cluster) -> set[str]:
     listing = until("it is listed", lambda: connect(cluster, "n2").list_objects_v2(Bucket=BUCKET))
     return {item["Key"] for item in listing["Contents"]}
@@ -248,6 +272,8 @@ def test_later_changes_can_be_taken_back_when_the_mirror_returns_late(copied: Cl
     assert restore(cluster, "n2", "--take-back", directory).code != 0, "the daemon is running"
     cluster.act("stop", "n2")
     assert "metadata_copy.missing" in restore(cluster, "n2", "--take-back", str(cluster.data("n2"))).err
+    check_take_back_is_refused_with_three_nodes(cluster, directory)
+    interrupt_take_back(cluster, directory)
     taken = restore(cluster, "n2", "--take-back", directory, "--json").good()
     cluster.act("start", "n2")
     check_later_object(cluster)
@@ -284,3 +310,20 @@ def test_restored_voter_does_not_start_alone_when_the_mirror_is_required(copied:
     assert "node.mirror_required" in dwd("run", "--config", str(copied.config("n1"))).err
     copied.start_all(copied.names)
     check_later_object(copied)
+
+
+@pytest.mark.campaign
+def test_restored_voter_does_not_overwrite_a_newer_replica_that_has_failed(copied: Cluster) -> None:
+    write_past_the_copy(copied)
+    copied.act("kill", "n1", "n2")
+    restore_voter(copied)
+    shard = get_group_directory(copied.data("n2") / "groups", 1)
+    Generations(shard, OsFiles()).quarantine("a test")
+    with copied.logged("n2") as said, copied.launch("n2"):
+        until("n2 answers", lambda: '"serving"' in said())
+        assert "later changes in group 1" in dwd("run", "--config", str(copied.config("n1"))).err
+        copied.act("kill", "n2")
+    copied.act("start", "n1", "n2")
+    wait_for_mirror(copied)
+    check_serves(copied, "n2")
+    assert list(copied.data("n2").glob(f"set-aside/*/groups/{shard.name}"))

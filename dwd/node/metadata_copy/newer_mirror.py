@@ -24,6 +24,7 @@ from dwd.api.admin.recoveries import is_recorded
 from dwd.api.admin.rpc.recovery import apply_recovery, plan_recovery
 from dwd.base.errors import DwError, Unavailable
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, GroupId, NodeId, hex_id
+from dwd.base.units import join_first_few
 from dwd.meta.store.databases import Databases
 from dwd.net.rpc.channels import Channels
 from dwd.node.context import NodeContext
@@ -55,19 +56,18 @@ async def drop_outdated_replicas(context: NodeContext, channels: Channels, log: 
     """Deletes the restored replicas that another node can replace with newer ones. Call it before Raft starts.
 
     Returns whether it deleted any, in which case `finish_restore` must recover them. Raises Unavailable if the mirror
-    is required and does not answer.
+    is required and does not answer, or if it cannot use replicas that may be newer.
     """
     restored = {group: found.compacted for group, found in log.recovered().items() if has_just_been_restored(found)}
     members = {member.node for position in restored.values() for member in position.configuration.members}
     peers = members - {context.identity.node_id}
     reports = await _wait_for_reports(context, channels, peers)
+    current = [report for report in reports if report.epoch == context.epochs.current]
+    _require_mirror(context, is_silent=len(reports) < len(peers), unusable=list_unusable(restored, current))
     # A new epoch fences all other nodes, so it is only for the voter of two nodes whose shards are mirrored.
     is_mirrored = len(peers) == 1 and CONTROL_GROUP in restored and restored.keys() - {CONTROL_GROUP, AUDIT_GROUP}
     if is_mirrored and not reports:
         await context.epochs.commit(build_restore_order(context, peers, restored, ordered_by=ORDERED_BY))
-    current = [report for report in reports if report.epoch == context.epochs.current]
-    if unusable := list_unusable(restored, current):
-        _log.error("another node's replicas are unusable, so any later changes in them are lost", groups=unusable)
     outdated = select_outdated(restored, current)
     if not outdated:
         return False
@@ -101,7 +101,7 @@ def list_unusable(restored: Mapping[GroupId, SnapshotMeta], reports: Iterable[No
         replica.group
         for report in reports
         for replica in report.replicas
-        if replica.unfit and (position := restored.get(replica.group)) is not None
+        if replica.unfit.startswith((BROKEN, "quarantined")) and (position := restored.get(replica.group)) is not None
         if replica.last_index > position.index or replica.unfit.startswith(BROKEN)
     }
     return sorted(groups)
@@ -165,11 +165,25 @@ async def _wait_for_reports(context: NodeContext, channels: Channels, peers: Col
         await asyncio.sleep(PAUSE_SECONDS)
         reports |= await fetch_reports(channels, silent)
         silent -= reports.keys()
+    return list(reports.values())
+
+
+def _require_mirror(context: NodeContext, *, is_silent: bool, unusable: Collection[GroupId]) -> None:
+    """Raises Unavailable if starting would overwrite later changes, or give up those that the operator requires."""
+    if unusable:
+        groups = join_first_few([f"group {group}" for group in unusable])
+        raise Unavailable(
+            "node.mirror_required",
+            f"the other node may have later changes in {groups}, but its replica has failed or is quarantined",
+            hint=(
+                "stop this node, fix the fault in the other node's log and restart it; to start without its changes, "
+                "stop it, keep a copy of its data_dir, and start this node first"
+            ),
+        )
     if context.files.exists(required := context.paths.data / MIRROR_REQUIRED):
-        if silent:
+        if is_silent:
             hint = f"start the other node, and then this one; to start without it, delete {required}"
             raise Unavailable("node.mirror_required", "the other node may have later changes, and is down", hint=hint)
         context.files.remove(required)
-    if silent:
-        _log.warning("starting from the restored copy, without later changes", nodes=sorted(map(hex_id, silent)))
-    return list(reports.values())
+    if is_silent:
+        _log.warning("starting from the restored copy, without later changes")
