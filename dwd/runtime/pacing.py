@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
+from itertools import compress
 from statistics import median
 
 from dwd.base.clock import Clock
@@ -148,6 +149,8 @@ class LatencySignal:
         """The slow samples that have reduced the rate since the last pause."""
         self._slow: deque[float] = deque(maxlen=SAMPLES_MAX)
         self._count, self._counting_since = 0, -math.inf
+        self._disturbed_count = self._disturbed_slow_count = 0
+        """The requests beside background work since the last pause, and the slow ones among them."""
 
     def record(self, seconds: float) -> None:
         """Records the latency of a request that has just ended."""
@@ -159,7 +162,9 @@ class LatencySignal:
             self._count += 1
         elif began >= pacer.slowed_at:  # an earlier request says nothing about the present rate
             self._count += 1
+            self._disturbed_count += 1
             if seconds > self.limit_seconds:
+                self._disturbed_slow_count += 1
                 self._slow.append(seconds)
 
     def count_slow_requests(self, now: float) -> int:
@@ -183,6 +188,11 @@ class LatencySignal:
     def has_raised_limit(self) -> bool:
         return self.limit_seconds > self._acceptable_seconds
 
+    @property
+    def is_pause_conclusive(self) -> bool:
+        """Whether the pause has had so many requests that some would be slow if the work were not the cause."""
+        return len(self._undisturbed) * self._disturbed_slow_count >= SLOW_SAMPLES_MIN * self._disturbed_count
+
     def update_baseline(self) -> bool:
         """Updates the baseline from the samples taken without background work.
 
@@ -201,6 +211,7 @@ class LatencySignal:
                 self._undisturbed.clear()
         is_unaffected = not (has_samples and self._blamed) or median(self._blamed) <= self.limit_seconds
         self._blamed.clear()
+        self._disturbed_count = self._disturbed_slow_count = 0
         return is_unaffected
 
 
@@ -210,6 +221,10 @@ class AdaptivePacer:
     The rate falls when a signal's p99 latency exceeds SLOWER_FACTOR times its baseline, and grows otherwise. Without
     clients it is `ceiling`. Slow clients do not prove that the work is the cause, so the work then pauses briefly and
     the baselines are measured again. If clients are just as slow without the work, it resumes at full speed.
+
+    A baseline comes from few samples, and other programs' load outdates it. Until a pause has confirmed that the work
+    slows clients, the rate therefore stays above `unconfirmed_share` of what it was. One pause can be calm by chance,
+    so that bound falls with each confirmation.
 
     All pacers pause at the same time of day. Work that needs many devices would otherwise nearly always wait for one of
     them, and each would measure its baseline under the load of the others.
@@ -221,7 +236,9 @@ class AdaptivePacer:
     al. 2016).
     """
 
-    def __init__(self, clock: Clock, *, minimum: float, ceiling: float, burst: float) -> None:
+    def __init__(
+        self, clock: Clock, *, minimum: float, ceiling: float, burst: float, unconfirmed_share: float = 0.0
+    ) -> None:
         self.clock, self.ceiling, self.floor = clock, ceiling, 0.0
         self.client_seen_at = self.worked_at = self.slowed_at = -math.inf
         self._minimum, self._burst = minimum, burst
@@ -231,7 +248,11 @@ class AdaptivePacer:
         self._looked_at = clock.monotonic()
         self._work: deque[tuple[float, float]] = deque(maxlen=round(WINDOW_SECONDS / LOOK_SECONDS))
         """The time of each recent adjustment, and the total of the work until then."""
-        self._units = 0.0
+        self._units, self._baselines_at = 0.0, self._looked_at
+        """The work since the baselines were last updated, and the time of that."""
+        self._unreduced_rate: float | None = None
+        """The average rate before the first reduction."""
+        self._unconfirmed_share, self._confirmations = unconfirmed_share, 0
         self._paused_until: float | None = None
         self._paused_period = -1
 
@@ -313,11 +334,17 @@ class AdaptivePacer:
             # Without a baseline, slow requests only call for a pause that measures one.
             counted = zip(self._signals, slow_counts, strict=True)
             if any(count >= SLOW_SAMPLES_MIN and signal.baseline_seconds is not None for signal, count in counted):
-                # A limit far above the actual rate would take many steps to have an effect.
-                self._tolerated_rate = max(self._minimum, SHRINK * min(self.tolerated_rate, self._measure_rate(now)))
+                self._reduce_rate(now)
             self.slowed_at = now
             for signal, count in zip(self._signals, slow_counts, strict=True):
                 signal.restart_count(now, blame=count >= SLOW_SAMPLES_MIN)
+
+    def _reduce_rate(self, now: float) -> None:
+        if self._unreduced_rate is None:
+            self._unreduced_rate = self._units / max(now - self._baselines_at, SETTLE_SECONDS)
+        bound = min(self.tolerated_rate, self._unreduced_rate * self._unconfirmed_share ** (1 + self._confirmations))
+        # A limit far above the actual rate would take many steps to have an effect.
+        self._tolerated_rate = max(self._minimum, bound, SHRINK * min(self.tolerated_rate, self._measure_rate(now)))
 
     def _measure_rate(self, now: float) -> float:
         """Returns the rate of the recent work, or infinity if there was too little to tell."""
@@ -326,7 +353,8 @@ class AdaptivePacer:
 
     def _begin_pause_if_due(self, now: float) -> None:
         period, offset = divmod(self.clock.unix_ms() / 1000, PAUSE_PERIOD_SECONDS)
-        if offset > PAUSE_SECONDS / 2 or period == self._paused_period or now - self.worked_at > PAUSE_PERIOD_SECONDS:
+        idle = now - self.worked_at  # work that has waited for another pacer's pause has paused here too
+        if offset - idle > PAUSE_SECONDS / 2 or period == self._paused_period or idle > PAUSE_PERIOD_SECONDS:
             return
         is_routine = period % ROUTINE_PAUSE_PERIODS == 0 and any(signal.has_raised_limit for signal in self._signals)
         if is_routine or any(signal.has_slowed_work for signal in self._signals):
@@ -334,7 +362,13 @@ class AdaptivePacer:
 
     def _update_baselines(self, now: float) -> None:
         has_slowed = any(signal.has_slowed_work for signal in self._signals)
+        conclusive = [signal.is_pause_conclusive for signal in self._signals]
         unaffected = [signal.update_baseline() for signal in self._signals]
+        self._units, self._baselines_at = 0.0, now
+        if all(unaffected):
+            self._confirmations, self._unreduced_rate = 0, None
+        elif not all(compress(unaffected, conclusive)):
+            self._confirmations += 1
         if has_slowed and all(unaffected):
             self._tolerated_rate = math.inf
         for signal in self._signals:

@@ -33,6 +33,8 @@ CEILING_BYTES = 256 * MIB
 """The bytes per second of a fast hard disk. It limits re-encoding, and is the basis of URGENT_SHARE."""
 FLOOR_BYTES = 2 * MIB
 """The minimum bytes per second of work without a deadline, so that it finishes even under constant client load."""
+UNCONFIRMED_SHARE = 0.45
+"""The share of its rate that repair keeps until a pause shows that clients are faster without it."""
 SLOW_SECONDS_MIN = 0.01
 """The client latency that is always acceptable. Below it, client latency never slows repair down."""
 LAG_SECONDS = 0.1
@@ -60,7 +62,9 @@ class DevicePacer:
 
     def __init__(self, clock: Clock, pacing: Pacing, get_floor: Callable[[], float] = float) -> None:
         self._clock, self._pacing, self._get_floor = clock, pacing, get_floor
-        self._auto = auto = AdaptivePacer(clock, minimum=FLOOR_BYTES, ceiling=pacing.ceiling, burst=BLOCK_BYTES)
+        self._auto = auto = AdaptivePacer(
+            clock, minimum=FLOOR_BYTES, ceiling=pacing.ceiling, burst=BLOCK_BYTES, unconfirmed_share=UNCONFIRMED_SHARE
+        )
         self._reads = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN)
         self._writes = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN, piece_seconds=PIECE_SECONDS)
         self._cached_reads = auto.add_signal(acceptable_seconds=SLOW_SECONDS_MIN, delay_seconds=LAG_DELAY_SECONDS)

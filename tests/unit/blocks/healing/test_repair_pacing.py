@@ -159,6 +159,30 @@ async def test_lag_that_repair_does_not_cause_does_not_slow_it(lags_from_start):
     assert (await model.measure(60))[0] > 0.85
 
 
+@pytest.mark.parametrize("noisy", ["lag", "writes"])
+@virtually
+async def test_other_programs_that_load_the_processor_do_not_stall_repair_until_the_next_pause(noisy):
+    model = Model()
+    model.start_clients(model.write, 3)
+    await start_repair_beside(model, lambda: model.start_clients(model.read_cached, 30))
+    await wait_until_after_a_pause(model)
+    if noisy == "lag":
+        model.pacing.lag = lambda: 0.02 * model.rng.lognormvariate(0, 1)
+    else:
+        model.sync_seconds *= 5
+    await asyncio.sleep(15)
+    assert (await model.measure(10))[0] > 0.35
+
+
+@virtually
+async def test_bursts_of_lag_that_miss_the_pauses_are_not_blamed_on_repair():
+    model = Model()
+    await start_repair_beside(model, lambda: model.start_clients(model.read_cached, 30))
+    model.pacing.lag = lambda: 0.05 if 4 < model.clock.unix_ms() / 1000 % 5 < 4.7 else 0.001
+    await asyncio.sleep(4 * PAUSE_PERIOD_SECONDS)
+    assert (await model.measure(PAUSE_PERIOD_SECONDS))[0] > 0.35
+
+
 @virtually
 async def test_repair_slows_down_until_the_lag_that_it_causes_ends():
     model, lags = Model(), [0.0]
@@ -185,6 +209,24 @@ async def test_pauses_of_many_disks_do_not_add_up():
     model.sync_seconds *= 5  # every disk now needs a pause
     await asyncio.sleep(PAUSE_PERIOD_SECONDS + 5)
     assert (await model.measure(PAUSE_PERIOD_SECONDS))[0] > 0.7
+
+
+@virtually
+async def test_disk_that_gets_no_repair_during_the_pause_measures_its_baseline_too():
+    model = Model()
+    model.start_clients(model.write, 10)
+    await asyncio.sleep(10)
+    await wait_until_after_a_pause(model)
+
+    async def repair_after_other_disks(disk):
+        if (offset := (model.clock.unix_ms() / 1000 + 0.2) % PAUSE_PERIOD_SECONDS) < PAUSE_SECONDS:
+            await asyncio.sleep(PAUSE_SECONDS - offset)
+        await model.repair(disk)
+
+    model.start_loops(repair_after_other_disks, 2)
+    model.sync_seconds *= 5
+    await asyncio.sleep(PAUSE_PERIOD_SECONDS)
+    assert (await model.measure(10))[0] > 0.85
 
 
 @pytest.mark.parametrize("work", ["repair", "scrub"])
