@@ -238,8 +238,11 @@ class LogStore(Protocol):
 class RetainingLog(Protocol):
     """An optional addition to `LogStore`, with which a log can exceed its byte budget while a follower catches up."""
 
-    def can_exceed_budget(self) -> bool:
-        """Returns whether the disk has room for the log to grow."""
+    def can_exceed_budget(self, *, is_retry: bool = False) -> bool:
+        """Returns whether the disk has room for the log to grow.
+
+        `is_retry` means that the usual room was too little for a follower. The log may then take the spare space too.
+        """
         ...
 
     async def compact_at_restart(self, group: GroupId, position: SnapshotMeta) -> None:

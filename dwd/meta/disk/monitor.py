@@ -66,6 +66,11 @@ class DiskMonitor:
             0, min(self.free + self.reusable - disk_reserve_bytes(self.total), self.free - ballast_bytes(self.total))
         )
 
+    @property
+    def low_bytes(self) -> int:
+        """The free space below which the disk counts as low."""
+        return 2 * disk_reserve_bytes(self.total)
+
     def explain_if_full(self) -> str:
         """Returns the reason why the disk counts as full, or an empty string if it has space."""
         reserve = format_bytes(disk_reserve_bytes(self.total))
@@ -83,7 +88,7 @@ class DiskMonitor:
             return
         margin = ballast_bytes(self.total) // 8  # keeps both states from changing with every request
         self.is_full = self.available <= margin * self.is_full
-        self.is_low = self.free < 2 * disk_reserve_bytes(self.total) + margin * self.is_low
+        self.is_low = self.free < self.low_bytes + margin * self.is_low
         for callback in self._watchers:
             callback()
 

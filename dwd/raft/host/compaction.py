@@ -7,8 +7,9 @@ A follower that gets a snapshot needs all later entries, or it would need anothe
 They are kept from the start of the copy until that follower has caught up, even beyond the budget. They are given up
 only if the disk runs short of space, or the follower stays silent for ABSENCE_SECONDS.
 
-Writes are not slowed to make them fit, because the group still has a quorum. The group's status reports the lack of
-space instead, until the follower has caught up.
+Once they were given up for lack of space, the next attempt may use nearly all that the disk can spare. The group's
+status reports this until the follower has caught up. Writes are not slowed to make them fit: the group still has a
+quorum, and the shared log also grows by the writes of groups that other nodes lead.
 """
 
 from __future__ import annotations
@@ -131,7 +132,7 @@ class Compaction:
         log = self._retaining_log
         if needed is None or needed >= index:
             await self._compact_to(replica, index)
-        elif pinned and not (log and log.can_exceed_budget()):
+        elif pinned and not (log and log.can_exceed_budget(is_retry=bool(replica.dropped_followers))):
             _log.warning("not enough free space to keep the log for a follower that catches up", **replica.names())
             replica.dropped_followers |= self._list_waiting_followers(replica, index)
             await self._compact_to(replica, index)

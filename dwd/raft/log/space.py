@@ -5,6 +5,7 @@ As free space shrinks, the log uses smaller segment files and a smaller total si
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 
 from dwd.base.ids import stamp_ms
@@ -20,6 +21,11 @@ SEGMENTS_IN_FREE_SPACE = 32
 SMALL_SEGMENTS_MAX = 8
 FREE_SHARE_MAX = 0.25
 """The share of the disk's free space, counting its own, that the log may take while a follower catches up."""
+SPARE_SHARE_MAX = 0.9
+"""The share of the spare space, counting its own, that the log may take once FREE_SHARE_MAX has proved too little.
+
+The rest is for what is written between two measurements of the disk.
+"""
 KEPT_MS = 86_400_000
 """How long a segment is kept after its last entry was written.
 
@@ -41,6 +47,7 @@ class LogSpace:
         self._sizes = dict(sizes)
         self._written_ms: dict[int, int] = {}
         self._free_bytes: int | None = None
+        self._reserved_bytes = math.inf
 
     def record_recovered_ages(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
         """Derives the segments' ages from the timestamps of one group's recovered entries."""
@@ -52,17 +59,20 @@ class LogSpace:
         """Advances the segment's last write time to the entry's timestamp, if that is later."""
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
-    def fit_to_free_space(self, free_bytes: int) -> None:
+    def fit_to_free_space(self, free_bytes: int, reserved_bytes: float = math.inf) -> None:
         """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
-        self._free_bytes = free_bytes
+        self._free_bytes, self._reserved_bytes = free_bytes, reserved_bytes
         size = self._policy.allocate_bytes = fit_segment_bytes(free_bytes, self._policy.segment_bytes)
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:
             self._appender.seal(newest)
 
-    def has_room_to_grow(self) -> bool:
-        """Returns whether the log is within FREE_SHARE_MAX, or the free space is unknown."""
+    def has_room_to_grow(self, *, is_retry: bool = False) -> bool:
+        """Returns whether the log is within its share of the disk, or the free space is unknown."""
+        if self._free_bytes is None:
+            return True
         total = sum(self._sizes.values())
-        return self._free_bytes is None or total <= FREE_SHARE_MAX * (total + self._free_bytes)
+        room = total + self._free_bytes
+        return total <= FREE_SHARE_MAX * room or (is_retry and total <= SPARE_SHARE_MAX * (room - self._reserved_bytes))
 
     def record_written(self, last: Position) -> None:
         """Updates a segment's size after a durable write whose final frame is at `last`. Seals the segment if full."""

@@ -10,6 +10,7 @@ removed only after durable compactions have freed all its entries, and a newer s
 from __future__ import annotations
 
 import asyncio
+import math
 import struct
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
@@ -175,9 +176,9 @@ class RaftLog:
         """Records a compaction, but keeps the entries readable while the log is open (`RetainingLog`)."""
         await self._record_compaction(group, position, keeps_entries=True)
 
-    def can_exceed_budget(self) -> bool:
+    def can_exceed_budget(self, *, is_retry: bool = False) -> bool:
         """Returns whether the disk has room for the log to grow (`RetainingLog`)."""
-        return self._space.has_room_to_grow()
+        return self._space.has_room_to_grow(is_retry=is_retry)
 
     async def _record_compaction(self, group: GroupId, position: SnapshotMeta, *, keeps_entries: bool) -> None:
         index = self._groups.get(group)
@@ -213,9 +214,9 @@ class RaftLog:
         index = self._groups.get(group)
         return LogIndex(index.find_last_index_in(self._space.find_last_excess_segment(self._segments)) if index else 0)
 
-    def fit_to_free_space(self, free_bytes: int) -> None:
-        """Adapts the log's size to the free space of its disk."""
-        self._space.fit_to_free_space(free_bytes)
+    def fit_to_free_space(self, free_bytes: int, reserved_bytes: float = math.inf) -> None:
+        """Adapts the log's size to the free space of its disk. What exceeds `reserved_bytes` is spare."""
+        self._space.fit_to_free_space(free_bytes, reserved_bytes)
 
     async def drop(self, group: GroupId) -> None:
         index = self._groups.get(group)

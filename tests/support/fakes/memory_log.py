@@ -23,7 +23,7 @@ class MemoryLogStore:
         self.full = False
         self.open_gate = asyncio.Event()
         self.open_gate.set()
-        self.has_room = True
+        self.has_room, self.has_spare_room = True, False
         self.compacted_at_restart: dict[GroupId, LogIndex] = {}
         self.pinned: tuple[GroupId, ...] = ()
         self._turn = asyncio.Lock()
@@ -98,8 +98,8 @@ class MemoryLogStore:
     def pinning(self) -> tuple[GroupId, ...]:
         return self.pinned
 
-    def can_exceed_budget(self) -> bool:
-        return self.has_room
+    def can_exceed_budget(self, *, is_retry: bool = False) -> bool:
+        return self.has_room or (is_retry and self.has_spare_room)
 
     async def compact_at_restart(self, group: GroupId, position: SnapshotMeta) -> None:
         self.compacted_at_restart[group] = position.index

@@ -221,6 +221,25 @@ async def test_status_says_why_snapshots_repeat_until_there_is_room(tmp_path, mo
         assert behind.machines[GROUP].installed == 3
 
 
+async def test_second_snapshot_is_enough_when_the_log_fits_the_spare_space(tmp_path, monkeypatch):
+    async with TestCluster(tmp_path, 3, options=OPTIONS) as cluster:
+        leader, behind = await leave_behind(cluster)
+        leader.log.pinned, leader.log.has_room, leader.log.has_spare_room = (GROUP,), False, True
+        first = Gate(monkeypatch, IncomingFile, "finish")
+        await behind.start()
+        await until(lambda: first.reached, "the snapshot to arrive")
+        await write(cluster, 100)
+        await until(lambda: leader.host.status(GROUP).is_short_of_log_space, "the log to be given up")
+        second = Gate(monkeypatch, IncomingFile, "finish")
+        first.open()
+        await until(lambda: second.reached, "another snapshot to arrive")
+        last = await write_past_compaction(cluster, leader)
+        second.open()
+        await catch_up(behind, last)
+        assert behind.machines[GROUP].installed == 2
+        await until(lambda: leader.host.status(GROUP).first > last, "the log to be released")
+
+
 @pytest.mark.parametrize("event", ["receiver restarts", "leader changes"])
 async def test_catching_up_ends_after_an_interruption(tmp_path, event):
     async with TestCluster(tmp_path, 3, options=OPTIONS, groups=GROUPS, padding=MIB) as cluster:

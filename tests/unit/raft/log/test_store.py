@@ -320,3 +320,13 @@ async def test_log_may_exceed_its_budget_up_to_a_quarter_of_the_free_space() -> 
     log.fit_to_free_space(MIB)
     assert not log.can_exceed_budget()
     await log.close()
+
+
+@pytest.mark.parametrize(("reserved_bytes", "has_room"), [(MIB // 2, True), (MIB - KIB, False), (8 * MIB, False)])
+async def test_log_may_take_the_spare_space_for_a_retry_but_not_the_reserve(reserved_bytes, has_room) -> None:
+    log = await Bench().open()
+    for index in range(1, 41):
+        await log.write([entries(BUSY, index, 1, size=16 * KIB)])
+    log.fit_to_free_space(MIB, reserved_bytes)
+    assert log.can_exceed_budget(is_retry=True) is has_room
+    await log.close()
