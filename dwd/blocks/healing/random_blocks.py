@@ -2,6 +2,9 @@
 
 The table is sorted by the placement bits of the ID, which are random, and then by age. A page that ends within one
 value of those bits omits that value's newest blocks. The rest of them therefore join the draw, by reservoir sampling.
+
+A draw thus reads about one in 65,536 of the shard's rows beyond those that it returns. By default a shard splits before
+10 million objects or 32 TiB, which is under 20 million blocks, and so about 300 such rows in one query.
 """
 
 from __future__ import annotations
