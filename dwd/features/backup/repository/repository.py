@@ -49,7 +49,7 @@ from dwd.features.backup.repository.core.keys import (
     strip_file_header,
     verify_signed_file,
 )
-from dwd.features.backup.repository.core.nodes import BODIES, BRANCH, LOG, ROOT
+from dwd.features.backup.repository.core.nodes import BODIES, BRANCH, LOG, ROOT, is_virtual_page
 from dwd.features.backup.repository.core.packs import BlobPlace, parse_header_length, read_pack_table
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.core.rows import Row
@@ -63,8 +63,8 @@ from dwd.features.backup.repository.core.values import (
 )
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
-from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target
-from dwd.features.backup.repository.virtual_pages import build_virtual_tree, is_virtual_page, load_virtual_page
+from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target, VirtualPageTarget
+from dwd.features.backup.repository.virtual_pages import build_virtual_tree, load_virtual_page
 from dwd.runtime.request_window import RequestWindow
 
 CONDEMNED = "condemned/"
@@ -97,6 +97,7 @@ class Repository:
         self.scratch = scratch
         self.fingerprint = fingerprint_of(key.public)
         self.index = Index(target, key, scratch)
+        self._salt_seed = secrets.token_bytes(SALT_BYTES)
         self.newest_format = 1
         """The newest format that the cluster may write. Opening a writer upgrades the repository to it."""
 
@@ -218,7 +219,7 @@ class Repository:
     async def check(self, path: str) -> int:
         """Reads a file of any kind and authenticates every byte. Returns its size."""
         if is_virtual_page(path):
-            return len(await self.load(path))
+            return len(await self._seal_virtual_page(path))
         stored = await self.target.get(path)
         await asyncio.to_thread(authenticate_file, self.key, path, stored)
         return len(stored)
@@ -237,14 +238,21 @@ class Repository:
     async def tree(self, path: str) -> Tree:
         """Reads a tree, which is the index of a backup's pages. An empty path gives an empty tree.
 
-        In format 2, this reads all rows, and the pages are no files of the target. A `View` costs less.
+        In format 2, this reads all rows, and the pages are computed whenever they are read. A `View` costs less.
         """
         if path.endswith((ROOT, LOG)):
+            if isinstance(self.target, VirtualPageTarget):
+                self.target.read_virtual_page = self._seal_virtual_page
             return await build_virtual_tree(self, path)
         return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
 
     async def rows(self, page: str) -> list[Row]:
         return await asyncio.to_thread(decode_page, await self.load(page))
+
+    async def _seal_virtual_page(self, path: str) -> bytes:
+        """Returns a virtual page as an encrypted file. Its salt is stable, so that it can be read in ranges."""
+        salt = bytes.fromhex(self.key.name_of(self._salt_seed + path.encode()))[:SALT_BYTES]
+        return await asyncio.to_thread(self.key.seal, path, await self.load(path), salt)
 
     async def _write_next_config(self, changed: Config) -> None:
         config = replace(changed, generation=changed.generation + 1)

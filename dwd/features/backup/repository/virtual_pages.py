@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence
 
 from dwd.base.frozen import frozen
-from dwd.features.backup.repository.core.nodes import LOG, ROOT, Log, Partition, Run, merkle_root_of
+from dwd.features.backup.repository.core.nodes import LOG, Log, Partition, Run, merkle_root_of
 from dwd.features.backup.repository.core.pages import PAGE_BYTES, encode_page
 from dwd.features.backup.repository.core.placed_rows import (
     count_pack_bytes,
@@ -33,11 +33,6 @@ class _VirtualTree(Tree):
     @property
     def merkle_root(self) -> str:
         return self.digest
-
-
-def is_virtual_page(path: str) -> bool:
-    """Returns whether the path is that of a page from `build_virtual_tree`."""
-    return f"{ROOT}#" in path or f"{LOG}#" in path
 
 
 async def build_virtual_tree(source: TreeSource, tree: str) -> Tree:

@@ -228,3 +228,8 @@ def partition_of_pages(pages: Sequence[Page]) -> Partition:
         for p in pages
     )
     return Partition(base=tuple(runs), totals=sum_totals(totals))
+
+
+def is_virtual_page(path: str) -> bool:
+    """Returns whether the path is that of a page from `build_virtual_tree`."""
+    return f"{ROOT}#" in path or f"{LOG}#" in path

@@ -12,6 +12,7 @@ from dwd.base.errors import Unavailable
 from dwd.features.backup.catalogue import lookup
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.repository.core import nodes
+from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from tests.unit.features.backup.maintenance.conftest import Keep, flip
 
@@ -84,3 +85,21 @@ async def test_verification_repairs_the_index_and_keeps_a_large_backup_from_inhe
     stamp = await keep.back_up()
     await keep.done("backup.prune", repo="r")
     assert await keep.restorable() == [stamp]
+
+
+async def check_page_through_target(keep: Keep) -> None:
+    await keep.back_up("a")
+    reader = await keep.reader()
+    (page,), repository = (await reader.tree(await reader.manifest("b1"))).pages, reader.repository
+    stored = await repository.target.get(page.path, 0, 30) + await repository.target.get(page.path, 30)
+    assert decode_page(repository.key.unseal(page.path, stored)) == await repository.rows(page.path)
+    assert await repository.target.exists(page.path)
+
+
+async def test_page_of_a_tree_is_read_from_a_directory(keep: Keep) -> None:
+    await check_page_through_target(keep)
+
+
+@pytest.mark.usefixtures("cloud")
+async def test_page_of_a_tree_is_read_from_s3(keep: Keep) -> None:
+    await check_page_through_target(keep)
