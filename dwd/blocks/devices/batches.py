@@ -34,15 +34,13 @@ SINGLES_AT_ONCE = 32
 T = TypeVar("T")
 
 
-def split_into_requests(
-    items: Iterable[T], size_of: Callable[[T], int], bytes_max: int = BLOCK_BYTES
-) -> Iterator[list[T]]:
-    """Splits fragments into lists of at most BATCH_FRAGMENTS_MAX and `bytes_max`. A larger fragment is alone."""
+def split_into_requests(items: Iterable[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    """Splits fragments into lists of at most BATCH_FRAGMENTS_MAX and BLOCK_BYTES. A larger fragment is alone."""
     request: list[T] = []
     total = 0
     for item in items:
         size = size_of(item)
-        if request and (total + size > bytes_max or len(request) == BATCH_FRAGMENTS_MAX):
+        if request and (total + size > BLOCK_BYTES or len(request) == BATCH_FRAGMENTS_MAX):
             yield request
             request, total = [], 0
         request.append(item)

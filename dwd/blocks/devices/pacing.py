@@ -18,15 +18,13 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
-from typing import TypeVar
 
 from dwd.base.clock import Clock
 from dwd.base.ids import DeviceId
 from dwd.base.limits import BLOCK_BYTES
 from dwd.base.units import MIB
-from dwd.blocks.devices.batches import split_into_requests
 from dwd.runtime import pacing as adaptive
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.pacing import LOOK_SECONDS, AdaptivePacer, TokenBucket
@@ -45,8 +43,6 @@ LAG_DELAY_SECONDS = 1.5
 """How long the measured lag takes to show a change."""
 PIECE_SECONDS = 0.045
 """How long a client's write may wait on a hard disk, for the batch of repair that is in progress."""
-PIECE_BYTES = 2 * MIB
-"""The most bytes of a batch that are transferred at once while repair gives way. A fragment is never divided."""
 QUEUE_BYTES = MIB
 """The most bytes of repair in progress on a device while repair gives way. A larger request runs alone."""
 SEEK_BYTES = QUEUE_BYTES // 4
@@ -59,9 +55,6 @@ URGENT_FACTOR = 4.0
 CALM_LOOKS, CALM_WEIGHT, GROWTH, SHRINK = adaptive.CALM_LOOKS, adaptive.CALM_WEIGHT, adaptive.GROWTH, adaptive.SHRINK
 SAMPLES_MAX, SAMPLES_MIN = adaptive.SAMPLES_MAX, adaptive.SAMPLES_MIN
 SLOWER_FACTOR, WINDOW_SECONDS = adaptive.SLOWER_FACTOR, adaptive.WINDOW_SECONDS
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 class DevicePacer:
@@ -94,10 +87,6 @@ class DevicePacer:
     def has_urgent_repairs(self) -> bool:
         """Whether urgent repairs use the device now. Reading their fragments back is urgent too."""
         return self._clock.monotonic() - self._urgent_asked_at < WINDOW_SECONDS
-
-    @property
-    def _is_giving_way(self) -> bool:
-        return self._pacing.fixed is None and self._auto.is_giving_way
 
     def record_client_latency(self, seconds: float) -> None:
         """Records the latency of a client's read from the disk."""
@@ -135,7 +124,7 @@ class DevicePacer:
 
     def limit_queue(self, size: int, *, urgent: bool, deadline: float) -> AbstractAsyncContextManager[object]:
         """Keeps the disk's queue short while repair gives way. Hold it during an admitted transfer. Raises Busy."""
-        if urgent or not self._is_giving_way:
+        if urgent or self._pacing.fixed is not None or not self._auto.is_giving_way:
             return nullcontext()
         return self._follow_client_writes(size, deadline)
 
@@ -143,32 +132,11 @@ class DevicePacer:
     async def _follow_client_writes(self, size: int, deadline: float) -> AsyncIterator[None]:
         """Takes a place in the short queue, and waits for the clients' writes, at most as long as one may take."""
         async with self._queue.hold(max(size, SEEK_BYTES), deadline=deadline):
-            await self._wait_for_client_writes()
+            if self._client_writes:
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(self._writes.limit_seconds, 2 * PIECE_SECONDS)):
+                        await self._has_no_client_write.wait()
             yield
-
-    async def _wait_for_client_writes(self) -> None:
-        if self._client_writes:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(min(self._writes.limit_seconds, 2 * PIECE_SECONDS)):
-                    await self._has_no_client_write.wait()
-
-    async def transfer_in_pieces(
-        self,
-        batch: Sequence[T],
-        size_of: Callable[[T], int],
-        transfer: Callable[[Sequence[T]], Awaitable[list[R]]],
-        *,
-        urgent: bool,
-    ) -> list[R]:
-        """Calls `transfer` and returns its results. While repair gives way, clients' writes pass between pieces."""
-        if urgent or not self._is_giving_way:
-            return await transfer(batch)
-        results: list[R] = []
-        for piece in split_into_requests(batch, size_of, PIECE_BYTES):
-            if results:
-                await self._wait_for_client_writes()
-            results += await transfer(piece)
-        return results
 
     async def admit_scrub(self, size: int) -> None:
         """Waits until a scrub may read `size` bytes. It gives way to clients, and to the rebuild of a lost device."""

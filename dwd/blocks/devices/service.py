@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Sequence
 from contextlib import asynccontextmanager, nullcontext
-from operator import itemgetter
 
 from dwd.base.blocks import Owner
 from dwd.base.clock import Clock
@@ -112,24 +111,12 @@ class LocalFragments:
         device, purpose = self._get_device(fragments[0].device), fragments[0].purpose
         size = sum(len(fragment.content) for fragment in fragments)
         async with self._throttle(device.id, purpose, size, deadline, is_write=True):
-            if purpose is not Purpose.REPAIR:
-                return await self._write_batch(device, fragments, deadline)
-            return await self.pacing.get_pacer(device.id).transfer_in_pieces(
-                fragments,
-                lambda fragment: len(fragment.content),
-                lambda piece: self._write_batch(device, piece, deadline),
-                urgent=False,
-            )
-
-    async def _write_batch(
-        self, device: Device, fragments: Sequence[PutFragment], deadline: float
-    ) -> list[DwError | None]:
-        error = await self._try_write(device, fragments, deadline)
-        if error is None or len(fragments) == 1 or isinstance(error, (StorageFailed, DeadlineExceeded)):
-            return [error] * len(fragments)
-        async with asyncio.TaskGroup() as tasks:
-            retries = [tasks.create_task(self._try_write(device, (fragment,), deadline)) for fragment in fragments]
-        return [task.result() for task in retries]
+            error = await self._try_write(device, fragments, deadline)
+            if error is None or len(fragments) == 1 or isinstance(error, (StorageFailed, DeadlineExceeded)):
+                return [error] * len(fragments)
+            async with asyncio.TaskGroup() as tasks:
+                retries = [tasks.create_task(self._try_write(device, (fragment,), deadline)) for fragment in fragments]
+            return [task.result() for task in retries]
 
     async def _try_write(self, device: Device, fragments: Sequence[PutFragment], deadline: float) -> DwError | None:
         """Writes the fragments durably. Returns the error instead of raising it, or None on success."""
@@ -206,9 +193,7 @@ class LocalFragments:
             self._enforce_deadline(deadline),
         ):
             began = self.clock.monotonic()
-            results = await self.pacing.get_pacer(device).transfer_in_pieces(
-                wanted, itemgetter(1), target.get_many, urgent=purpose is not Purpose.REPAIR
-            )
+            results = await target.get_many(wanted)
             read_bytes = sum(len(fetched.content) for fetched in results if fetched is not None)
             telemetry.record_transfer(device, "read", read_bytes, self.clock.monotonic() - began)
             return results
@@ -271,11 +256,7 @@ class LocalFragments:
             self._enforce_deadline(deadline),
         ):
             wanted = [(held.key, held.length) for held in fragments]
-            results: list[Fetched | None] = [None]
-            if len(wanted) > 1:
-                results = await pacer.transfer_in_pieces(
-                    wanted, itemgetter(1), device.get_many, urgent=pacer.has_urgent_repairs
-                )
+            results = await device.get_many(wanted) if len(wanted) > 1 else [None]
             return [
                 await verify_fragment(held, bind_new_keywords(device.get, cache=False))
                 if fetched is None

@@ -9,7 +9,6 @@ import pytest
 
 from dwd.base.ids import DeviceId
 from dwd.base.units import MIB
-from dwd.blocks.devices import pacing
 from dwd.blocks.devices.pacing import CEILING_BYTES, URGENT_SHARE
 from dwd.runtime.pacing import PAUSE_PERIOD_SECONDS, PAUSE_SECONDS, ROUTINE_PAUSE_PERIODS, WINDOW_SECONDS
 from tests.support.meta.virtual_time import virtually
@@ -108,23 +107,6 @@ async def test_repair_begins_no_request_between_the_data_and_the_sync_of_a_write
     after_data = [second for first, second in pairwise(starts) if 0 < first < PIECE_BYTES]
     assert after_data.count(PIECE_BYTES) < 0.05 * len(after_data)
     assert share > 0.6
-
-
-@pytest.mark.parametrize(("has_clients", "urgent", "pieces"), [(True, False, 2), (True, True, 1), (False, False, 1)])
-@virtually
-async def test_writes_pass_between_the_pieces_of_a_batch_while_repair_gives_way(has_clients, urgent, pieces):
-    model, starts = Model(), []
-    await start_repair_beside(model, lambda: has_clients and model.start_clients(model.write, 3))
-    await asyncio.sleep(1)
-    pacer, batch = model.disks[0].pacer, [1, 2, 3, 4]
-
-    async def transfer(piece):
-        starts.append(model.clock.monotonic())
-        pacer.begin_client_write()
-        return list(piece)
-
-    assert await pacer.transfer_in_pieces(batch, lambda _: pacing.PIECE_BYTES // 2, transfer, urgent=urgent) == batch
-    assert len(set(starts)) == len(starts) == pieces
 
 
 @virtually
