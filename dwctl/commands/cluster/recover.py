@@ -78,6 +78,10 @@ def apply(
     force: Annotated[
         bool, typer.Option("--force", help="Recover the other groups although no survivor has some shard.")
     ] = False,
+    without: Annotated[
+        list[str] | None,
+        typer.Option("--without", metavar="NODE", help="Finish an interrupted recovery without this lost survivor."),
+    ] = None,
 ) -> None:
     """Apply a recovery plan, provided that nothing has changed since.
 
@@ -99,7 +103,9 @@ def apply(
             return
         confirm("Remove the lost voters and fence their nodes?", yes=yes, name="recover")
         last = client.raft_pb.RecoveryProgress()
-        request = client.raft_pb.ApplyRecoveryRequest(hash=plan_hash, places=_list_addresses(client, at), force=force)
+        request = client.raft_pb.ApplyRecoveryRequest(
+            hash=plan_hash, places=_list_addresses(client, at), force=force, without=without
+        )
         with sink.report_steps() as step:
             step("contacting all nodes")
             for last in client.stream(client.raft.ApplyRecovery, request, seconds=APPLY_SECONDS):

@@ -26,14 +26,16 @@ _log = structlog.get_logger("dwd.node")
 
 async def finish_abandoned_recoveries(context: AdminContext, epochs: Epochs) -> None:
     """Runs until it is canceled."""
+    unfinished: RecoveryOrder | None = None
     while True:
         pause, order = CHECK_SECONDS, epochs.last_executed_order
-        if order is not None and not is_recorded(order, context.meta.view) and _is_due(context, order):
+        if order and (order == unfinished or (not is_recorded(order, context.meta.view) and _is_due(context, order))):
             try:
                 await _finish(context, order)
+                unfinished = None
             except DwError as error:
                 _log.warning("cannot finish the recovery yet", error=error.message, hint=error.hint)
-                pause = RETRY_SECONDS if error.retryable else CHECK_SECONDS
+                pause, unfinished = RETRY_SECONDS if error.retryable else CHECK_SECONDS, order
         await asyncio.sleep(pause)
 
 
@@ -45,9 +47,16 @@ def _is_due(context: AdminContext, order: RecoveryOrder) -> bool:
 
 
 async def _finish(context: AdminContext, order: RecoveryOrder) -> None:
+    """If a survivor is silent, the recovery is still recorded, unless clients must keep waiting."""
     try:
         _ = await repair_shard_map(context, order)
     except DwError as error:
-        if error.code != "recover.survivor_silent" or explain_unchecked_map(order, context.meta.view):
-            raise
-    await context.meta.control(build_record_command(order), deadline=context.deadline())
+        if error.code == "recover.survivor_silent" and not explain_unchecked_map(order, context.meta.view):
+            await _record(context, order)
+        raise
+    await _record(context, order)
+
+
+async def _record(context: AdminContext, order: RecoveryOrder) -> None:
+    if not is_recorded(order, context.meta.view):
+        await context.meta.control(build_record_command(order), deadline=context.deadline())

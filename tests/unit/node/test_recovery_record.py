@@ -49,3 +49,8 @@ async def test_silent_survivor_delays_only_a_map_that_lacks_a_shard(monkeypatch,
 
 async def test_restore_is_finished_at_once(monkeypatch):
     assert await run_rounds(monkeypatch, age=0, repairs=[None], installs=False) == (1, False)
+
+
+async def test_repair_is_retried_after_an_early_record(monkeypatch):
+    assert await run_rounds(monkeypatch, age=10**6, repairs=[SILENT, SILENT, None], kept=MAPPED) == (1, False)
+    assert recovery_record.repair_shard_map.await_count == 3

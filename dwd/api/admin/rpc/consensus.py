@@ -54,7 +54,12 @@ class ConsensusServicer(Servicer, consensus_pb2_grpc.ConsensusServicer):
     ) -> AsyncIterator[pb.RecoveryProgress]:
         ordered_by = str(peer_of(context))
         updates = recovery.apply_recovery(
-            self._context, request.hash, request.places, ordered_by=ordered_by, force=request.force
+            self._context,
+            request.hash,
+            request.places,
+            ordered_by=ordered_by,
+            force=request.force,
+            without=request.without,
         )
         async for progress in updates:
             yield progress

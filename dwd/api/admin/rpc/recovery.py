@@ -62,7 +62,7 @@ RESHARDING_SECONDS = 120.0
 ROUNDS_MAX = 3
 """The most rounds of a search for nodes. Each round may reveal more nodes, which the next round contacts."""
 PLACES_MAX = 64
-_SILENT_HINT = "retry the same command; if that node is also lost, create a new plan, or add --force if none is needed"
+_SILENT_HINT = "retry the same command; if that node is also lost, create a new plan; if none is needed, add --without"
 _log = structlog.get_logger("dwd.admin")
 
 
@@ -96,12 +96,18 @@ async def plan_recovery(context: AdminContext, places: Sequence[str]) -> pb.Reco
 
 
 async def apply_recovery(
-    context: AdminContext, wanted: str, places: Sequence[str], *, ordered_by: str, force: bool = False
+    context: AdminContext,
+    wanted: str,
+    places: Sequence[str],
+    *,
+    ordered_by: str,
+    force: bool = False,
+    without: Sequence[str] = (),
 ) -> AsyncIterator[pb.RecoveryProgress]:
     """Applies the plan with the hash `wanted`, and yields progress. An interrupted call can be retried.
 
-    Without `force`, it refuses to fence a node that may have the only current copy of a group. If the groups have
-    restarted already, `force` also gives up on silent survivors. Raises SafetyRefused, Conflict or Unavailable.
+    Without `force`, it refuses to fence a node that may have the only current copy of a group. `without` names
+    survivors that were lost during an earlier call. Raises SafetyRefused, Conflict or Unavailable.
     """
     discovered = await _discover_nodes(context, places)
     answers = await _inspect_all_nodes(context)
@@ -118,7 +124,8 @@ async def apply_recovery(
         raise _make_excluded_error()
     names = _map_node_names(context)
     done = {answer.report.node for answer in answers if answer.report.epoch == order.epoch}
-    abandoned = set(order.plan.nodes) - {answer.report.node for answer in answers} if force and done else set()
+    running = discovered.union(answer.report.node for answer in answers)
+    abandoned = _select_lost_survivors(without, set(order.plan.nodes) - running if done else (), names)
     waiting = [node for node in order.plan.nodes if node not in done | abandoned]
     if waiting:
         await _save_order_on_nodes(context, order, waiting, names)
@@ -358,7 +365,7 @@ async def repair_shard_map(
     async def collect_reports() -> list[NodeReport]:
         reports = [answer.report for answer in await _inspect_all_nodes(context)]
         expected = set(order.plan.nodes).intersection(context.known_nodes()).difference(without)
-        if silent := expected - {report.node for report in reports}:
+        if silent := expected - {report.node for report in reports if report.epoch >= order.epoch}:
             names = _map_node_names(context)
             listed = join_first_few(sorted(names.get(node, hex_id(node)) for node in silent))
             raise Unavailable(
@@ -378,6 +385,14 @@ def _describe_unfinished(change: Resharding) -> str:
 
 
 # -- ordering --------------------------------------------------------------------------------------------------------
+
+
+def _select_lost_survivors(wanted: Sequence[str], silent: Collection[NodeId], names: dict[NodeId, str]) -> set[NodeId]:
+    by_name = {names.get(node, hex_id(node)): node for node in silent}
+    for name in set(wanted) - by_name.keys():
+        message = f"{name[:80]!r} is not a survivor that was lost after this recovery had begun"
+        raise SafetyRefused("recover.node_runs", message, hint="omit it from --without; nothing was changed")
+    return {by_name[name] for name in wanted}
 
 
 def _find_saved_order(answers: Sequence[_Answer], plan_hash: str) -> RecoveryOrder | None:

@@ -838,6 +838,7 @@ class ApplyRecoveryRequest(_message.Message):
     HASH_FIELD_NUMBER: _builtins.int
     PLACES_FIELD_NUMBER: _builtins.int
     FORCE_FIELD_NUMBER: _builtins.int
+    WITHOUT_FIELD_NUMBER: _builtins.int
     hash: _builtins.str
     force: _builtins.bool
     """Applies the plan even if a node that it fences may have the only current copy of a group."""
@@ -845,16 +846,21 @@ class ApplyRecoveryRequest(_message.Message):
     def places(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Additional addresses to try, as in PlanRecoveryRequest."""
 
+    @_builtins.property
+    def without(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of survivors that were lost after the groups had restarted."""
+
     def __init__(
         self,
         *,
         hash: _builtins.str = ...,
         places: _abc.Iterable[_builtins.str] | None = ...,
         force: _builtins.bool = ...,
+        without: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "hash", b"hash", "places", b"places"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["force", b"force", "hash", b"hash", "places", b"places", "without", b"without"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -9,7 +9,8 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from dwd.api.admin.rpc import recovery
-from dwd.base.errors import Unavailable
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.ids import hex_id
 from dwd.cluster.sharding.map_repairer import REPAIR_VERSION, RETRY_SECONDS
 from dwd.meta.core.control.rows import ShardRange
 from dwd.meta.core.control.shard_map import Resharding, ShardMap
@@ -50,15 +51,17 @@ async def test_no_shard_ids_are_skipped_while_a_survivor_is_silent(monkeypatch):
     plan = SimpleNamespace(nodes=(ASKED, GONE), groups=[SimpleNamespace(group=0, losses_possible=True)])
     node.known_nodes = lambda: (ASKED, GONE)
     with pytest.raises(Unavailable, match="shard map"):
-        await recovery.repair_shard_map(node, SimpleNamespace(plan=plan))
+        await recovery.repair_shard_map(node, SimpleNamespace(plan=plan, epoch=0))
     node.meta.control.assert_not_called()
     node.known_nodes = lambda: (ASKED,)
-    await recovery.repair_shard_map(node, SimpleNamespace(plan=plan))
+    with pytest.raises(Unavailable, match="shard map"):  # it answers, but has not executed the order
+        await recovery.repair_shard_map(node, SimpleNamespace(plan=plan, epoch=7))
+    await recovery.repair_shard_map(node, SimpleNamespace(plan=plan, epoch=0))
     node.meta.control.assert_called_once()
 
 
-@pytest.mark.parametrize("force", [False, True])
-async def test_repeated_recovery_gives_up_on_a_silent_survivor_only_by_force(monkeypatch, force):
+@pytest.mark.parametrize(("lost", "error"), [((), "down"), ((ASKED,), "not a survivor that was lost"), ((GONE,), "")])
+async def test_repeated_recovery_gives_up_on_a_silent_survivor_only_if_it_is_named(monkeypatch, lost, error):
     node = context(monkeypatch, Finder(), tells=False)
     plan = RecoveryPlan(epoch=0, nodes=(ASKED, GONE), gone=(), alive=(), groups=())
     order = RecoveryOrder(epoch=7, plan=plan, installations=(), ordered_by="admin", ordered_unix_ms=0)
@@ -70,7 +73,8 @@ async def test_repeated_recovery_gives_up_on_a_silent_survivor_only_by_force(mon
     node.meta.read, node.meta.view.topology = AsyncMock(return_value=topology), lambda: topology
     node.meta.control, node.meta.version = AsyncMock(), lambda _: REPAIR_VERSION
     node.known_nodes = lambda: (ASKED, GONE)
-    with nullcontext() if force else pytest.raises(Unavailable, match="down"):
-        steps = [step async for step in recovery.apply_recovery(node, plan.hash, (), ordered_by="admin", force=force)]
+    options = {"ordered_by": "admin", "force": True, "without": list(map(hex_id, lost))}
+    with pytest.raises(DwError, match=error) if error else nullcontext():
+        steps = [step async for step in recovery.apply_recovery(node, plan.hash, (), **options)]
         assert "counts as lost" in steps[-1].warnings[-1]
-    assert node.meta.control.called is force
+    assert node.meta.control.called == (not error)
