@@ -313,7 +313,7 @@ def test_restored_voter_does_not_start_alone_when_the_mirror_is_required(copied:
 
 
 @pytest.mark.campaign
-def test_restored_voter_does_not_overwrite_a_newer_replica_that_has_failed(copied: Cluster) -> None:
+def test_restored_voter_overwrites_a_newer_quarantined_replica_only_when_told(copied: Cluster) -> None:
     write_past_the_copy(copied)
     copied.act("kill", "n1", "n2")
     restore_voter(copied)
@@ -322,8 +322,7 @@ def test_restored_voter_does_not_overwrite_a_newer_replica_that_has_failed(copie
     with copied.logged("n2") as said, copied.launch("n2"):
         until("n2 answers", lambda: '"serving"' in said())
         assert "later changes in group 1" in dwd("run", "--config", str(copied.config("n1"))).err
-        copied.act("kill", "n2")
-    copied.act("start", "n1", "n2")
+        (copied.data("n1") / "overwrite-unusable").touch()
+        copied.act("start", "n1")
     wait_for_mirror(copied)
     check_serves(copied, "n2")
-    assert list(copied.data("n2").glob(f"set-aside/*/groups/{shard.name}"))

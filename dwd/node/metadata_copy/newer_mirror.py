@@ -49,6 +49,8 @@ RECOVER_SECONDS = 120.0
 PAUSE_SECONDS = 0.5
 ORDERED_BY = "dwd restore-metadata"
 TAKEN_BACK_BY = "dwd restore-metadata --take-back"
+OVERWRITE_UNUSABLE = "overwrite-unusable"
+"""The name of the file with which the operator gives up the later changes in another node's unusable replicas."""
 _log = structlog.get_logger("dwd.node")
 
 
@@ -63,12 +65,13 @@ async def drop_outdated_replicas(context: NodeContext, channels: Channels, log: 
     peers = members - {context.identity.node_id}
     reports = await _wait_for_reports(context, channels, peers)
     current = [report for report in reports if report.epoch == context.epochs.current]
-    _require_mirror(context, is_silent=len(reports) < len(peers), unusable=list_unusable(restored, current))
+    outdated = select_outdated(restored, current)
+    unusable = [group for group in list_unusable(restored, current) if group not in outdated]
+    _require_mirror(context, is_silent=len(reports) < len(peers), unusable=unusable)
     # A new epoch fences all other nodes, so it is only for the voter of two nodes whose shards are mirrored.
     is_mirrored = len(peers) == 1 and CONTROL_GROUP in restored and restored.keys() - {CONTROL_GROUP, AUDIT_GROUP}
     if is_mirrored and not reports:
         await context.epochs.commit(build_restore_order(context, peers, restored, ordered_by=ORDERED_BY))
-    outdated = select_outdated(restored, current)
     if not outdated:
         return False
     _log.warning("another node has later changes than the restored copy; recovering from it", groups=outdated)
@@ -170,14 +173,16 @@ async def _wait_for_reports(context: NodeContext, channels: Channels, peers: Col
 
 def _require_mirror(context: NodeContext, *, is_silent: bool, unusable: Collection[GroupId]) -> None:
     """Raises Unavailable if starting would overwrite later changes, or give up those that the operator requires."""
-    if unusable:
+    if context.files.exists(consent := context.paths.data / OVERWRITE_UNUSABLE):
+        context.files.remove(consent)
+    elif unusable:
         groups = join_first_few([f"group {group}" for group in unusable])
         raise Unavailable(
             "node.mirror_required",
             f"the other node may have later changes in {groups}, but its replica has failed or is quarantined",
             hint=(
-                "stop this node, fix the fault in the other node's log and restart it; to start without its changes, "
-                "stop it, keep a copy of its data_dir, and start this node first"
+                "if it has failed, stop this node, fix the fault that the other has logged, and restart both; to give "
+                f"up only those changes, keep a copy of the other node's data_dir, and create the file {consent}"
             ),
         )
     if context.files.exists(required := context.paths.data / MIRROR_REQUIRED):
