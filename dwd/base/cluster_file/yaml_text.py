@@ -9,11 +9,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
 
 from dwd.base.cluster_file.problems import KeyPath
+from dwd.base.cluster_file.transfer import CONTENT_BYTES_MAX, DELIMITERS_MAX
 from dwd.base.errors import InvalidArgument
 
 DEPTH_MAX = 64
@@ -26,16 +27,23 @@ _ESCAPE = re.compile(r"\\\\|(\\ud[89ab][0-9a-f]{2}\\ud[c-f][0-9a-f]{2})", re.IGN
 _SYNTAX_HINT = "indent with spaces, close each bracket and quote, and put special characters in single quotes"
 
 
+class _Size(NamedTuple):
+    """The size of a value with its aliases expanded. `values` counts the members of all its lists and mappings."""
+
+    characters: int = 0
+    values: int = 0
+    depth: int = 0
+
+
 def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
     """Yields each document that is not empty. Raises InvalidArgument."""
     text = _join_surrogates(text)
     events = iter(yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)))
+    builder = _Builder(events, source)
     try:
         for event in events:
-            if isinstance(event, yaml.DocumentStartEvent):
-                builder = _Builder(events, source)
-                if (document := builder.build(next(events), ())) is not None:
-                    yield document, builder.lines
+            if isinstance(event, yaml.DocumentStartEvent) and (document := builder.build_document()) is not None:
+                yield document, builder.lines
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         begun = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
@@ -73,13 +81,23 @@ class _Builder:
     def __init__(self, events: Iterator[Any], source: str) -> None:
         self._events, self._source = events, source
         self._anchors: dict[str, Any] = {}
-        self._expanded_characters = 0
+        self._sizes: dict[int, tuple[object, _Size]] = {}
+        """The sizes by object ID. Each object is kept, so that its ID is not reused."""
+        self._expanded_characters = self._expanded_values = 0
+        self._characters_max = EXPANDED_CHARACTERS_MAX
         self.lines: Lines = {}
+
+    def build_document(self) -> Any:
+        """Reads the next document. Aliases are copied last, so that too many are refused before they take memory."""
+        self._anchors, self._sizes, self.lines = {}, {}, {}
+        self._characters_max = min(self._expanded_characters + EXPANDED_CHARACTERS_MAX, CONTENT_BYTES_MAX)
+        document = self.build(next(self._events), ())
+        return json.loads(json.dumps(document)) if self._sizes else document
 
     def build(self, event: Any, path: KeyPath) -> Any:
         self.lines.setdefault(path, event.start_mark.line + 1)
         if isinstance(event, yaml.AliasEvent):
-            return self._expand_alias(event)
+            return self._resolve_alias(event, path)
         if len(path) > DEPTH_MAX:
             raise self._build_error(event, "the value is nested too deeply", f"use at most {DEPTH_MAX} levels")
         if event.tag not in {None, "tag:yaml.org,2002:str"}:
@@ -127,14 +145,30 @@ class _Builder:
                 inherited = base | inherited
         return inherited | mapping
 
-    def _expand_alias(self, alias: Any) -> Any:
+    def _resolve_alias(self, alias: Any, path: KeyPath) -> Any:
         if alias.anchor not in self._anchors:
             raise self._build_error(alias, "the alias has no anchor", "put a value that begins with * in quotes")
-        text = json.dumps(self._anchors[alias.anchor])
-        self._expanded_characters += len(text)
-        if self._expanded_characters > EXPANDED_CHARACTERS_MAX:
+        size = self._measure(self._anchors[alias.anchor])
+        if len(path) + size.depth > DEPTH_MAX:
+            raise self._build_error(alias, "the aliases are nested too deeply", f"use at most {DEPTH_MAX} levels")
+        self._expanded_characters += size.characters
+        self._expanded_values += size.values
+        if self._expanded_characters > self._characters_max or self._expanded_values > DELIMITERS_MAX:
             raise self._build_error(alias, "the aliases expand to too much text", "use fewer aliases")
-        return json.loads(text)
+        return self._anchors[alias.anchor]
+
+    def _measure(self, value: Any) -> _Size:
+        if not isinstance(value, dict | list):
+            return _Size(characters=len(str(value)))
+        if id(value) not in self._sizes:
+            parts = [self._measure(part) for part in ([*value, *value.values()] if isinstance(value, dict) else value)]
+            size = _Size(
+                characters=sum(part.characters for part in parts),
+                values=len(value) + sum(part.values for part in parts),
+                depth=max((1 + part.depth for part in parts), default=0),
+            )
+            self._sizes[id(value)] = value, size
+        return self._sizes[id(value)][1]
 
     def _build_error(self, event: Any, message: str, hint: str) -> InvalidArgument:
         return build_config_error(f"{self._source}:{event.start_mark.line + 1}", message, hint)

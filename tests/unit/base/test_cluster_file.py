@@ -15,6 +15,7 @@ from dwd.base.cluster_file.yaml_text import format_yaml, parse_documents
 from dwd.base.errors import InvalidArgument
 
 ALIAS_BOMB = f"a0: &a0 {'x' * 100_000}\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}, *a{n}]\n" for n in range(40))
+ALIAS_CHAIN = "a0: &a0 x\n" + "".join(f"a{n + 1}: &a{n + 1} [*a{n}]\n" for n in range(2_000))
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
@@ -49,12 +50,20 @@ def test_folder_from_windows_is_merged_with_its_secrets(tmp_path: Path, encoding
         ("users: &self {ann: *self}", "no anchor"),
         pytest.param("[" * 500, "too deeply", id="depth"),
         pytest.param(ALIAS_BOMB, "too much text", id="aliases"),
+        pytest.param(ALIAS_BOMB.replace("x" * 100_000, "[]"), "too much text", id="empty aliases"),
+        pytest.param(ALIAS_CHAIN, "c.yaml:65: the aliases are nested too deeply", id="chained aliases"),
     ],
 )
 def test_mistake_is_located(tmp_path: Path, text: str, expected: str) -> None:
     (tmp_path / "c.yaml").write_text(text)
     with pytest.raises(InvalidArgument, match=expected):
         read_files([tmp_path / "c.yaml"])
+
+
+def test_entries_that_share_an_alias_each_get_the_secret(tmp_path: Path) -> None:
+    (tmp_path / "secret").write_text("sesame")
+    (tmp_path / "c.yaml").write_text("keys: {A: {secret: &shared {from_file: secret}}, B: {secret: *shared}}")
+    assert list(read_files([tmp_path]).sections["keys"].values()) == [{"secret": {SECRET: "sesame"}}] * 2
 
 
 def test_written_values_are_read_back() -> None:
