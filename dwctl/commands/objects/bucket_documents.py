@@ -12,13 +12,16 @@ from collections.abc import Mapping
 from pydantic import ValidationError
 
 from dwctl.session import Client
+from dwd.base.choices import match_spelling
 from dwd.base.cluster_file.problems import explain_errors
 from dwd.base.cluster_file.reader import read_source
-from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, format_object_lock, format_versioning
+from dwd.base.cluster_file.s3_documents import Cors, Lifecycle, format_object_lock, format_versioning, parse_object_lock
+from dwd.base.cluster_file.spellings import normalize_spelling
 from dwd.base.cluster_file.yaml_text import build_config_error, parse_documents
 from dwd.base.errors import Conflict, InvalidArgument
 
-_RETENTION = re.compile(r"(governance|compliance):([0-9]{1,5})([dy])")
+_XML_PROBLEM = re.compile(r"^The XML .*? \(why (.*)\)$")
+"""Matches a node's verdict on malformed XML. Only its reason is shown, because the user may have written YAML."""
 _STATES = ("enabled", "suspended")
 
 
@@ -30,7 +33,7 @@ def build_documents(versioning: str, lock: str, files: Mapping[str, str]) -> dic
 
     Raises InvalidArgument.
     """
-    documents = {}
+    documents, versioning = {}, match_spelling(versioning, _STATES)
     if versioning and versioning not in _STATES:
         raise InvalidArgument("dwctl.usage", "invalid --versioning", hint=f"use {' or '.join(_STATES)}")
     if lock and versioning == "suspended":
@@ -52,7 +55,8 @@ def check_documents(client: Client, bucket: str, documents: Mapping[str, str], *
         request = messages.BucketDocumentRequest(bucket=bucket, kind=kind, document=documents[kind])
         verdict = client.ask(service.CheckDocument, request)
         if verdict.problem:
-            raise InvalidArgument("bucket.document", f"invalid {kind}: {verdict.problem}", hint="correct it, and retry")
+            problem = _XML_PROBLEM.sub(r"\1", verdict.problem)
+            raise InvalidArgument("bucket.document", f"invalid {kind}: {problem}", hint="correct it, and retry")
         if verdict.public and not allow_public:
             raise InvalidArgument("bucket.document", "the policy makes the bucket public", hint="pass --allow-public")
 
@@ -76,13 +80,10 @@ def set_documents(client: Client, bucket: str, documents: Mapping[str, str], *, 
 
 
 def _build_object_lock_document(text: str) -> str:
-    if text == "on":
-        return format_object_lock(None)
-    if not (retention := _RETENTION.fullmatch(text)):
-        hint = "use on, governance:30d or compliance:7y; object lock cannot be turned off"
-        raise InvalidArgument("dwctl.usage", "invalid --object-lock", hint=hint)
-    mode, count, unit = retention.groups()
-    return format_object_lock(mode, **{"days" if unit == "d" else "years": int(count)})
+    try:
+        return format_object_lock(**parse_object_lock(text))
+    except ValueError as error:
+        raise InvalidArgument("dwctl.usage", "invalid --object-lock", hint=str(error)) from None
 
 
 def _read_document(kind: str, source: str) -> str:
@@ -99,7 +100,7 @@ def _read_document(kind: str, source: str) -> str:
         return json.dumps(value)
     model = Lifecycle if kind == "lifecycle" else Cors
     try:
-        rules = model.model_validate(value)
+        rules = model.model_validate(normalize_spelling(model, value))
     except ValidationError as error:
         problem = max(explain_errors(error, model.model_json_schema()), key=lambda problem: problem.path in lines)
         line = lines.get(problem.path) or lines.get(problem.path[:-1], 1)

@@ -5,11 +5,14 @@ The models check only the shape. The parsers of the S3 API check the rest.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from html import escape
 from typing import Annotated, Any, ClassVar, Literal
 
 from pydantic import BaseModel, BeforeValidator, ConfigDict, model_validator
+
+from dwd.base.choices import parse_boolean
 
 LIST_ITEMS = {
     "AllowedHeaders": "AllowedHeader",
@@ -23,6 +26,7 @@ LIST_ITEMS = {
     "Transitions": "Transition",
 }
 """Maps the name of each list field to the name of the XML element that is repeated for its items."""
+_RETENTION = re.compile(r"(governance|compliance):([0-9]{1,5})([dy])")
 
 
 def _refuse_boolean(value: object) -> object:
@@ -191,6 +195,16 @@ def format_xml(name: str, value: object) -> str:
 
 def format_versioning(state: str) -> str:
     return format_xml("VersioningConfiguration", {"Status": state.capitalize()})
+
+
+def parse_object_lock(text: str) -> dict[str, Any]:
+    """Parses "on" or "governance:30d" into the arguments of `format_object_lock`. Raises ValueError with a hint."""
+    if parse_boolean(text):
+        return {"mode": None}
+    if not (retention := _RETENTION.fullmatch(text.lower())):
+        raise ValueError("use on, governance:30d or compliance:7y; object lock cannot be turned off")
+    mode, count, unit = retention.groups()
+    return {"mode": mode, "days" if unit == "d" else "years": int(count)}
 
 
 def format_object_lock(mode: str | None, *, days: int = 0, years: int = 0) -> str:

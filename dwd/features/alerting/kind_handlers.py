@@ -4,12 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
-from typing import Literal, cast
+from typing import Annotated, Literal, cast
 
-from pydantic import Field
+from pydantic import AfterValidator, Field
 
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.kinds.fields import Seconds, attribute_errors_to, reserve_name, wrap_secret
+from dwd.api.admin.kinds.fields import (
+    COMMA_SEPARATED,
+    Keyword,
+    Seconds,
+    attribute_errors_to,
+    reserve_name,
+    wrap_secret,
+)
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
@@ -29,7 +36,7 @@ class OpsGenieEntry(Entry):
     teams: tuple[str, ...] = ()
     schedules: tuple[str, ...] = ()
     tags: tuple[str, ...] = ()
-    priorities: dict[str, str] = Field(default_factory=dict)
+    priorities: dict[Keyword, Annotated[str, AfterValidator(str.upper)]] = Field(default_factory=dict)
     heartbeat: str = ""
 
 
@@ -40,7 +47,7 @@ class EmailEntry(Entry):
 
 
 class ChannelEntry(Entry):
-    kind: str
+    kind: Keyword
     """One of pagerduty, opsgenie, slack, teams, discord, email and webhook."""
     secret: Secret = None
     """The routing key, API key, password or signing key."""
@@ -48,11 +55,11 @@ class ChannelEntry(Entry):
     """The URL for Slack, Teams, Discord or a webhook."""
     endpoint: str = ""
     """The mail server, or another host for PagerDuty or OpsGenie."""
-    severities: Names = ()
+    severities: Annotated[Names, COMMA_SEPARATED] = ()
     """Any of info, warning and critical, or only none. Empty means all."""
     matchers: Names = ()
     reports: bool = False
-    networks: Names = ()
+    networks: Annotated[Names, COMMA_SEPARATED] = ()
     """The private networks that the address may be in."""
     authority: str = ""
     opsgenie: OpsGenieEntry = OpsGenieEntry()
@@ -61,7 +68,7 @@ class ChannelEntry(Entry):
 
 class StepEntry(Entry):
     after_seconds: Seconds = 0
-    channels: Names
+    channels: Annotated[Names, COMMA_SEPARATED]
     """An asterisk means all."""
 
 

@@ -15,6 +15,7 @@ from pydantic import SecretStr, TypeAdapter
 
 from dwd.api.admin.kinds.handler import InvalidField
 from dwd.base.cluster_file.problems import REFERENCE_HINT, SECRET
+from dwd.base.cluster_file.spellings import normalize_spelling
 
 Fields = dict[str, str]
 
@@ -22,6 +23,7 @@ Fields = dict[str, str]
 class EntryFormat:
     def __init__(self, model: Any) -> None:
         self.adapter: TypeAdapter[Any] = TypeAdapter(model)
+        self._model = model
         self._fields = getattr(model, "model_fields", {})
         self.secrets = [
             key for key, field in self._fields.items() if SecretStr in (field.annotation, *get_args(field.annotation))
@@ -31,6 +33,7 @@ class EntryFormat:
         """Validates a JSON value as an entry. Raises InvalidField or pydantic's ValidationError."""
         if self._fields and isinstance(value, dict | None):
             value = {key: self._unwrap_secret(key, item, current) for key, item in (value or {}).items()}
+            value = normalize_spelling(self._model, value)
         return self.adapter.validate_python(value)
 
     def export(self, section: str, name: str, entry: Any) -> Any:

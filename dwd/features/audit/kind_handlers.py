@@ -2,7 +2,16 @@
 
 from __future__ import annotations
 
-from dwd.api.admin.kinds.fields import Count, attribute_errors_to, reserve_name, wrap_secret
+from typing import Annotated
+
+from dwd.api.admin.kinds.fields import (
+    COMMA_SEPARATED,
+    Count,
+    attribute_errors_to,
+    in_unit,
+    reserve_name,
+    wrap_secret,
+)
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Secret, reveal_secret
 from dwd.api.admin.remotes import check_authority
 from dwd.base.errors import InvalidArgument
@@ -24,9 +33,9 @@ class SinkEntry(Entry):
     user: str = ""
     index: str = ""
     security_only: bool = False
-    message_bytes_max: Count | None = None
+    message_bytes_max: Annotated[Count, in_unit("bytes")] | None = None
     """For syslog and cef. 0 means no limit."""
-    networks: Names = ()
+    networks: Annotated[Names, COMMA_SEPARATED] = ()
     """The private networks that the address may be in."""
     authority: str = ""
 

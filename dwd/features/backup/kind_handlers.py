@@ -9,7 +9,18 @@ import asyncio
 from collections.abc import Iterable
 from typing import Any, cast
 
-from dwd.api.admin.kinds.fields import Bytes, Count, Seconds, attribute_errors_to, reserve_name
+from pydantic import model_validator
+
+from dwd.api.admin.kinds.fields import (
+    Bytes,
+    Count,
+    Days,
+    Keyword,
+    Rate,
+    Seconds,
+    attribute_errors_to,
+    reserve_name,
+)
 from dwd.api.admin.kinds.handler import (
     Call,
     Entry,
@@ -22,7 +33,8 @@ from dwd.api.admin.kinds.handler import (
     reveal_secret,
 )
 from dwd.api.admin.kinds.remote_access import can_contact, open_remote_bucket
-from dwd.base.errors import DwError
+from dwd.base.choices import match_spelling
+from dwd.base.errors import AlreadyExists, DwError
 from dwd.features.backup.api.backups import build_policy_settings
 from dwd.features.backup.capture.intervals import choose_first_interval
 from dwd.features.backup.capture.policies import POLICIES_MAX, check_policy, schedule_name
@@ -42,10 +54,15 @@ from dwd.features.context import FeatureContext
 
 OPEN_SECONDS = 5.0
 _ON_TARGET = ("recipients", "escrows", "lock_days")
+_KEYWORDS: tuple[tuple[str, str, dict[str, object]], ...] = (
+    ("schedule", "off", {"schedule": ""}),
+    ("hold_bytes", "auto", {"hold_bytes": HOLD_BYTES_DEFAULT, "hold_bytes_fixed": False}),
+    ("archive_interval_seconds", "auto", {"archive_interval_seconds": 0}),
+)
 
 
 class UpkeepEntry(Entry):
-    schedule: str
+    schedule: Keyword
     zone: str = "UTC"
 
 
@@ -55,8 +72,8 @@ class RepositoryEntry(Entry):
     recipients: Names | None = None
     """The public keys that open the backups. A new repository requires one."""
     escrows: Names | None = None
-    lock_days: Count | None = None
-    upkeep: dict[str, UpkeepEntry] | None = None
+    lock_days: Days | None = None
+    upkeep: dict[Keyword, UpkeepEntry] | None = None
     """Maintenance schedules by task name: `catalogue`, `content`, `restore` or `prune`."""
     identity: Secret = None
     """The private key of an existing repository. It requires read_only or take_over, and is not stored."""
@@ -70,13 +87,13 @@ class BackupPolicyEntry(Entry):
     bucket: str = ""
     """Empty means the whole cluster."""
     prefix: str = ""
-    schedule: str = ""
-    """A cron expression, or hourly, daily, weekly or monthly. Empty means manual backups only."""
+    schedule: Keyword = ""
+    """A cron expression, or hourly, daily, weekly or monthly. Empty or off means manual backups only."""
     zone: str = "UTC"
     window_seconds: Seconds = 0
     continuous: bool = False
     urgent: bool = False
-    bytes_per_second: Bytes = 0
+    bytes_per_second: Rate = 0
     hold_bytes: Bytes = HOLD_BYTES_DEFAULT
     """If omitted, the limit follows the free space."""
     hold_bytes_fixed: bool = False
@@ -90,7 +107,16 @@ class BackupPolicyEntry(Entry):
     keep_weekly: Count = 0
     keep_monthly: Count = 0
     keep_yearly: Count = 0
-    keep_point_in_time_days: Count = 0
+    keep_point_in_time_days: Days = 0
+
+    @model_validator(mode="before")
+    @classmethod
+    def translate_keywords(cls, entry: Any) -> Any:
+        """Accepts `off` and `auto` where `dwctl backup policy set` does."""
+        for key, word, meaning in _KEYWORDS if isinstance(entry, dict) else ():
+            if match_spelling(str(entry.get(key)), [word]) == word:
+                entry = entry | meaning
+        return entry
 
 
 class RepositoryHandler(Handler[RepositoryEntry]):
@@ -120,6 +146,10 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         return entries
 
     def normalize(self, _name: str, wanted: RepositoryEntry, current: RepositoryEntry | None) -> RepositoryEntry:
+        if wanted.upkeep:
+            unscheduled = {work for work in status.WORKS if getattr(wanted.upkeep.get(work), "schedule", "") == "off"}
+            upkeep = {work: entry for work, entry in wanted.upkeep.items() if work not in unscheduled}
+            wanted = wanted.model_copy(update={"upkeep": upkeep})
         if current is None:
             return wanted
         unchanged = {key: value for key, value in current if getattr(wanted, key) is None or key == "identity"}
@@ -204,7 +234,11 @@ class RepositoryHandler(Handler[RepositoryEntry]):
         if key is not None:
             repository = await open_repository(target, key, scratch=self._dr.scratch)
             return entry.model_copy(update=_describe_target(repository))
-        await require_empty(target)
+        try:
+            await require_empty(target)
+        except AlreadyExists as error:
+            hint = "to use the repository there again, add `identity: {from_file: PATH}` and `take_over: true`"
+            raise InvalidField("location", error.message, hint=hint) from None
         if entry.lock_days and not await target.can_retain():
             hint = "use a bucket created with object lock, or omit lock_days"
             raise InvalidField("lock_days", "this target does not support object lock", hint=hint)

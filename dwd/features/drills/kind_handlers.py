@@ -8,7 +8,11 @@ from typing import Annotated, cast
 
 from pydantic import BeforeValidator, Field
 
-from dwd.api.admin.kinds.fields import Seconds, attribute_errors_to
+from dwd.api.admin.kinds.fields import (
+    Keyword,
+    Seconds,
+    attribute_errors_to,
+)
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Reference
 from dwd.base.job_arguments import normalize_values
 from dwd.base.units import DAY_SECONDS
@@ -30,7 +34,7 @@ def _stringify_scalar(value: object) -> object:
 class DrillEntry(Entry):
     """It has the name of its scenario."""
 
-    schedule: str
+    schedule: Keyword
     """A cron expression, or hourly, daily, weekly or monthly."""
     zone: str = "UTC"
     window_seconds: Seconds = 0

@@ -13,6 +13,9 @@ from typing import Annotated
 
 from pydantic import Field
 
+from dwd.api.admin.kinds.fields import (
+    in_unit,
+)
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Reference
 from dwd.base.errors import InvalidArgument
 from dwd.base.slo.objectives import APPLIED, APPLIED_MAX, Indicator, RequestClass
@@ -29,7 +32,7 @@ class ObjectiveEntry(Entry):
     bucket: str = ""
     request_class: RequestClass | None = None
     """Required for latency."""
-    bound_seconds: float = 0.0
+    bound_seconds: Annotated[float, in_unit("seconds", float)] = 0.0
     """Required for latency and replication lag."""
 
 

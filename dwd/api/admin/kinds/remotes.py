@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from dwd.api.admin import remotes
-from dwd.api.admin.kinds.fields import attribute_errors_to, check_plain_name, reserve_name, wrap_secret
+from dwd.api.admin.kinds.fields import (
+    Keyword,
+    attribute_errors_to,
+    check_plain_name,
+    reserve_name,
+    wrap_secret,
+)
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal_secret
 from dwd.api.admin.storage_classes import require_unused_tiers
 from dwd.meta.core.control.remotes import REMOTES_MAX
@@ -21,7 +27,7 @@ class RemoteEntry(Entry):
     virtual_host: bool = False
     authority: str = ""
     """CA certificates in PEM, to use instead of the system's."""
-    source: str = "stored"
+    source: Keyword = "stored"
     """Where the credentials come from: "stored", or the "environment" or a "profile" of each node."""
     profile: str = ""
     access_key: str = ""

@@ -8,14 +8,16 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Annotated
 
-from pydantic import AwareDatetime, Field
+from pydantic import Field
 
 from dwd.api.admin import iam, users
 from dwd.api.admin.kinds.fields import (
     Bytes,
+    Instant,
     PolicyDocument,
     attribute_errors_to,
     encode_policy,
+    parse_number_with,
     require_version,
     reserve_name,
     wrap_secret,
@@ -52,7 +54,7 @@ class UserQuota(Entry):
     """0 means no limit."""
 
     bytes: Bytes = 0
-    objects: Annotated[int, Field(ge=0, lt=2**63)] = 0
+    objects: Annotated[int, Field(ge=0, lt=2**63), parse_number_with(str)] = 0
 
 
 _UNLIMITED = UserQuota()
@@ -78,7 +80,7 @@ class KeyEntry(Entry):
     user: str
     secret: Secret = None
     enabled: bool = True
-    expires: AwareDatetime | None = None
+    expires: Instant | None = None
     policy: PolicyDocument | None = None
     """The key may do only what both this policy and its user allow."""
 

@@ -12,6 +12,9 @@ from typing import Any
 
 from pydantic import SecretStr
 
+from dwd.api.admin.kinds.fields import (
+    explain_without_xml,
+)
 from dwd.api.admin.kinds.handler import InvalidField, reveal_secret
 from dwd.api.s3.core import access_lines, cors, lifecycle, notifications, object_lock, tagging
 from dwd.api.s3.website import configuration as website
@@ -77,7 +80,7 @@ def encode_notifications(entry: model.Bucket) -> bytes:
             run_to_completion(notifications.read_rules(notifications.rules_document(rules)))
         )
     except InvalidArgument as error:
-        raise InvalidField("notifications", error.message, hint="see docs/notifications.md") from None
+        raise InvalidField("notifications", explain_without_xml(error), hint="see docs/notifications.md") from None
 
 
 def decode_notifications(document: bytes) -> dict[str, Any]:

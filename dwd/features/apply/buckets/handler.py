@@ -45,6 +45,8 @@ from dwd.runtime.turns import run_in_steps
 _KEPT = Bucket.model_fields.keys() - set(Bucket.removed_by_prune)
 _NEVER_EMPTY = ("owner", "profile", "compression", "encryption", "ownership", "block_public_access")
 _CACHED_MAX = 256
+_RULE_LISTS = {"lifecycle": "Rules", "cors": "CORSRules"}
+_RULES_SEARCHED_MAX = 1_000
 
 
 class BucketHandler(Handler[Bucket]):
@@ -190,6 +192,18 @@ def _shorten_access_block(settings: tuple[str, ...]) -> bool | tuple[str, ...]:
 
 
 def _encode_document(key: str, value: Any) -> bytes:
+    """Returns the field's stored document. Raises InvalidField, which points to the rule if a single one is wrong."""
+    try:
+        return _encode_whole(key, value)
+    except InvalidField:
+        list_name = _RULE_LISTS.get(key, "")
+        for index, rule in enumerate(getattr(value, list_name, ())[:_RULES_SEARCHED_MAX]):
+            with attribute_errors_to(f"{key}.{list_name}.{index}"):
+                CODECS[key].encode(value.model_copy(update={list_name: (rule,)}))
+        raise
+
+
+def _encode_whole(key: str, value: Any) -> bytes:
     with attribute_errors_to(key):
         is_too_large = isinstance(value, S3Document) and len(value.to_xml().encode()) > BYTES_MAX.get(
             key, DOCUMENT_BYTES_MAX
@@ -209,8 +223,6 @@ def _normalize_fields(wanted: Bucket, given: set[str]) -> dict[str, Any]:
         fields["encryption"] = True
     if wanted.object_lock and "versioning" not in given:
         fields["versioning"] = "enabled"
-    if wanted.tier:
-        fields["tier"] = wanted.tier.lower()
     if wanted.compression == "zstd":
         fields["compression"] = COMPRESSIONS[1]
     elif wanted.compression and wanted.compression not in COMPRESSIONS:

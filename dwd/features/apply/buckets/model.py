@@ -4,12 +4,18 @@ from __future__ import annotations
 
 from typing import Annotated, Any, ClassVar, Literal, get_args
 
-from pydantic import ConfigDict, Field, PlainSerializer
+from pydantic import AfterValidator, BeforeValidator, ConfigDict, Field, PlainSerializer
 
-from dwd.api.admin.kinds.fields import Bytes, PolicyDocument
-from dwd.api.admin.kinds.handler import Entry, Names, Secret
+from dwd.api.admin.kinds.fields import (
+    COMMA_SEPARATED,
+    Bytes,
+    Keyword,
+    PolicyDocument,
+    in_unit,
+)
+from dwd.api.admin.kinds.handler import Entry, Secret
 from dwd.api.admin.rpc.conflicts import KEEP_DAYS_MAX
-from dwd.base.cluster_file.s3_documents import NOT_BOOLEAN, Cors, Lifecycle, Website
+from dwd.base.cluster_file.s3_documents import NOT_BOOLEAN, Cors, Lifecycle, Website, parse_object_lock
 from dwd.base.replication import Consistency, RpoGuard, Strategy
 from dwd.meta.core.control.buckets import COMPRESSION_LEVEL_MAX
 from dwd.objects.access.acl import Permission
@@ -25,6 +31,18 @@ def _format_size(size: int) -> int | str:
     return next((f"{size >> bits}{unit}" for unit, bits in units if not size % (1 << bits)), size)
 
 
+def _parse_lock(value: object) -> object:
+    return parse_object_lock(str(value)) if isinstance(value, str | bool) else value
+
+
+def _expand_all(value: object) -> object:
+    return [] if isinstance(value, str) and value.lower() == "all" else value
+
+
+def _normalize_regions(names: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(sorted({name.lower() for name in names}))
+
+
 Count = Annotated[int, Field(ge=0, lt=2**63), NOT_BOOLEAN]
 Size = Annotated[Bytes, PlainSerializer(_format_size)]
 
@@ -38,7 +56,7 @@ class ObjectLock(Entry):
     """Without a mode, objects can be locked but have no default retention."""
 
     mode: Literal["governance", "compliance"] | None = None
-    days: Count = 0
+    days: Annotated[Count, in_unit("days")] = 0
     years: Count = 0
 
 
@@ -81,7 +99,7 @@ class ObjectRules(Entry):
 
 
 class ReplicationRule(Entry):
-    region: str
+    region: Keyword
     prefix: str = ""
     tags: dict[str, str] = Field(default={})
     enabled: bool = True
@@ -90,17 +108,19 @@ class ReplicationRule(Entry):
 
 
 class BucketReplication(Entry):
-    regions: Names = ()
-    """Empty means all regions."""
+    regions: Annotated[
+        tuple[str, ...], AfterValidator(_normalize_regions), COMMA_SEPARATED, BeforeValidator(_expand_all)
+    ] = ()
+    """Empty, or the word all, means all regions."""
     rules: Annotated[tuple[ReplicationRule, ...], Field(max_length=1_000)] = ()
     consistency: Consistency = Consistency.LOCAL
-    rpo_seconds: Annotated[int, Field(ge=0, lt=2**32)] = 0
+    rpo_seconds: Annotated[int, Field(ge=0, lt=2**32), in_unit("seconds")] = 0
     rpo_guard: RpoGuard = RpoGuard.OFF
     read_through: bool = False
     redirect: bool = False
     strategy: Strategy = Strategy.LAST_WRITER
     hook: str = ""
-    conflict_keep_days: Annotated[int, Field(ge=1, le=KEEP_DAYS_MAX), NOT_BOOLEAN] = 7
+    conflict_keep_days: Annotated[int, Field(ge=1, le=KEEP_DAYS_MAX), in_unit("days")] = 7
 
 
 class Bucket(Entry):
@@ -114,17 +134,19 @@ class Bucket(Entry):
 
     owner: str | None = None
     """The default is the first administrator. It cannot be changed."""
-    profile: str | None = None
+    profile: Keyword | None = None
     """Such as auto, replica-3 or rs-4-2. A change starts a job that converts the stored data."""
-    tier: str = ""
+    tier: Keyword = ""
     criticality: Literal["low", "normal", "high", "critical"] = "normal"
     allow_fallback: bool = False
-    compression: str | None = None
+    compression: Keyword | None = None
     """One of off, zstd, or zstd:1 to zstd:19."""
     encryption: bool | None = None
     named_key: str = ""
     versioning: Literal["off", "enabled", "suspended"] = "off"
-    object_lock: ObjectLock | None = None
+    object_lock: Annotated[ObjectLock, BeforeValidator(_parse_lock, json_schema_input_type=ObjectLock | str)] | None = (
+        None
+    )
     """It enables versioning, and cannot be removed."""
     ownership: Literal["BucketOwnerEnforced", "BucketOwnerPreferred", "ObjectWriter", "none"] | None = None
     block_public_access: bool | tuple[Block, ...] | None = None
