@@ -5,7 +5,8 @@
 
 `system` holds standard HTTP headers, `user` holds user metadata, and `more` holds further attributes such as tags. See
 `dwd.objects.core.headers` for details. Format 2 is written only if `more` is not empty, so daemons that know only
-format 1 can read all other objects.
+format 1 can read all other objects. From active version 21 on, format 1 may also have a `more` that holds only the
+writer (`dwd.base.writers`).
 """
 
 from __future__ import annotations

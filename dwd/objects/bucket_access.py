@@ -32,6 +32,7 @@ from dwd.objects.access.stored_format import (
     stored_ownership,
 )
 from dwd.objects.access_port import OwnedAcl
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access, require_expected_owner
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import require_control_version, store_document
@@ -62,9 +63,19 @@ async def set_policy(
         if not (may_unblock and await _can_unblock_public_policy(context, caller, bucket, deadline=deadline)):
             raise public_blocked_error("policies", "BlockPublicPolicy")
         lifted = encode_access_block(replace(block, block_public_policy=False, restrict_public_buckets=False))
-    await store_document(context, bucket, POLICY, document, deadline=deadline)
+    await store_document(
+        context, bucket, POLICY, document, writer=identify_writer(context.meta, caller), deadline=deadline
+    )
     if lifted:  # last, so that a failure never exposes the previous policy
-        await store_document(context, bucket, BLOCK, lifted, replaces=b"", deadline=deadline)
+        await store_document(
+            context,
+            bucket,
+            BLOCK,
+            lifted,
+            replaces=b"",
+            writer=identify_writer(context.meta, caller),
+            deadline=deadline,
+        )
 
 
 async def _can_unblock_public_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -85,7 +96,7 @@ async def _can_unblock_public_policy(context: Context, caller: Caller, bucket: s
 
 async def remove_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> None:
     await _require_policy_access(context, caller, bucket, Action.DELETE_BUCKET_POLICY, deadline=deadline)
-    await store_document(context, bucket, POLICY, b"", deadline=deadline)
+    await store_document(context, bucket, POLICY, b"", writer=identify_writer(context.meta, caller), deadline=deadline)
 
 
 async def is_bucket_public(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bool:
@@ -109,7 +120,14 @@ async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, 
     owner = row.owner
     new_acl = await resolve_requested_acl(context, await context.rules.load_rules(row), wish, owner, deadline=deadline)
     private = new_acl == canned_acl(Canned.PRIVATE, owner, owner)
-    await store_document(context, bucket, ACL, b"" if private else encode_acl(new_acl), deadline=deadline)
+    await store_document(
+        context,
+        bucket,
+        ACL,
+        b"" if private else encode_acl(new_acl),
+        writer=identify_writer(context.meta, caller),
+        deadline=deadline,
+    )
 
 
 async def get_ownership(context: Context, caller: Caller, bucket: str, *, deadline: float) -> Ownership:
@@ -131,7 +149,9 @@ async def set_ownership(
             hint="make the bucket's ACL private first",
         )
     document = REMOVED if wanted is None else b"" if wanted is Ownership.ENFORCED else wanted.value.encode()
-    await store_document(context, bucket, OWNERSHIP, document, deadline=deadline)
+    await store_document(
+        context, bucket, OWNERSHIP, document, writer=identify_writer(context.meta, caller), deadline=deadline
+    )
 
 
 async def get_public_access_block(
@@ -151,7 +171,9 @@ async def set_public_access_block(
 ) -> None:
     await authorize_bucket(context, caller, Action.PUT_BUCKET_PUBLIC_ACCESS_BLOCK, bucket, deadline=deadline)
     document = REMOVED if wanted is None else encode_access_block(wanted)
-    await store_document(context, bucket, BLOCK, document, deadline=deadline)
+    await store_document(
+        context, bucket, BLOCK, document, writer=identify_writer(context.meta, caller), deadline=deadline
+    )
 
 
 async def _require_policy_access(

@@ -30,6 +30,7 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import ALL_BLOCKED, NOTHING_BLOCKED
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, REMOVED, encode_acl
 from dwd.objects.at_rest import build_at_rest, encryption_of
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import (
     add_node_facts,
     authorize_bucket,
@@ -45,6 +46,7 @@ from dwd.objects.documents import read_document, require_control_version, store_
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
 from dwd.objects.grantees import resolve_requested_acl
 from dwd.objects.new_objects import grants_to_others
+from dwd.objects.setting_history import AT_REST, record_setting_change
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
 
@@ -196,11 +198,14 @@ async def set_bucket_at_rest(
         except Conflict as error:
             if error.code != "meta.bucket_changed":
                 raise
-    record_audit_change("at-rest", _describe_at_rest(row.at_rest), _describe_at_rest(at_rest))
+    before, after = _describe_at_rest(row.at_rest), _describe_at_rest(at_rest)
+    writer = identify_writer(context.meta, caller)
+    record_audit_change(AT_REST, before, after)
+    await record_setting_change(context, bucket, AT_REST, before.encode(), after.encode(), writer, deadline=deadline)
     if options is not None and context.meta.version(CONTROL_GROUP) >= OPTIONS_VERSION:
         document = encode_options(options)
         if document != await read_document(context, row.name, ENCRYPTION_OPTIONS, deadline=deadline):
-            await store_document(context, row.name, ENCRYPTION_OPTIONS, document, deadline=deadline)
+            await store_document(context, row.name, ENCRYPTION_OPTIONS, document, writer=writer, deadline=deadline)
     return bucket_info(await read_current_bucket(context, row.name, deadline=deadline))
 
 

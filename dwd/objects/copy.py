@@ -16,6 +16,7 @@ from dataclasses import replace
 
 from dwd.base.errors import Conflict, InvalidArgument, Unavailable
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
+from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands, extents
 from dwd.meta.core.shard.commands import SharePart
@@ -23,6 +24,7 @@ from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.access.actions import Action
 from dwd.objects.at_rest import bucket_encryption
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import require_checksum_supported, with_checksum
 from dwd.objects.consistency import begin_write, end_write
@@ -324,7 +326,7 @@ async def _share(
                 source_bucket=source.bucket,
                 source_key=source.key,
                 source_etag=info.etag,
-                headers=encoded,
+                headers=add_writer(encoded, identify_writer(context.meta, caller)),
                 precondition=condition,
                 sealing=sealing,
                 source_sealing=reader.encryption_metadata,

@@ -8,6 +8,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.access.actions import Action
+from dwd.objects.attribution import encode_marker_headers, identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
 from dwd.objects.consistency import begin_write, end_write, sync_strong_key
 from dwd.objects.context import Context, object_info, propose
@@ -44,7 +45,12 @@ async def delete(
         context,
         row,
         lambda now: DeleteObject(
-            bucket=bucket, key=key, bucket_epoch=now.epoch, precondition=condition, versioning=now.versioning
+            bucket=bucket,
+            key=key,
+            bucket_epoch=now.epoch,
+            precondition=condition,
+            versioning=now.versioning,
+            marker_headers=encode_marker_headers(now.versioning, identify_writer(context.meta, caller)),
         ),
         deadline=deadline,
         once=build_dedup_token(
@@ -113,7 +119,12 @@ async def delete_if_matches(
                 context,
                 access.row,
                 lambda now, seen=seen: DeleteSeen(  # type: ignore[misc]
-                    bucket=bucket, key=key, bucket_epoch=now.epoch, versioning=now.versioning, seen=seen
+                    bucket=bucket,
+                    key=key,
+                    bucket_epoch=now.epoch,
+                    versioning=now.versioning,
+                    seen=seen,
+                    marker_headers=encode_marker_headers(now.versioning, identify_writer(context.meta, caller)),
                 ),
                 deadline=deadline,
             )

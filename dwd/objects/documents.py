@@ -19,15 +19,18 @@ from dwd.base.redaction import redact_text
 from dwd.base.replication import REPLICATION
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.versions import Versioning
+from dwd.base.writers import UNKNOWN, Writer
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.net.middleware.current import has_current_request, record_audit_change
 from dwd.objects.access.actions import Action
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket
 from dwd.objects.context import Context, upgrade_pending_error
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
+from dwd.objects.setting_history import record_setting_change
 from dwd.objects.strong_settings import find_incompatible_setting
 from dwd.objects.values import Caller
 
@@ -115,11 +118,19 @@ async def set_document(
     row = await authorize_bucket(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
     if replaces is not None:
         require_control_version(context, _REPLACES_VERSION)
-    await store_document(context, row.name, kind, document, replaces=replaces, deadline=deadline)
+    writer = UNKNOWN if kind == MIGRATION else identify_writer(context.meta, caller)
+    await store_document(context, row.name, kind, document, replaces=replaces, writer=writer, deadline=deadline)
 
 
 async def store_document(
-    context: Context, bucket: str, kind: str, document: bytes, *, replaces: bytes | None = None, deadline: float
+    context: Context,
+    bucket: str,
+    kind: str,
+    document: bytes,
+    *,
+    replaces: bytes | None = None,
+    writer: Writer = UNKNOWN,
+    deadline: float,
 ) -> None:
     """Stores the document without an access check, and waits until this node's replica of the control group has it."""
     require_control_version(context, _SINCE.get(kind, DOCUMENTS_VERSION))
@@ -129,7 +140,7 @@ async def store_document(
     federation, pact = context.meta.view.federation(), context.meta.view.get_strong_config(bucket)
     if federation and pact and (setting := find_incompatible_setting(federation.charter, pact, {kind: document})):
         raise strong_unsupported_error(bucket, setting)
-    previous, must_read_previous = replaces, replaces is None and has_current_request()
+    previous, must_read_previous = replaces, replaces is None and (has_current_request() or writer != UNKNOWN)
     while True:  # until the deadline; the record must name the document that this change has really replaced
         if must_read_previous:
             previous = await read_document(context, bucket, kind, deadline=deadline)
@@ -146,6 +157,7 @@ async def store_document(
                 raise
     if previous is not None:
         record_audit_change(kind, _format_for_audit(kind, previous), _format_for_audit(kind, document))
+        await record_setting_change(context, bucket, kind, previous, document, writer, deadline=deadline)
     await context.meta.refresh_view(deadline=deadline)
 
 

@@ -11,6 +11,7 @@ from functools import partial
 from dwd.base import upload_ids
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.ids import stamp_ms
+from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard import commands
 from dwd.meta.core.shard.queries import GetUpload, ListParts
@@ -26,6 +27,7 @@ from dwd.objects.at_rest import (
     choose_protection,
     object_encryption,
 )
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import (
     checksum_if_supported,
@@ -115,7 +117,7 @@ async def create_upload(
             key=key,
             bucket_epoch=protection.require_current(current).epoch,
             upload=upload,
-            headers=encoded,
+            headers=add_writer(encoded, identify_writer(context.meta, caller)),
             checksum=checksum,
             sealing=sealing,
         ),

@@ -6,18 +6,20 @@ A small object's data is stored inline, in that command. A large object's data i
 from __future__ import annotations
 
 from dwd.base.ids import stamp_ms
+from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, commands, versions
 from dwd.objects.access.acl import AclSpec
 from dwd.objects.at_rest import Protection, choose_protection
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.checksum_support import checksum_if_supported
 from dwd.objects.consistency import begin_write, end_write
 from dwd.objects.content_checks import with_validation
 from dwd.objects.context import Context, lock_for, propose
 from dwd.objects.core.checksums import checksum_text
-from dwd.objects.core.headers import encode_headers, needs_extended_format
+from dwd.objects.core.headers import encode_without_writer, needs_extended_format
 from dwd.objects.core.names import NEW_KEY, version_name
 from dwd.objects.documents import require_control_version
 from dwd.objects.encryption import Encryption
@@ -70,7 +72,7 @@ async def put(
             bucket_epoch=protection.require_current(row).epoch,
             size=stored.size,
             etag=stored.etag,
-            headers=encoded,
+            headers=add_writer(encoded, identify_writer(context.meta, caller)),
             checksum=checksum_text(checksum),
             inline=inline,
             blocks=tuple(stored.blocks),
@@ -138,10 +140,10 @@ async def _authorize_put(
 
 
 def encode_stored_headers(context: Context, headers: ObjectHeaders, *, initiator: str = "") -> bytes:
-    """Encodes the headers for storage. Raises Unavailable if some node may be too old to understand them."""
+    """Encodes the headers without a writer. Raises Unavailable if some node may be too old to understand them."""
     if needs_extended_format(headers, initiator):
         require_control_version(context, classes.VERSION if headers.storage_class else versions.VERSION)
-    return encode_headers(headers, initiator=initiator)
+    return encode_without_writer(headers, initiator=initiator)
 
 
 def shard_precondition(precondition: Precondition) -> commands.Precondition:

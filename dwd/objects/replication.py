@@ -18,6 +18,7 @@ from dwd.meta.core.shard.replication.queries import DeliveryAnswer, GetDelivery
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.access.actions import Action
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket
 from dwd.objects.consistency import wrong_region_error
 from dwd.objects.context import Context
@@ -70,7 +71,14 @@ async def set_destinations(
     after = replace(before, regions=names, rules=rules).plan_seeding(before, federation, context.clock.unix_ms())
     await refuse_stale_copies(context, federation, bucket, before, after, deadline=deadline)
     await require_catch_up_sources(context, federation, before, after)
-    await store_document(context, bucket, REPLICATION, encode_replication(after), deadline=deadline)
+    await store_document(
+        context,
+        bucket,
+        REPLICATION,
+        encode_replication(after),
+        writer=identify_writer(context.meta, caller),
+        deadline=deadline,
+    )
 
 
 async def refuse_stale_copies(

@@ -10,6 +10,7 @@ from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.header_format import CONTENT_TYPE_DEFAULT
 from dwd.base.policy import Policy
 from dwd.base.versions import UNLOCKED, Lock, Origin, Versioning
+from dwd.base.writers import UNKNOWN, Writer
 from dwd.objects.access.facts import NO_FACTS, RequestFacts, Said
 from dwd.objects.access.rights import Rights
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, KmsOptions
@@ -120,13 +121,23 @@ class ObjectHeaders:
     """When the restored copy of an archived object expires, or 0 if there is none."""
     kms: KmsOptions | None = None
     origin: Origin | None = None
+    writer: Writer = field(default=UNKNOWN, compare=False, repr=False)
+    """Who wrote the stored version. A new version records its own caller instead."""
 
 
 def inherit_headers(source: ObjectHeaders) -> ObjectHeaders:
     """Returns the headers that a copy inherits by default. Metadata that records an import is removed."""
     user = {name: value for name, value in source.user.items() if name != SOURCE_ETAG}
     return replace(
-        source, user=user, storage_class="", access="", lock=None, restored_until_ms=0, kms=None, origin=None
+        source,
+        user=user,
+        storage_class="",
+        access="",
+        lock=None,
+        restored_until_ms=0,
+        kms=None,
+        origin=None,
+        writer=UNKNOWN,
     )
 
 
@@ -186,6 +197,7 @@ class VersionInfo:
     object: ObjectInfo
     marker: bool
     latest: bool
+    writer: Writer = field(default=UNKNOWN, compare=False)
 
 
 @frozen

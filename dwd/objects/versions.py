@@ -10,6 +10,7 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavail
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import Lock
+from dwd.base.writers import read_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
@@ -63,7 +64,12 @@ async def list_versions(context: Context, caller: Caller, request: VersionReques
         covered = answer.prefixes + skipped_prefix(query.prefix, query.delimiter, query.after_key)
         require_listable(unavailable, prefixes=covered, last=answer.next_key if answer.truncated else None)
     infos = (
-        VersionInfo(object=object_info(row, listing_headers(row)), marker=row.marker, latest=row.latest)
+        VersionInfo(
+            object=object_info(row, listing_headers(row)),
+            marker=row.marker,
+            latest=row.latest,
+            writer=read_writer(row.headers),
+        )
         for row in answer.versions
     )
     return VersionPage(

@@ -39,7 +39,7 @@ def versions(
         bucket=bucket, prefix=key, exact=True, after_key=after and key, after_version=after, limit=LIST_PAGE_MAX
     )
     page = client.ask(client.browsing.ListObjectVersions, request)
-    columns = ("version", "modified", Column(name="size", is_number=True), Column(name="etag", rank=1))
+    columns = ("version", "modified", Column(name="size", is_number=True), Column(name="etag", rank=1), "writer")
     sink.table(table("versions", columns, map(_format_version_row, page.versions)), as_document(page))
     if page.next_key:
         sink.note(f"to see older versions, pass --after {page.next_version}")
@@ -111,4 +111,5 @@ def _format_version_row(entry: pb.ObjectVersion) -> tuple[str, ...]:
         format_utc(entry.modified_unix_ms),
         "deleted" if entry.marker else format_bytes(entry.size),
         entry.etag or "-",
+        escape_invisible(f"{entry.writer_user} {entry.writer_key}".strip()) or "-",
     )

@@ -40,6 +40,7 @@ from dwd.meta.view import ControlView
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.vault import is_in_vault
 from dwd.net.pki.rewrap import RECORD_PURPOSE
+from dwd.objects import setting_history
 from dwd.runtime.turns import run_in_steps
 
 BUCKETS_A_TURN = 64
@@ -159,7 +160,9 @@ def _snapshot_bucket(view: ControlView, row: BucketRow, settings: list[tuple[str
         policy=row.policy,
         at_rest=row.at_rest,
         quota=view.quota(Holder.BUCKET, row.name),
-        documents=tuple(sorted(view.documents(row.name).items())),
+        documents=tuple(
+            sorted(pair for pair in view.documents(row.name).items() if not pair[0].startswith(setting_history.PREFIX))
+        ),
         settings=tuple(settings),
     )
 

@@ -50,12 +50,14 @@ from dwd.meta.core.shard.changelog.commands import HistoryCommand
 from dwd.meta.core.shard.commands import (
     DELETE_SEEN_VERSION,
     DELETE_VERSIONS_VERSION,
+    REVERT_VERSION,
     UPDATE_BLOCKS_VERSION,
     AgingCommand,
     ClassCommand,
     DeleteSeen,
     DeleteVersions,
     RestoreVersion,
+    RevertKeys,
     SharePart,
     UpdateBlocks,
     VersionCommand,
@@ -112,6 +114,7 @@ SINCE: Mapping[type[object], int] = {
     RestoreBlocks: RESTORE_BLOCKS_VERSION,
     ReopenShard: REPAIR_VERSION,
     RepairShardMap: REPAIR_VERSION,
+    RevertKeys: REVERT_VERSION,
 }
 """Maps each command type that was added after the oldest group version to the version that introduced it.
 

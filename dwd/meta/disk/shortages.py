@@ -39,6 +39,7 @@ _STORING = frozenset(
         commands.CreateUpload,
         commands.PutPart,
         commands.SharePart,
+        commands.RevertKeys,
         StageRemote,
         StageSaved,
         PlaceVersions,

@@ -25,6 +25,7 @@ from dwd.meta.core.shard.commands import AbortUpload, DeleteVersions, HoldFence,
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.view import ControlView
+from dwd.objects.attribution import encode_marker_headers, identify_job
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.class_retention import retention_classes
@@ -33,6 +34,7 @@ from dwd.objects.read_through import open_seeding
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.pacing import Pacer
 
+WRITER = "dwd/delete"
 ABORTS_AT_ONCE = 16
 LOOK_SECONDS = 1.0
 
@@ -177,6 +179,7 @@ class Walk:
                     bucket_epoch=bucket.epoch,
                     until=progress.until,
                     marking=marking,
+                    marker_headers=encode_marker_headers(marking, identify_job(self._meta, WRITER, self._job.id)),
                     versions=versions,
                 )
                 try:

@@ -9,6 +9,7 @@ That format ends with an optional JSON object, `more`. It holds whichever of the
     lock        [mode, retain until, legal hold]
     kms         [encryption context, whether an S3 Bucket Key is enabled]
     origin      [version ID, timestamp, ETag] of a version that was imported from another server
+    by          the writer (`dwd.base.writers`)
 
 A multipart upload also stores the user who started it, if that is not the owner. The completed object keeps that field
 but does not use it.
@@ -25,6 +26,7 @@ from dwd.base.header_format import (
     encode_header_parts,
 )
 from dwd.base.versions import Lock, LockMode, Origin
+from dwd.base.writers import add_writer, read_writer
 from dwd.objects.encryption import KmsOptions
 from dwd.objects.values import ObjectHeaders
 
@@ -36,6 +38,11 @@ DEFAULT = ObjectHeaders()
 
 def encode_headers(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
     """Encodes the headers, as empty bytes for the defaults. Raises InvalidArgument objects.metadata_too_large."""
+    return add_writer(encode_without_writer(headers, initiator=initiator), headers.writer)
+
+
+def encode_without_writer(headers: ObjectHeaders, *, initiator: str = "") -> bytes:
+    """Works like `encode_headers`, but omits the writer, which does not count toward the size limits."""
     if headers == DEFAULT and not initiator:
         return b""
     used = sum(len(name.encode()) + len(value.encode()) for name, value in headers.user.items())
@@ -58,8 +65,9 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
     if not encoded:
         return DEFAULT
     content_type, system, user, more = decode_header_parts(encoded)
-    if not more:
-        return ObjectHeaders(content_type=content_type, system=system, user=user)
+    writer = read_writer(encoded)
+    if encoded[:1] != FORMAT_WITH_MORE:
+        return ObjectHeaders(content_type=content_type, system=system, user=user, writer=writer)
     try:
         mode, until, hold = more.get("lock", (0, 0, False))
         context, bucket_key = more.get("kms", ("", False))
@@ -75,6 +83,7 @@ def decode_headers(encoded: bytes) -> ObjectHeaders:
             restored_until_ms=int(more.get("restored", 0)),
             kms=KmsOptions(context=context, bucket_key=bucket_key) if "kms" in more else None,
             origin=Origin(version=version, stamp=stamp, etag=etag) if version else None,
+            writer=writer,
         )
     except (ValueError, TypeError) as error:
         raise damaged_headers_error() from error

@@ -15,11 +15,13 @@ from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import CALL_SECONDS
+from dwd.base.writers import LIFECYCLE_RULE
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import MOVED_MAX, AbortUpload, Expired, ExpireVersions, Moved, MoveVersions
+from dwd.objects.attribution import encode_marker_headers
 from dwd.objects.core.headers import decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import Kind
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
@@ -76,6 +78,7 @@ class ActionExecutor:
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,
                 versioning=self.bucket.versioning,
+                marker_headers=encode_marker_headers(self.bucket.versioning, LIFECYCLE_RULE),
                 versions=tuple(
                     Expired(
                         key=action.version.object.key,

@@ -83,7 +83,9 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
         reply = pb.ListObjectVersionsReply(prefixes=page.prefixes, versioning=bucket.versioning.name.lower())
         for version in page.versions:
             if not request.exact or version.object.key == request.prefix:
-                reply.versions.append(_describe_version(version.object, latest=version.latest, marker=version.marker))
+                entry = _describe_version(version.object, latest=version.latest, marker=version.marker)
+                entry.writer_user, entry.writer_key = version.writer.user, version.writer.key
+                reply.versions.append(entry)
         # A key comes before all others that begin with it, so its versions end where another key begins.
         if not request.exact or page.next_key == request.prefix:
             reply.next_key, reply.next_version = page.next_key, page.next_version

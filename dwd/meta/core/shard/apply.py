@@ -17,6 +17,7 @@ from dwd.meta.core.shard import (
     lists,
     moves,
     put,
+    revert,
     uploads,
     version_changes,
 )
@@ -112,6 +113,8 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
             return expire.expire_versions(shard, command, at)
         case DeleteVersions():
             return version_changes.delete_versions(shard, command, at)
+        case commands.RevertKeys():
+            return revert.revert_keys(shard, command, at)
         case MoveVersions() | SettleBlocks():
             return moves.apply(shard, command, at)
         case RestoreVersion():

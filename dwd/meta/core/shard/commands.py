@@ -160,6 +160,8 @@ class DeleteObject:
     versioning: Versioning = Versioning.OFF
     era: int = 0
     imported: Imported | None = None
+    marker_headers: bytes = b""
+    """The delete marker's headers, which name its writer. A shard ignores them before version 21."""
 
 
 @frozen
@@ -172,6 +174,7 @@ class DeleteSeen:
     versioning: Versioning
     seen: LogIndex
     """The value of ObjectRow.changed that the proposer read."""
+    marker_headers: bytes = b""
 
 
 @frozen
@@ -510,6 +513,39 @@ class DeleteVersions:
     until: Stamp
     marking: Versioning
     versions: tuple[NamedVersion, ...]
+    marker_headers: bytes = b""
+
+
+REVERT_VERSION = 21
+
+
+@fast_dataclass
+class Reversion:
+    """Gives a key a new version with the data of its version `source`, or a delete marker if `source` is 0."""
+
+    key: str
+    latest: Stamp
+    """The timestamp that the key's latest version must still have."""
+    headers: bytes
+    source: int = 0
+    source_seen: LogIndex = UNSEEN
+    """The value of ObjectRow.changed that the source must still have."""
+    lock: Lock = UNLOCKED
+
+
+@frozen
+class RevertKeys:
+    """Adds a version with the timestamp `stamp` to each of up to BATCH_MAX keys, and removes none.
+
+    The bucket's versioning must be enabled or suspended. Keys that have changed are skipped, and Receipt.count is the
+    number of the others. Fails with Unavailable meta.clock_behind until the shard's time has passed `stamp`.
+    """
+
+    job: JobId
+    bucket: str
+    bucket_epoch: int
+    stamp: Stamp
+    reversions: tuple[Reversion, ...]
 
 
 # Commands that reference data that is already stored.
@@ -599,6 +635,7 @@ class ExpireVersions:
     bucket_epoch: int
     versioning: Versioning
     versions: tuple[Expired, ...]
+    marker_headers: bytes = b""
 
 
 @frozen
@@ -850,6 +887,7 @@ ShardCommand = (
     | SweepFences
     | AgingCommand
     | DeleteVersions
+    | RevertKeys
     | ClassCommand
     | SharedCommand
     | StrongCommand

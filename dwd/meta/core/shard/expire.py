@@ -72,7 +72,9 @@ def _expire(shard: Shard, command: ExpireVersions, candidate: Expired, at: At) -
     if command.versioning is Versioning.OFF:
         objects.remove(shard, bucket, key, version.content, at, expired=True)
     else:
-        versions.write_marker(shard, bucket, key, version.content, at, versioning=command.versioning)
+        versions.write_marker(
+            shard, bucket, key, version.content, at, versioning=command.versioning, headers=command.marker_headers
+        )
     return True
 
 

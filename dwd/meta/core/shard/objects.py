@@ -232,6 +232,24 @@ def add_data_reference(shard: Shard, source: Present | NewObject) -> None:
             references.add_reference(shard, block)
 
 
+def share_data(shard: Shard, source: Present, headers: bytes, *, inline_id: int = 0) -> NewObject:
+    """Returns a new object for the same key, which references the source's blocks or repeats its inline data."""
+    (inline,) = shard.tx.row("SELECT data FROM inline_data WHERE id = ?", (source.inline_id,)) or (None,)
+    add_data_reference(shard, source)
+    return NewObject(
+        size=source.size,
+        etag=source.etag,
+        headers=headers,
+        checksum=source.checksum,
+        part_count=source.part_count,
+        sealing=source.sealing,
+        inline=inline,
+        blocks=source.blocks,
+        manifest=source.manifest,
+        inline_id=inline_id,
+    )
+
+
 def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
     """Releases a removed version's data, unless a backup's changelog still needs it and takes over the reference."""
     shard.history.mark_changed(bucket, key, version)

@@ -146,7 +146,9 @@ def delete_if_unchanged(shard: Shard, command: DeleteSeen, at: At) -> Receipt:
 def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Present | None, at: At) -> Receipt:
     key, name = command.key.encode(), CURRENT
     if command.versioning is not Versioning.OFF:
-        name = versions.write_marker(shard, command.bucket, key, old, at, versioning=command.versioning)
+        name = versions.write_marker(
+            shard, command.bucket, key, old, at, versioning=command.versioning, headers=command.marker_headers
+        )
     elif old is not None:
         objects.remove(shard, command.bucket, key, old, at)
     else:  # a running restore may be about to create the key

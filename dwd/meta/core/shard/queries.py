@@ -212,6 +212,11 @@ class ListVersions(ShardQuery[VersionsAnswer]):
     after_key: str = ""
     after_version: int = 0
     limit: int = 1_000
+    since: int = 0
+    """If set, lists only the versions from this timestamp on, and for each of their keys the version before them.
+
+    A truncated page may then be empty. It requires shard version 21.
+    """
 
 
 @frozen

@@ -49,7 +49,8 @@ _IMPORTED = (
 )
 _ONE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key = ? AND version = 0"
 _PAGE = f"SELECT {objects.COLUMNS} FROM objects WHERE bucket = ? AND key >= ? AND key < ? AND version = 0 ORDER BY key"
-_INLINE_ID, _BLOCKS, _MANIFEST = 11, 12, 9
+SKIPPED_MAX = 5_000
+_INLINE_ID, _BLOCKS, _MANIFEST, _STAMP = 11, 12, 9, 4
 _LATEST = f"SELECT {objects.COLUMNS}, 1, 0, 0, 0, 0, 1 FROM objects WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _KEPT = f"SELECT {objects.VERSION_COLUMNS}, 0 FROM versions WHERE bucket = ?1 AND key >= ?2 AND key < ?3"
 _VERSIONS_PAGE = f"{_LATEST} AND version = 0 UNION ALL {_KEPT} ORDER BY 2, 5 DESC, 20"
@@ -308,12 +309,13 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
     prefix, delimiter = query.prefix.encode(), query.delimiter.encode()
     page = _Page(cap_page_limit(query.limit))
     after = query.after_key.encode()
-    if query.after_version and after.startswith(prefix) and common_prefix(after, prefix, delimiter) is None:
-        for row in _read_older_versions(reader, query.bucket, after, query.after_version):
-            if not page.add(row, latest=False):
-                return page.answer(truncated=True)
+    is_within_key = query.after_version and after.startswith(prefix) and common_prefix(after, prefix, delimiter) is None
+    if is_within_key and not _add_older_versions(reader, query, page):
+        return page.answer(truncated=True)
     seek, end = bounds.read_listing_range(reader, query.bucket, prefix, after, delimiter)
     statement = _VERSIONS_PAGE if versions.supports_versioning(reader) else _PAGE_WITHOUT
+    if query.since:
+        return _list_recent_versions(reader.rows(statement, (query.bucket, seek, end)), query.since, page)
     while True:
         rolled: bytes | None = None
         key = b""
@@ -331,6 +333,32 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
             return page.answer(truncated=False)
         page.add_prefix(rolled)
         seek = prefix_end(rolled)
+
+
+def _add_older_versions(reader: Reader, query: ListVersions, page: _Page) -> bool:
+    """Adds the remaining versions of the key at which the previous page ended. Returns False if they do not fit."""
+    for row in _read_older_versions(reader, query.bucket, query.after_key.encode(), query.after_version):
+        if not page.add(row, latest=False):
+            return False
+        if row[_STAMP] < query.since:
+            break
+    return True
+
+
+def _list_recent_versions(rows: Iterator[Row], since: int, page: _Page) -> VersionsAnswer:
+    """Fills the page as `ListVersions.since` describes, and passes over at most SKIPPED_MAX other versions."""
+    key, follows_recent, skipped = b"", False, 0
+    for row in rows:
+        is_latest, is_recent = row[1] != key, row[_STAMP] >= since
+        if row[_FROM_OBJECTS] and not is_latest:
+            continue
+        if is_recent or (follows_recent and not is_latest):
+            if not page.add(row, latest=is_latest):
+                return page.answer(truncated=True)
+        elif (skipped := skipped + 1) >= SKIPPED_MAX:
+            return replace(page.answer(truncated=True), next_key=row[1].decode(), next_version=0)
+        key, follows_recent = row[1], is_recent
+    return page.answer(truncated=False)
 
 
 def _read_older_versions(reader: Reader, bucket: str, key: bytes, version: int) -> Iterator[Row]:

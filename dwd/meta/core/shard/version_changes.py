@@ -62,7 +62,9 @@ def _delete_batch_item(shard: Shard, command: DeleteVersions, target: NamedVersi
     if version is None or version.stamp > command.until:
         return False
     if command.marking is not Versioning.OFF:
-        versions.write_marker(shard, bucket, key, version.content, at, versioning=command.marking)
+        versions.write_marker(
+            shard, bucket, key, version.content, at, versioning=command.marking, headers=command.marker_headers
+        )
         return True
     latest = version.marker and version == versions.find(shard.tx, bucket, key, LATEST)
     if latest and versions.has_older(shard.tx, bucket, key, version):

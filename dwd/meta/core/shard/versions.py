@@ -22,6 +22,7 @@ from __future__ import annotations
 
 from typing import LiteralString
 
+from dwd.base import writers
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.notifications import Event
@@ -169,7 +170,14 @@ def write(
 
 
 def write_marker(
-    shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, *, versioning: Versioning
+    shard: Shard,
+    bucket: str,
+    key: bytes,
+    old: objects.Present | None,
+    at: At,
+    *,
+    versioning: Versioning,
+    headers: bytes = b"",
 ) -> int:
     """Writes a delete marker as the latest version and returns its ID. `old` is the current object."""
     _prepare_for_new_version(shard, bucket, key, old, at, versioning)
@@ -179,9 +187,11 @@ def write_marker(
     local_writes.record_write(shard, bucket, key, name, at)
     if shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.MARKED, name))
+    if headers and not has_version(shard.tx, writers.VERSION):
+        headers = b""  # a replica of an earlier release stores none
     shard.tx.run(
-        "INSERT INTO versions VALUES (?, ?, ?, ?, 1, ?, 0, '', x'', '', 0, NULL, NULL, NULL, -1, x'', 0, 0, 0)",
-        (bucket, key, at.stamp, int(is_null), at.index),
+        "INSERT INTO versions VALUES (?, ?, ?, ?, 1, ?, 0, '', ?, '', 0, NULL, NULL, NULL, -1, x'', 0, 0, 0)",
+        (bucket, key, at.stamp, int(is_null), at.index, headers),
     )
     objects.remove_row(shard, bucket, key, at)
     shard.add_usage(bucket, objects=1)

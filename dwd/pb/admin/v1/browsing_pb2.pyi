@@ -29,6 +29,8 @@ class ObjectVersion(_message.Message):
     SIZE_FIELD_NUMBER: _builtins.int
     ETAG_FIELD_NUMBER: _builtins.int
     MODIFIED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    WRITER_USER_FIELD_NUMBER: _builtins.int
+    WRITER_KEY_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     version: _builtins.str
     """The version ID. It is "null" for an object that was stored while versioning was not enabled."""
@@ -38,6 +40,10 @@ class ObjectVersion(_message.Message):
     size: _builtins.int
     etag: _builtins.str
     modified_unix_ms: _builtins.int
+    writer_user: _builtins.str
+    """In listings: the user, role, operator or part of dwd that wrote it. Empty if not recorded."""
+    writer_key: _builtins.str
+    """In listings: the ID of the access key, API token or job that wrote it, if any."""
     def __init__(
         self,
         *,
@@ -48,10 +54,12 @@ class ObjectVersion(_message.Message):
         size: _builtins.int = ...,
         etag: _builtins.str = ...,
         modified_unix_ms: _builtins.int = ...,
+        writer_user: _builtins.str = ...,
+        writer_key: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["etag", b"etag", "key", b"key", "latest", b"latest", "marker", b"marker", "modified_unix_ms", b"modified_unix_ms", "size", b"size", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["etag", b"etag", "key", b"key", "latest", b"latest", "marker", b"marker", "modified_unix_ms", b"modified_unix_ms", "size", b"size", "version", b"version", "writer_key", b"writer_key", "writer_user", b"writer_user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

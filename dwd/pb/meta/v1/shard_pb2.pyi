@@ -823,11 +823,13 @@ class DeleteObject(_message.Message):
     VERSIONING_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
     IMPORTED_FIELD_NUMBER: _builtins.int
+    MARKER_HEADERS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
     versioning: _control_pb2.Versioning.ValueType
     era: _builtins.int
+    marker_headers: _builtins.bytes
     @_builtins.property
     def precondition(self) -> Global___Precondition: ...
     @_builtins.property
@@ -842,10 +844,11 @@ class DeleteObject(_message.Message):
         versioning: _control_pb2.Versioning.ValueType = ...,
         era: _builtins.int = ...,
         imported: Global___Imported | None = ...,
+        marker_headers: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "imported", b"imported", "precondition", b"precondition"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "era", b"era", "imported", b"imported", "key", b"key", "precondition", b"precondition", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_imported", b"_imported", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "era", b"era", "imported", b"imported", "key", b"key", "marker_headers", b"marker_headers", "precondition", b"precondition", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__imported: _TypeAlias = _typing.Literal["imported"]  # noqa: Y015
     _WhichOneofArgType__imported: _TypeAlias = _typing.Literal["_imported", b"_imported"]  # noqa: Y015
@@ -862,11 +865,13 @@ class DeleteSeen(_message.Message):
     BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
     VERSIONING_FIELD_NUMBER: _builtins.int
     SEEN_FIELD_NUMBER: _builtins.int
+    MARKER_HEADERS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
     versioning: _control_pb2.Versioning.ValueType
     seen: _builtins.int
+    marker_headers: _builtins.bytes
     def __init__(
         self,
         *,
@@ -875,10 +880,11 @@ class DeleteSeen(_message.Message):
         bucket_epoch: _builtins.int = ...,
         versioning: _control_pb2.Versioning.ValueType = ...,
         seen: _builtins.int = ...,
+        marker_headers: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "key", b"key", "seen", b"seen", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "key", b"key", "marker_headers", b"marker_headers", "seen", b"seen", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1920,12 +1926,14 @@ class ListVersions(_message.Message):
     AFTER_KEY_FIELD_NUMBER: _builtins.int
     AFTER_VERSION_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.str
     delimiter: _builtins.str
     after_key: _builtins.str
     after_version: _builtins.int
     limit: _builtins.int
+    since: _builtins.int
     def __init__(
         self,
         *,
@@ -1935,10 +1943,11 @@ class ListVersions(_message.Message):
         after_key: _builtins.str = ...,
         after_version: _builtins.int = ...,
         limit: _builtins.int = ...,
+        since: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "after_version", b"after_version", "bucket", b"bucket", "delimiter", b"delimiter", "limit", b"limit", "prefix", b"prefix"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "after_version", b"after_version", "bucket", b"bucket", "delimiter", b"delimiter", "limit", b"limit", "prefix", b"prefix", "since", b"since"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2968,9 +2977,11 @@ class ExpireVersions(_message.Message):
     BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
     VERSIONING_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
+    MARKER_HEADERS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     bucket_epoch: _builtins.int
     versioning: _control_pb2.Versioning.ValueType
+    marker_headers: _builtins.bytes
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Expired]: ...
     def __init__(
@@ -2980,10 +2991,11 @@ class ExpireVersions(_message.Message):
         bucket_epoch: _builtins.int = ...,
         versioning: _control_pb2.Versioning.ValueType = ...,
         versions: _abc.Iterable[Global___Expired] | None = ...,
+        marker_headers: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "versioning", b"versioning", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "marker_headers", b"marker_headers", "versioning", b"versioning", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3020,10 +3032,12 @@ class DeleteVersions(_message.Message):
     UNTIL_FIELD_NUMBER: _builtins.int
     MARKING_FIELD_NUMBER: _builtins.int
     VERSIONS_FIELD_NUMBER: _builtins.int
+    MARKER_HEADERS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     bucket_epoch: _builtins.int
     until: _builtins.int
     marking: _control_pb2.Versioning.ValueType
+    marker_headers: _builtins.bytes
     @_builtins.property
     def versions(self) -> _containers.RepeatedCompositeFieldContainer[Global___NamedVersion]: ...
     def __init__(
@@ -3034,14 +3048,82 @@ class DeleteVersions(_message.Message):
         until: _builtins.int = ...,
         marking: _control_pb2.Versioning.ValueType = ...,
         versions: _abc.Iterable[Global___NamedVersion] | None = ...,
+        marker_headers: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "marking", b"marking", "until", b"until", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "marker_headers", b"marker_headers", "marking", b"marking", "until", b"until", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___DeleteVersions: _TypeAlias = DeleteVersions  # noqa: Y015
+
+@_typing.final
+class Reversion(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    LATEST_FIELD_NUMBER: _builtins.int
+    HEADERS_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    SOURCE_SEEN_FIELD_NUMBER: _builtins.int
+    LOCK_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    latest: _builtins.int
+    headers: _builtins.bytes
+    source: _builtins.int
+    source_seen: _builtins.int
+    @_builtins.property
+    def lock(self) -> Global___Lock: ...
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        latest: _builtins.int = ...,
+        headers: _builtins.bytes = ...,
+        source: _builtins.int = ...,
+        source_seen: _builtins.int = ...,
+        lock: Global___Lock | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["lock", b"lock"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["headers", b"headers", "key", b"key", "latest", b"latest", "lock", b"lock", "source", b"source", "source_seen", b"source_seen"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Reversion: _TypeAlias = Reversion  # noqa: Y015
+
+@_typing.final
+class RevertKeys(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    JOB_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
+    STAMP_FIELD_NUMBER: _builtins.int
+    REVERSIONS_FIELD_NUMBER: _builtins.int
+    job: _builtins.int
+    bucket: _builtins.str
+    bucket_epoch: _builtins.int
+    stamp: _builtins.int
+    @_builtins.property
+    def reversions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Reversion]: ...
+    def __init__(
+        self,
+        *,
+        job: _builtins.int = ...,
+        bucket: _builtins.str = ...,
+        bucket_epoch: _builtins.int = ...,
+        stamp: _builtins.int = ...,
+        reversions: _abc.Iterable[Global___Reversion] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "job", b"job", "reversions", b"reversions", "stamp", b"stamp"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RevertKeys: _TypeAlias = RevertKeys  # noqa: Y015
 
 @_typing.final
 class SetCursor(_message.Message):

@@ -101,7 +101,7 @@ def replace_version(
 ) -> None:
     """Replaces the slot's version with `coming`, or deletes it, and updates the key's latest version.
 
-    With `notifies`, it also emits a bucket notification event. `is_vacant` promises that the key has no version.
+    With `notifies`, it also emits a bucket notification event. `is_vacant` promises that the slot has no version.
     """
     key = slot.key.encode()
     shard.trackers.record_change(bucket, key, slot.name, deleted=coming is None)

@@ -217,7 +217,7 @@ def _restore_version(
     # Also where versioning is suspended: a write there would take the place of the version called "null".
     old = objects.find(shard.tx, bucket, key)
     if content.marker:
-        versions.write_marker(shard, bucket, key, old, at, versioning=Versioning.ENABLED)
+        versions.write_marker(shard, bucket, key, old, at, versioning=Versioning.ENABLED, headers=content.headers)
     else:
         versions.write(shard, bucket, key, new, old, at, versioning=Versioning.ENABLED, lock=content.lock)
 

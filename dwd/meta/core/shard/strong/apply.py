@@ -13,6 +13,7 @@ from dwd.meta.core.shard.commands import (
     DeleteSeen,
     DeleteVersions,
     ExpireVersions,
+    RevertKeys,
     ShardCommand,
     VersionCommand,
 )
@@ -24,7 +25,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.shard.strong import bucket_configs, commands, drafts, votes
 from dwd.meta.core.tx import At
 
-_Unvoted = DeleteSeen | VersionCommand | ExpireVersions | DeleteVersions | CloseConflict
+_Unvoted = DeleteSeen | VersionCommand | ExpireVersions | DeleteVersions | RevertKeys | CloseConflict
 _KEYS = {"votes": "key", "news": "region, key"}
 """The tables to clear when a strong bucket's config ends, each with its primary key columns after `era`."""
 

@@ -113,7 +113,7 @@ def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *
         draft = slots.find(shard.tx, bucket, Slot(key=key, name=draft_version_id(decree.draft)))
         if draft is None or draft.marker:
             return False
-        new = _copy_object(shard, draft.content)
+        new = objects.share_data(shard, draft.content, draft.content.headers)
         coming = (Content(size=new.size, etag=new.etag, modified=decree.dot), new)
     # If versioning was enabled while the bucket became strong, the feed keeps the null version among the others.
     versioned = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
@@ -142,19 +142,3 @@ def drop(shard: Shard, bucket: str, key: str, draft: Stamp, at: At) -> None:
     if draft > 0 and (version := slots.find(shard.tx, bucket, slot)):
         slots.remove_version(shard, bucket, slot, version, at)
         pending_events.discard_draft_event(shard, bucket, key.encode(), draft)
-
-
-def _copy_object(shard: Shard, source: objects.Present) -> objects.NewObject:
-    (inline,) = shard.tx.row("SELECT data FROM inline_data WHERE id = ?", (source.inline_id,)) or (None,)
-    objects.add_data_reference(shard, source)
-    return objects.NewObject(
-        size=source.size,
-        etag=source.etag,
-        headers=source.headers,
-        checksum=source.checksum,
-        part_count=source.part_count,
-        sealing=source.sealing,
-        inline=inline,
-        blocks=source.blocks,
-        manifest=source.manifest,
-    )
