@@ -103,8 +103,8 @@ def test_export_recreates_every_bucket_setting(make_cluster: Callable[..., Clust
         assert run_file(cluster, "buckets: {}", "apply", "--prune", flag).code == 4
     run_file(cluster, "buckets: {}", "apply", "--prune", "--yes", "--force").good()
 
-    assert "the secret is missing" in run_file(cluster, exported, "apply").err
-    cluster.env["BUCKETS_SITE_NOTIFICATION_PATHS"] = f"new=/{SECRET}"
+    renamed = exported.replace("  site:", "  other:")
+    assert "the secret is missing" in run_file(cluster, renamed, "apply").err
     run_file(cluster, exported, "apply").good()
     assert cluster.dwctl("export", json_out=False).out == exported
     s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])

@@ -126,6 +126,20 @@ def test_set_up_finishes_when_the_first_starts_were_interrupted(tmp_path: Path) 
         assert "photos" in container.list_buckets("admin", "sesame-first")
 
 
+def test_store_starts_when_a_key_of_its_file_was_rotated_or_deleted(tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    (tmp_path / "cluster.yaml").write_text(CLUSTER_FILE)
+    (tmp_path / "secret").write_text("sesame-old")
+    with container.serve(APPLY="cluster.yaml"):
+        (tmp_path / "secret").write_text("sesame-new")
+    with container.serve(APPLY="cluster.yaml"):
+        assert container.list_buckets("APPKEY", "sesame-new") == ["logs"]
+        assert container.execute("dwctl", "key", "delete", "APPKEY", "--yes").returncode == 0
+    with container.serve(APPLY="cluster.yaml"), pytest.raises(ClientError, match="InvalidAccessKeyId"):
+        container.list_buckets("APPKEY", "sesame-new")
+    assert "keys/APPKEY stays deleted" in container.log.read_text()
+
+
 def test_command_of_the_helm_hook_applies_the_file(tmp_path: Path) -> None:
     container = Container(tmp_path)
     (tmp_path / "cluster.yaml").write_text(CLUSTER_FILE)

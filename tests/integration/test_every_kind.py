@@ -56,7 +56,7 @@ MISTAKES = {
     "1 to 100 steps": "runbooks: {empty: {source: 'name: empty'}}",
     "the port is missing": "siem_sinks: {splunk: {kind: splunk, endpoint: 'https://127.0.0.1'}}",
     "is built in": "policies: {readonly: {document: {}}}",
-    "secret cannot be changed": "keys: {ANNKEY: {user: ann, secret: {from_env: ROTATED}}}",
+    "expires cannot be changed": "keys: {ANNKEY: {user: ann, expires: 2099-01-01}}",
     "admin cannot be changed": "users: {valid: {}, ann: {admin: true}}",
     "step delays must increase": "escalations: {bad: {steps: [{channels: [chat]}, {channels: [chat]}]}}",
     "bound_seconds": "slos: {bad: {indicator: latency, target: 0.9}}",
@@ -158,7 +158,7 @@ def check_updates(cluster: Cluster, document: dict[str, Any]) -> None:
 def check_pruning(cluster: Cluster, sections: list[str]) -> None:
     apply(cluster, {section: {} for section in sections}, "--prune", "--force").good()
     left = export(cluster)
-    assert left.keys() & sections == {"users", "named_keys"}
+    assert set(filter(left.get, sections)) == {"users", "named_keys"}
     assert list(left["users"].values()) == [{"admin": True}]
 
 

@@ -8,6 +8,7 @@ from dataclasses import field
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.deleted_keys import DeletedKeys
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -72,6 +73,8 @@ _KEY_ID = register_field(
     )
 )
 SECRET_CHARACTERS_MIN, SECRET_CHARACTERS_MAX = 8, 128
+KEY_REUSE_VERSION = 21
+"""From this active version on, all other regions are recent enough to let the later of two keys with one ID win."""
 
 
 @frozen
@@ -129,6 +132,10 @@ def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:
 
 async def delete_user(context: AdminContext, name: str) -> None:
     """Deletes a user who owns no buckets. Raises NotFound or Conflict meta.user_owns_buckets."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    if not context.meta.view.buckets(name):
+        for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
+            await DeletedKeys(context).add(key, revoke=True)
     await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
 
 
@@ -191,15 +198,17 @@ def check_imported_key(key: AccessKey) -> None:
 
 
 async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
-    """Raises AlreadyExists if an access key with this ID has ever been replicated between regions.
+    """Raises AlreadyExists if a key with this ID was ever replicated, unless regions can use an ID again.
 
-    Reusing an ID is unsafe. A region on an older release may have missed the deletion of the old key. It would then
-    keep the old secret and replicate it.
+    A region on an old release may have missed the deletion of the old key. It would then keep the old secret and
+    replicate it.
     """
+    if context.meta.version(CONTROL_GROUP) >= KEY_REUSE_VERSION:
+        return
     await context.meta.refresh_view(deadline=context.deadline())
     if context.meta.view.was_access_key_replicated(access_key):
         message = f"the id {access_key} is or was in use, and regions cannot use an id twice"
-        raise AlreadyExists("key.id_used", message, hint="choose another id")
+        raise AlreadyExists("key.id_used", message, hint="choose another id, or finalize the upgrade to 1.4")
 
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
@@ -228,8 +237,9 @@ async def matches_key_secret(context: AdminContext, access_key: str, secret: str
     return secrets.compare_digest(stored.encode(), secret.encode())
 
 
-async def delete_access_key(context: AdminContext, access_key: str) -> None:
-    """Deletes an access key. Raises NotFound."""
+async def delete_access_key(context: AdminContext, access_key: str, *, revoke: bool = True) -> None:
+    """Deletes an access key. With `revoke`, no cluster file can create it with that secret again. Raises NotFound."""
+    await DeletedKeys(context).add(await set_access_key(context, access_key, enabled=None), revoke=revoke)
     receipt = await context.meta.control(DeleteAccessKey(access_key=access_key), deadline=context.deadline())
     if not receipt.existed:
         raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")

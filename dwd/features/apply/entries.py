@@ -13,7 +13,7 @@ from typing import Any, get_args
 
 from pydantic import SecretStr, TypeAdapter
 
-from dwd.api.admin.kinds.handler import InvalidField
+from dwd.api.admin.kinds.handler import Entry, InvalidField
 from dwd.base.cluster_file.problems import REFERENCE_HINT, SECRET
 from dwd.base.cluster_file.spellings import normalize_spelling
 
@@ -30,15 +30,37 @@ class EntryFormat:
         ]
 
     def parse(self, value: Any, current: Any) -> Any:
+        """Validates a JSON value as an entry whose secrets are given or stored. Raises as `validate` does."""
+        entry = self.validate(value)
+        self.require_secrets(entry, current)
+        return entry
+
+    def validate(self, value: Any) -> Any:
         """Validates a JSON value as an entry. Raises InvalidField or pydantic's ValidationError."""
         if self._fields and isinstance(value, dict | None):
-            value = {key: self._unwrap_secret(key, item, current) for key, item in (value or {}).items()}
+            value = {key: self._unwrap_secret(key, item) for key, item in (value or {}).items()}
             value = normalize_spelling(self._model, value)
         return self.adapter.validate_python(value)
+
+    def list_missing_secrets(self, entry: Any, current: Any) -> list[str]:
+        """Returns the fields that ask to keep a stored secret, although `current` has none."""
+        return [
+            key
+            for key in self.secrets
+            if key in entry.model_fields_set and getattr(entry, key) is None and not getattr(current, key, None)
+        ]
+
+    def require_secrets(self, entry: Any, current: Any) -> None:
+        for key in self.list_missing_secrets(entry, current):
+            hint = "provide the variable or file that is named here"
+            raise InvalidField(key, "the secret is missing, and the cluster has none stored", hint=hint)
 
     def export(self, section: str, name: str, entry: Any) -> Any:
         """Returns the entry as a JSON value. Each secret is replaced by a reference to an environment variable."""
         value = self._dump(entry)
+        for key in getattr(entry, "always_exported", ()):
+            default = self._fields[key].default
+            value.setdefault(key, {} if isinstance(default, Entry) else default)
         for key in self.secrets:
             if getattr(entry, key):
                 value[key] = {"from_env": _make_env_name(section, name, key), "keep_stored": True}
@@ -66,16 +88,13 @@ class EntryFormat:
         hidden = set(self.secrets) or None
         return self.adapter.dump_python(entry, mode="json", by_alias=True, exclude_defaults=True, exclude=hidden)
 
-    def _unwrap_secret(self, key: str, value: Any, current: Any) -> Any:
+    def _unwrap_secret(self, key: str, value: Any) -> Any:
         if not (isinstance(value, dict) and SECRET in value):
             if key in self.secrets:
                 raise InvalidField(key, "a secret must be a reference", hint=REFERENCE_HINT)
             return value
         if key in self._fields and key not in self.secrets:
             raise InvalidField(key, "only a secret can be a reference", hint="write the value itself")
-        if key in self.secrets and value[SECRET] is None and not getattr(current, key, None):
-            hint = "provide the variable or file that is named here"
-            raise InvalidField(key, "the secret is missing, and the cluster has none stored", hint=hint)
         return value[SECRET]
 
 

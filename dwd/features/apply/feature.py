@@ -1,5 +1,6 @@
 """Declares the feature that exports a cluster's configuration to a file, and applies such a file to a cluster."""
 
+from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.plugins.access import ADMINS, EVERYBODY, OPERATE, READ, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.net.middleware.request import Effect
@@ -19,4 +20,5 @@ FEATURE = Feature(
             },
         ),
     ),
+    extensions=(KINDS.add("dwd.features.apply.kinds:KINDS"),),
 )

@@ -21,11 +21,14 @@ from dwd.api.plugins.registry import METHODS, require_may_call
 from dwd.base.cluster_file.problems import PROBLEMS_MAX, SCHEMA_HINT, KeyPath, Problem, explain_errors, suggest_spelling
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.frozen import frozen
+from dwd.base.units import join_first_few
 from dwd.features.apply.entries import Fields, find_format
+from dwd.features.apply.memory import Memory
 from dwd.meta.core.control.rows import Role
 
 T = TypeVar("T")
 ENTRIES_PER_TURN = 32
+NAMES_PER_NOTE_MAX = 50
 
 
 @frozen(kw_only=False)
@@ -46,13 +49,28 @@ class Plan:
     mass_removals: list[str] = field(default_factory=list)
     """A text such as "3 of 4 buckets" for each section in which pruning would remove more than half of the entries."""
     unchanged: int = 0
+    kept: list[Change] = field(default_factory=list)
+    """The differences that applying the file leaves, such as a revoked key."""
+    losses: list[str] = field(default_factory=list)
+    not_compared: list[str] = field(default_factory=list)
+    """Notes on what the comparison leaves out."""
+    managed: set[str] = field(default_factory=set)
+    """The file's entries, each labelled SECTION/NAME."""
+    gone: set[str] = field(default_factory=set)
+    """The entries of earlier files that the cluster will not have after this plan."""
+    pruned: dict[str, Any] = field(default_factory=dict)
+    """The pruned entries that no file could bring back as they are."""
+    restored: set[str] = field(default_factory=set)
 
 
 class Planner:
     """Plans or exports a cluster file for one request. Its methods raise PermissionDenied and Unavailable."""
 
-    def __init__(self, handlers: Mapping[str, Handler[Any]], role: Role, *, prune: bool = False) -> None:
-        self._handlers, self._role, self._prune = handlers, role, prune
+    def __init__(
+        self, handlers: Mapping[str, Handler[Any]], role: Role, *, prune: bool = False, memory: Memory | None = None
+    ) -> None:
+        self._handlers, self._role, self._prune, self._memory = handlers, role, prune, memory
+        self._secrets_not_compared: list[str] = []
         self._current: dict[str, dict[str, Any]] = {}
         self._wanted: dict[str, dict[str, Any]] = {}
         self._plan = Plan()
@@ -60,16 +78,19 @@ class Planner:
             handler.planned, handler.role = self._wanted, role
 
     async def export(self, sections: Iterable[str]) -> dict[str, Any]:
-        """Exports the named sections. If none are named, exports every nonempty section. Raises InvalidArgument."""
-        document: dict[str, Any] = {section: {} for section in sections}
-        for section in list(document or self._handlers):
+        """Exports the named sections, or else all. Raises InvalidArgument.
+
+        Empty sections are included, because pruning and its diff cover only the sections of a file.
+        """
+        document: dict[str, Any] = {section: {} for section in list(sections) or self._handlers}
+        for section, entries in document.items():
             if section not in self._handlers:
                 hint = suggest_spelling(section, self._handlers)
                 raise InvalidArgument("config.invalid", f"unknown section {section[:64]!r}", hint=hint)
             handler = self._handlers[section]
             require_may_call(self._role, PREFIX + handler.read_method)
             async for name, entry in iter_yielding(sorted((await self._read(section)).items())):
-                document.setdefault(section, {})[name] = find_format(handler.model).export(section, name, entry)
+                entries[name] = find_format(handler.model).export(section, name, entry)
         return document
 
     async def plan(self, document: Mapping[str, Mapping[str, Any]]) -> Plan:
@@ -85,6 +106,10 @@ class Planner:
         await self._check_references(document)
         await self._check_removed_not_in_use()
         self._plan.notes += self.list_warnings()
+        await self._note_abandoned(document)
+        self._note_not_compared(document, sections)
+        self._plan.losses = [loss for handler in self._handlers.values() for loss in handler.losses]
+        self._plan.notes += [f"applying the files deletes {loss}" for loss in self._plan.losses]
         return self._plan
 
     def list_warnings(self) -> list[str]:
@@ -102,19 +127,76 @@ class Planner:
         async for name, value in iter_yielding(entries.items()):
             with self._collect_problems(section, name):
                 current = stored.get(name)
-                wanted = entry_format.parse(value, current)
-                if current is not None:
-                    wanted = self._keep_omitted(f"{section}/{name}", wanted, current)
-                    wanted = await self._drop_forbidden_secrets(section, name, wanted, current)
-                wanted = handler.normalize(name, wanted, current)
+                self._plan.managed.add(f"{section}/{name}")
+                if (wanted := await self._resolve_entry(section, name, entry_format.validate(value), current)) is None:
+                    continue
                 calls[name] = [] if wanted == current else await handler.plan_put(name, wanted, current)
                 if not calls[name]:
-                    self._plan.unchanged += 1
+                    is_kept = any((last.section, last.name) == (section, name) for last in self._plan.kept[-1:])
+                    self._plan.unchanged += 0 if is_kept else 1
                     continue
                 self._wanted.setdefault(section, {})[name] = wanted
                 action = "create" if current is None else "update"
                 self._plan.changes.append(Change(action, section, name, *entry_format.compare(current, wanted)))
         await self._add_calls(section, calls)
+
+    async def _resolve_entry(self, section: str, name: str, given: Any, current: Any) -> Any:
+        """Returns the entry that the cluster is to have for the one in the file, or None if it is to have none."""
+        handler, label = self._handlers[section], f"{section}/{name}"
+        entry_format = find_format(handler.model)
+        wanted = self._restore_pruned(section, name, given, current)
+        if (permitted := handler.drop_revoked(name, wanted, current)) != wanted:
+            self._plan.kept.append(Change("keep", section, name, *entry_format.compare(current, wanted)))
+        if (wanted := permitted) is None:
+            return None
+        entry_format.require_secrets(wanted, current)
+        if current is None:
+            return handler.normalize(name, wanted, None)
+        stored_secrets = [key for key in entry_format.secrets if getattr(current, key)]
+        if any(getattr(given, key) is None for key in stored_secrets):
+            self._secrets_not_compared.append(label)
+        wanted = await self._drop_forbidden_secrets(section, name, self._keep_omitted(label, wanted, current), current)
+        wanted = handler.normalize(name, wanted, current)
+        if (kept := handler.list_kept_fields(name, given, wanted)) and self._prune:
+            implied = wanted.model_copy(update={key: getattr(given, key) for key in kept})
+            self._plan.kept.append(Change("keep", section, name, *entry_format.compare(wanted, implied)))
+        if self._prune and not all(getattr(wanted, key) for key in stored_secrets):
+            self._plan.pruned[label] = current
+        return wanted
+
+    def _restore_pruned(self, section: str, name: str, given: Any, current: Any) -> Any:
+        """Returns the entry with the secrets and the disabled state that it would have kept without a prune."""
+        handler, label = self._handlers[section], f"{section}/{name}"
+        entry_format = find_format(handler.model)
+        keys = entry_format.list_missing_secrets(given, current) if current else [*entry_format.secrets, "enabled"]
+        if not (keys and self._memory and (former := self._memory.find_pruned(label, handler.model))):
+            return given
+        self._plan.restored.add(label)
+        entry = handler.normalize(name, given, former)  # it gives no stored secret to another server or user
+        return given.model_copy(update={key: value for key, value in entry if key in keys and value is not None})
+
+    async def _note_abandoned(self, document: Mapping[str, Mapping[str, Any]]) -> None:
+        """Names the entries that earlier files had, and that stay in the cluster although these files lack them."""
+        labels = self._memory.managed - self._plan.managed if self._memory else set()
+        for section, handler in self._handlers.items():
+            names = {label.partition("/")[2] for label in labels if label.startswith(f"{section}/")}
+            if not (names and handler.may_call(handler.read_method)):
+                continue
+            stored = (await self._read(section)).keys()
+            self._plan.gone |= {f"{section}/{name}" for name in names - stored}
+            if (left := sorted(names & stored)) and not (self._prune and section in document):
+                listed = join_first_few((f"{section}/{name}" for name in left), NAMES_PER_NOTE_MAX)
+                hint = "see --prune" if section in document else f"--prune needs the section, such as `{section}: {{}}`"
+                self._plan.notes.append(f"applied earlier, not in these files, and staying: {listed}; {hint}")
+
+    def _note_not_compared(self, document: Mapping[str, Mapping[str, Any]], sections: list[str]) -> None:
+        for section in () if self._prune else sections:
+            if extra := sorted(self._current[section].keys() - document[section].keys()):
+                listed = join_first_few((f"{section}/{name}" for name in extra), NAMES_PER_NOTE_MAX)
+                self._plan.not_compared.append(f"only in the cluster, which counts with --prune: {listed}")
+        if self._secrets_not_compared:
+            listed = join_first_few(self._secrets_not_compared, NAMES_PER_NOTE_MAX)
+            self._plan.not_compared.append(f"secrets that were not given, and so not compared: {listed}")
 
     def _keep_omitted(self, label: str, wanted: Any, current: Any) -> Any:
         """Returns `wanted` with current values for the fields that the file omits, unless pruning.
@@ -144,7 +226,7 @@ class Planner:
         given = current.model_copy(update={key: getattr(wanted, key) for key in keys})
         try:
             calls = await handler.plan_put(name, given, with_random_secrets)
-        except InvalidArgument:
+        except (InvalidArgument, AlreadyExists):
             calls = []
         if calls and all(self._role in METHODS[PREFIX + call.method].roles for call in calls):
             return wanted
@@ -158,8 +240,14 @@ class Planner:
                 if removal := await handler.plan_removal(name, stored[name]):
                     calls[name] = removal
                     self._plan.changes.append(Change("remove", section, name, {}, {}))
+                    self._plan.gone.add(label := f"{section}/{name}")
+                    has_secrets = any(getattr(stored[name], key) for key in find_format(handler.model).secrets)
+                    if has_secrets or not getattr(stored[name], "enabled", True):
+                        self._plan.pruned[label] = stored[name]
                 else:
                     self._plan.notes.append(f"{section}/{name} is never pruned")
+                    if handler.reports_unpruned:
+                        self._plan.kept.append(Change("keep", section, name, {}, {}))
         if 2 * len(calls) > len(stored):
             self._plan.mass_removals.append(f"{len(calls)} of {len(stored)} {section}")
         await self._add_calls(section, calls)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -12,6 +12,9 @@ from dwctl.output import Output, confirm, print_line
 from dwctl.session import Client, YesFlag, as_document
 from dwd.base.errors import DwError, OutcomeUnknown
 from dwd.base.units import counted, join_first_few
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.cluster_file_pb2 import ClusterFilePlan, ClusterFileRequest
 
 EXAMPLE = "Example: dwctl apply --filename cluster.yaml"
 
@@ -39,20 +42,14 @@ def apply(
         sink.print_result({**as_document(plan), "applied": False}, format_plan(plan))
         if dry_run:
             sink.note("dry run: nothing was changed")
+        elif plan.needs_recording:
+            request.plan_hash = plan.hash
+            _record_entries(client, sink, request)
         return
     if not sink.as_json:
         print_line(format_plan(plan))
-    if prune:
-        losing = [
-            change
-            for change in plan.changes
-            if change.action == "remove"
-            or (change.action == "update" and change.abridged)
-            or {*change.before} - {*change.after}
-        ]
-        if losing:
-            names = join_first_few(f"{change.section}/{change.name}" for change in losing)
-            confirm(f"Prune {names}?", yes=yes)
+    if prune or plan.losses:
+        _confirm_losses(plan, prune=prune, yes=yes)
         request.plan_hash = plan.hash
     shown_notes = set(plan.notes)
     try:
@@ -67,3 +64,25 @@ def apply(
     for note in sorted(set(plan.notes) - shown_notes):
         sink.note(f"warning: {note}")
     sink.print_result({**as_document(plan), "applied": True}, f"applied {counted(len(plan.changes), 'change')}")
+
+
+def _record_entries(client: Client, sink: Output, request: ClusterFileRequest) -> None:
+    """Applies files that change nothing, so that the cluster remembers their entries."""
+    try:
+        client.change(client.cluster_file.ApplyClusterFile, request, seconds=PLAN_SECONDS)
+    except DwError as error:
+        sink.note(f"warning: the entries of these files are not remembered: {error.message}")
+
+
+def _confirm_losses(plan: ClusterFilePlan, *, prune: bool, yes: bool) -> None:
+    if plan.losses:
+        confirm(f"Delete {join_first_few(plan.losses)}?", yes=yes, scripts_pass=prune)
+    losing = [
+        f"{change.section}/{change.name}"
+        for change in plan.changes
+        if change.action == "remove"
+        or (change.action == "update" and change.abridged)
+        or {*change.before} - {*change.after}
+    ]
+    if prune and losing:
+        confirm(f"Prune {join_first_few(losing)}?", yes=yes)

@@ -22,14 +22,16 @@ def diff(client: Client, sink: Output, filename: FilesOption, prune: PruneFlag =
 
     files = read_files(filename)
     try:
-        request = client.cluster_file_pb.ClusterFileRequest(**files.pack(), prune=prune)
+        request = client.cluster_file_pb.ClusterFileRequest(**files.pack(), prune=prune, compare=True)
         plan = client.ask(client.cluster_file.PlanClusterFile, request, seconds=PLAN_SECONDS)
     except DwError as error:
         if exit_code(error) is not Exit.FAILED:
             raise
         sink.error(error)
         raise typer.Exit(Exit.UNAVAILABLE) from error
+    differs = bool(plan.changes or plan.kept)
+    if differs or not plan.problems:
+        sink.print_result(as_document(plan), format_plan(plan))
     files.raise_problems(plan.problems)
-    sink.print_result(as_document(plan), format_plan(plan))
-    if plan.changes:
+    if differs:
         raise typer.Exit(Exit.FAILED)

@@ -24,12 +24,13 @@ PruneFlag = Annotated[bool, typer.Option("--prune", help="Also remove what the s
 def format_plan(plan: ClusterFilePlan) -> str:
     counts = Counter(change.action for change in plan.changes)
     totals = [f"{count:,} to {action}" for action, count in counts.items()] or ["no changes"]
+    totals += [f"{len(plan.kept):,} different but kept"] if plan.kept else []
     notes = (f"note: {note}" for note in plan.notes)
     return "\n".join([*_list_changes(plan), *notes, f"{', '.join(totals)}, {plan.unchanged:,} unchanged"])
 
 
 def _list_changes(plan: ClusterFilePlan) -> Iterator[str]:
-    for change in plan.changes:
+    for change in (*plan.changes, *plan.kept):
         yield f"{change.action} {change.section}/{change.name}"
         if change.abridged:
             yield "  (the plan is too large to show these fields)"

@@ -97,6 +97,12 @@ KINDS = (
         after=("users",),
     ),
     Kind(
+        name="deleted_keys",
+        title="Digests of deleted access keys",
+        records={"key.deleted": Saved("deleted key list")},
+        replication=Replication.ALL_REGIONS,
+    ),
+    Kind(
         name="buckets",
         handler="dwd.features.apply.buckets.handler:BucketHandler",
         title="Buckets",

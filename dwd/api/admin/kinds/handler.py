@@ -81,11 +81,15 @@ class Handler(ABC, Generic[E]):
     """The type of an entry, for pydantic's TypeAdapter. It is a subclass of `Entry`, or a string type for settings."""
     read_method: str
     """The name of an admin API method. Whoever may call it may read the entries, but not necessarily their secrets."""
+    reports_unpruned = True
+    """Whether an entry that is never pruned counts as a difference if the files omit it."""
 
     def __init__(self, context: AdminContext) -> None:
         self.context, self.view = context, context.meta.view
         self.warnings: list[str] = []
         """Warnings to show with the export or the plan."""
+        self.losses: list[str] = []
+        """The data that the planned changes delete, for the operator to confirm."""
         self.planned_settings: dict[str, str] = {}
         """The changes to cluster settings that are planned so far. All handlers of a request share this mapping."""
         self.planned_system_buckets: set[str] = set()
@@ -136,6 +140,14 @@ class Handler(ABC, Generic[E]):
             return wanted
         self.warnings.append(f"{name} stays disabled, unless the file says `enabled: true`")
         return wanted.model_copy(update={"enabled": False})
+
+    def drop_revoked(self, _name: str, wanted: E, _current: E | None, /) -> E | None:
+        """Returns the entry without a secret that must not work again, or None if the entry must not be created."""
+        return wanted
+
+    def list_kept_fields(self, _name: str, given: E, normalized: E, /) -> list[str]:
+        """Returns the fields that the file implies to be at their defaults, but that applying it does not reset."""
+        return ["enabled"] if getattr(given, "enabled", True) != getattr(normalized, "enabled", True) else []
 
     def list_references(self, _name: str, _entry: E, /) -> Iterable[Reference]:
         """Returns the other entries, such as policies or users, that must exist for this entry to be valid."""

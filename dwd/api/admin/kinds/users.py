@@ -11,6 +11,7 @@ from typing import Annotated
 from pydantic import Field
 
 from dwd.api.admin import iam, users
+from dwd.api.admin.deleted_keys import DeletedKeys
 from dwd.api.admin.kinds.fields import (
     Bytes,
     Instant,
@@ -75,7 +76,7 @@ class UserEntry(Entry):
 
 
 class KeyEntry(Entry):
-    """Its name is the access key id. Only `enabled` can be changed."""
+    """Its name is the access key id. Its user cannot change. Its expiry and policy change only with its secret."""
 
     user: str
     secret: Secret = None
@@ -87,6 +88,7 @@ class KeyEntry(Entry):
 
 class UserHandler(Handler[UserEntry]):
     model, read_method = UserEntry, "Admin/ListUsers"
+    reports_unpruned = False
     _oldest_admin = ""
 
     async def read(self) -> dict[str, UserEntry]:
@@ -194,18 +196,38 @@ class KeyHandler(Handler[KeyEntry]):
         """Rounds the expiry down to milliseconds, as it is stored, and then applies the default normalization."""
         if wanted.expires:
             wanted = wanted.model_copy(update={"expires": _decode_time((wanted.expires - _EPOCH) // _MILLISECOND)})
-        return super().normalize(name, wanted, current)
+        return super().normalize(name, wanted, current if current and current.user == wanted.user else None)
+
+    def drop_revoked(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry | None:
+        """Keeps a deleted key deleted, and a rotated key rotated, until the file has a new secret."""
+        deleted, secret = DeletedKeys(self.context), reveal_secret(wanted.secret)
+        if current and wanted.secret in {None, current.secret}:
+            return wanted
+        if not (current or deleted.was_deleted(name)) and self.view.was_access_key_replicated(name):
+            hint = "an earlier release deleted it, so only `dwctl key create --id` can use its id again"
+            self.warnings.append(f"keys/{name} stays deleted: {hint}")
+            return None
+        may_compare = not secret or self.may_call("Admin/CreateAccessKey")
+        if not (may_compare and deleted.is_revoked(name, secret)):
+            return wanted
+        if current is None:
+            self.warnings.append(f"keys/{name} stays deleted: give it a new secret, or remove it from the file")
+            return None
+        self.warnings.append(f"keys/{name} keeps its secret, because the one in the file was revoked")
+        return wanted.model_copy(update={"secret": None, "expires": current.expires, "policy": current.policy})
 
     def list_references(self, _name: str, entry: KeyEntry) -> Iterable[Reference]:
         return [Reference("user", "users", entry.user)]
 
     async def plan_put(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> list[Call]:
-        """Returns the calls that import a new access key. An existing key can only be enabled or disabled."""
+        """Returns the calls that import, enable or disable an access key. A new secret replaces the whole key."""
         switch = Call("Admin/SetAccessKey", {"id": name, "enabled": wanted.enabled})
         if current is not None:
             hint = "add a key with another id, and remove this one once it is unused"
-            require_unchanged(wanted, current, "user", "secret", "expires", "policy", hint=hint)
-            return [switch]
+            require_unchanged(wanted, current, "user", hint=hint)
+            if wanted.secret == current.secret:
+                require_unchanged(wanted, current, "expires", "policy", hint="give the key a new secret as well")
+                return [switch]
         iam.require_iam_support(self.context)
         reserve_name(self._ids_by_user[wanted.user], name, KEYS_PER_USER_MAX, "keys for one user")
         if not wanted.secret:
@@ -223,10 +245,11 @@ class KeyHandler(Handler[KeyEntry]):
         if wanted.policy is not None:
             with attribute_errors_to("policy"):
                 fields["policy"] = await iam.validate_policy(encode_policy(wanted.policy), self.context)
-        return [Call("Admin/CreateAccessKey", fields), *([] if wanted.enabled else [switch])]
+        revocation = [Call("Admin/DeleteAccessKey", {"id": name})] if current else []
+        return [*revocation, Call("Admin/CreateAccessKey", fields), *([] if wanted.enabled else [switch])]
 
     async def plan_removal(self, name: str, _current: KeyEntry) -> list[Call]:
-        return [Call("Admin/DeleteAccessKey", {"id": name})]
+        return [Call("Admin/DeleteAccessKey", {"id": name, "pruned": True})]
 
     def _decode(self, row: AccessKeyRow, ring: Keyring) -> KeyEntry:
         limits = self.view.iam_attributes(Entity.KEY, row.access_key)

@@ -223,7 +223,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return key_message(self._context.meta.view, row, await self._read_last_key_uses())
 
     async def DeleteAccessKey(self, request: pb.DeleteAccessKeyRequest, context: Context) -> pb.DeleteAccessKeyReply:
-        await users.delete_access_key(self._context, request.id)
+        await users.delete_access_key(self._context, request.id, revoke=not request.pruned)
         return pb.DeleteAccessKeyReply()
 
     async def _read_last_key_uses(self) -> Mapping[str, int]:

@@ -13,7 +13,7 @@ NOTES_MAX = 1_000
 _FRAMING_BYTES = 4
 
 
-def describe_plan(plan: Plan) -> pb.ClusterFilePlan:
+def describe_plan(plan: Plan, *, despite_problems: bool = False) -> pb.ClusterFilePlan:
     """Returns a reply that lists every change. Raises InvalidArgument if there are too many.
 
     If space runs out, the values of new entries are omitted first, because the file shows them.
@@ -21,11 +21,13 @@ def describe_plan(plan: Plan) -> pb.ClusterFilePlan:
     reply, digest = pb.ClusterFilePlan(unchanged=plan.unchanged, notes=shorten_notes(plan.notes)), sha256()
     for problem in plan.problems[:PROBLEMS_MAX]:
         reply.problems.add(path=problem.path, message=problem.message, hint=problem.hint)
+    reply.losses.extend(plan.losses[:NOTES_MAX])
     listed = [
-        (change, reply.changes.add(action=change.action, section=change.section, name=change.name, abridged=True))
-        for change in (() if plan.problems else plan.changes)
+        (change, messages.add(action=change.action, section=change.section, name=change.name, abridged=True))
+        for changes, messages in ((plan.changes, reply.changes), (plan.kept, reply.kept))
+        for change in (changes if despite_problems or not plan.problems else ())
     ]
-    free_bytes = PAYLOAD_BYTES_MAX - sum(message.ByteSize() + _FRAMING_BYTES for message in reply.changes)
+    free_bytes = PAYLOAD_BYTES_MAX - sum(message.ByteSize() + _FRAMING_BYTES for _, message in listed)
     if free_bytes < 0:
         raise build_size_error("the number of changes that one plan can list")
     for change, message in sorted(listed, key=lambda pair: pair[0].action == "create"):

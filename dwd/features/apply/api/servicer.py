@@ -9,13 +9,15 @@ from pydantic import TypeAdapter, ValidationError
 
 from dwd.api.admin.kinds.handler import load_handlers
 from dwd.api.admin.rpc.base import Context
+from dwd.api.plugins.access import OPERATE
 from dwd.base.cluster_file.problems import SCHEMA_HINT
 from dwd.base.cluster_file.transfer import pack_content, unpack_content
-from dwd.base.errors import Conflict, InvalidArgument, SafetyRefused
+from dwd.base.errors import Busy, Conflict, InvalidArgument, SafetyRefused
 from dwd.features.apply.api.executor import Executor
 from dwd.features.apply.api.replies import describe_plan, shorten_notes
 from dwd.features.apply.buckets.model import Bucket
 from dwd.features.apply.buckets.writer import write_setting
+from dwd.features.apply.memory import Memory
 from dwd.features.apply.planner import Plan, Planner
 from dwd.features.context import FeatureContext
 from dwd.net.rpc.guard import peer_of
@@ -37,17 +39,22 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
         return pb.ExportClusterFileReply(**pack_content(content), notes=shorten_notes(planner.list_warnings()))
 
     async def PlanClusterFile(self, request: pb.ClusterFileRequest, context: Context) -> pb.ClusterFilePlan:
-        plan = await self._plan(request, context)
+        plan, memory = await self._plan(request, context)
         if not request.force:
             plan.notes += [f"removing {share} requires --force" for share in plan.mass_removals]
-        return describe_plan(plan)
+        if request.compare:
+            plan.notes += plan.not_compared
+        reply = describe_plan(plan, despite_problems=request.compare)
+        is_outdated = bool(plan.managed - memory.managed or plan.gone or memory.expired)
+        reply.needs_recording = is_outdated and self._context.role_of(peer_of(context)) in OPERATE.roles
+        return reply
 
     async def ApplyClusterFile(self, request: pb.ClusterFileRequest, context: Context) -> pb.ClusterFilePlan:
-        plan = await self._plan(request, context)
+        plan, memory = await self._plan(request, context)
         reply = describe_plan(plan)
-        if plan.problems or not plan.changes:
+        if plan.problems:
             return reply
-        if request.plan_hash not in {"", reply.hash}:
+        if plan.changes and request.plan_hash not in {"", reply.hash}:
             message = "nothing was changed: the cluster changed after the plan was shown"
             raise Conflict("config.plan_changed", message, hint="apply the file again")
         if plan.mass_removals and not request.force:
@@ -55,7 +62,15 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
             raise SafetyRefused("config.mass_removal", message, hint="if the files are complete, pass --force")
         executor = Executor(self._context, peer_of(context))
         await executor.authorize(plan)
+        try:
+            await memory.set_managed(plan.managed, is_managed=True)
+        except (Busy, InvalidArgument) as error:
+            plan.notes.append(f"the entries of these files are not all remembered: {error.message}")
+        for label, entry in plan.pruned.items():
+            await memory.save_pruned(label, entry)
         await executor.run(plan)
+        await memory.set_managed(plan.gone, is_managed=False)
+        await memory.forget_pruned(plan.restored)
         return describe_plan(plan)
 
     async def SetBucketSetting(self, request: pb.SetBucketSettingRequest, context: Context) -> pb.SetBucketSettingReply:
@@ -66,13 +81,17 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
         await write_setting(self._context, request.bucket, request.name, entry)
         return pb.SetBucketSettingReply()
 
-    async def _plan(self, request: pb.ClusterFileRequest, context: Context) -> Plan:
+    async def _plan(self, request: pb.ClusterFileRequest, context: Context) -> tuple[Plan, Memory]:
         try:
             document = _SECTIONS.validate_json(unpack_content(request.content, request.compressed_content))
         except ValidationError:
             message = "the content must be a JSON object of sections, each with entries by name"
             raise InvalidArgument("config.invalid", message, hint=SCHEMA_HINT) from None
-        return await (await self._create_planner(context, prune=request.prune)).plan(document)
+        memory = Memory(self._context)
+        await memory.load()
+        planner = await self._create_planner(context, prune=request.prune, memory=memory)
+        return await planner.plan(document), memory
 
-    async def _create_planner(self, context: Context, *, prune: bool) -> Planner:
-        return Planner(await load_handlers(self._context), self._context.role_of(peer_of(context)), prune=prune)
+    async def _create_planner(self, context: Context, *, prune: bool, memory: Memory | None = None) -> Planner:
+        role = self._context.role_of(peer_of(context))
+        return Planner(await load_handlers(self._context), role, prune=prune, memory=memory)

@@ -20,7 +20,7 @@ from dwd.base.cluster_file.s3_documents import S3Document
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.policy import AUTO, tier_name
-from dwd.base.replication import REPLICATION, Consistency
+from dwd.base.replication import REPLICATION, Consistency, Replication
 from dwd.base.strong_buckets import strong_unsupported_error
 from dwd.base.work import run_to_completion
 from dwd.features.apply.buckets.calls import BucketChange
@@ -93,12 +93,27 @@ class BucketHandler(Handler[Bucket]):
             return wanted
         return wanted.model_copy(update=decode_notifications(encode_notifications(wanted)))
 
+    def list_kept_fields(self, name: str, given: Bucket, normalized: Bucket) -> list[str]:
+        """Returns the fields that were set after an export. Other entries imply nothing about the fields they omit.
+
+        An exported entry states every field that all buckets have, and omits only defaults.
+        """
+        stated = given.model_fields_set
+        if not stated.issuperset(_NEVER_EMPTY):
+            return []
+        omitted = _KEPT - stated - _normalize_fields(given, stated).keys() - {"notification_paths"}
+        if kept := sorted(key for key in omitted if getattr(given, key) != getattr(normalized, key)):
+            self.warnings.append(f"buckets/{name} keeps what the file omits, even with --prune: {', '.join(kept)}")
+        return kept
+
     async def plan_put(self, name: str, wanted: Bucket, current: Bucket | None) -> list[Call]:
         change, public_policy = BucketChange(name, wanted, current), False
         if current is None and self.view.bucket(name):
             raise InvalidArgument("config.invalid", "the cluster manages this bucket", hint="remove it from the file")
         check_storage(self.context, change)
         check_regions(self.context, change)
+        if current and (dropped := self._list_regions(current) - self._list_regions(wanted)):
+            self.losses.append(f"the copies of {name} in {' and '.join(sorted(dropped))}")
         if wanted.rules and change.differs("rules"):
             with attribute_errors_to("rules"):
                 await run_in_steps(build_validator(decode_rules(CODECS["rules"].encode(wanted.rules))))
@@ -149,6 +164,11 @@ class BucketHandler(Handler[Bucket]):
                 yield Reference("acl", "users", grant.grantee)
         if entry.policy:
             yield from _list_principals(name, entry)
+
+    def _list_regions(self, entry: Bucket) -> set[str]:
+        federation, settings = self.view.federation(), Replication(regions=entry.replication.regions)
+        members = federation.charter.members() if federation else ()
+        return {region.name for region in members if settings.is_stored_in(region)}
 
     def _read_entry(self, row: BucketRow) -> Bucket:
         documents = self.view.documents(row.name)

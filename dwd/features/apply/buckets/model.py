@@ -131,6 +131,8 @@ class Bucket(Entry):
         *("acl", "policy", "lifecycle", "cors", "website", "tags", "logging", "notifications"),
         *("encryption_options", "quota", "quota_all_regions", "rules"),
     )
+    always_exported: ClassVar[tuple[str, ...]] = ("criticality", "allow_fallback", "named_key", "replication")
+    """An export states these even at their defaults, so that applying it undoes a later change."""
 
     owner: str | None = None
     """The default is the first administrator. It cannot be changed."""

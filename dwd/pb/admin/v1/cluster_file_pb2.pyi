@@ -77,6 +77,7 @@ class ClusterFileRequest(_message.Message):
     FORCE_FIELD_NUMBER: _builtins.int
     PLAN_HASH_FIELD_NUMBER: _builtins.int
     COMPRESSED_CONTENT_FIELD_NUMBER: _builtins.int
+    COMPARE_FIELD_NUMBER: _builtins.int
     content: _builtins.str
     """In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one."""
     prune: _builtins.bool
@@ -87,6 +88,8 @@ class ClusterFileRequest(_message.Message):
     """The hash of the plan that was shown. Empty accepts the current plan."""
     compressed_content: _builtins.bytes
     """Can replace the content, in zlib format."""
+    compare: _builtins.bool
+    """If true, a plan lists its changes despite problems, and has notes on what was not compared."""
     def __init__(
         self,
         *,
@@ -95,10 +98,11 @@ class ClusterFileRequest(_message.Message):
         force: _builtins.bool = ...,
         plan_hash: _builtins.str = ...,
         compressed_content: _builtins.bytes = ...,
+        compare: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["compressed_content", b"compressed_content", "content", b"content", "force", b"force", "plan_hash", b"plan_hash", "prune", b"prune"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["compare", b"compare", "compressed_content", b"compressed_content", "content", b"content", "force", b"force", "plan_hash", b"plan_hash", "prune", b"prune"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -113,8 +117,13 @@ class ClusterFilePlan(_message.Message):
     PROBLEMS_FIELD_NUMBER: _builtins.int
     NOTES_FIELD_NUMBER: _builtins.int
     HASH_FIELD_NUMBER: _builtins.int
+    KEPT_FIELD_NUMBER: _builtins.int
+    LOSSES_FIELD_NUMBER: _builtins.int
+    NEEDS_RECORDING_FIELD_NUMBER: _builtins.int
     unchanged: _builtins.int
     hash: _builtins.str
+    needs_recording: _builtins.bool
+    """If true, apply the file even without changes, so that its entries are remembered."""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClusterFileChange]: ...
     @_builtins.property
@@ -123,6 +132,14 @@ class ClusterFilePlan(_message.Message):
 
     @_builtins.property
     def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def kept(self) -> _containers.RepeatedCompositeFieldContainer[Global___ClusterFileChange]:
+        """Differences that applying the file leaves. The notes say why."""
+
+    @_builtins.property
+    def losses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The data that the changes delete, such as a region's copies of a bucket."""
+
     def __init__(
         self,
         *,
@@ -131,10 +148,13 @@ class ClusterFilePlan(_message.Message):
         problems: _abc.Iterable[Global___ClusterFileProblem] | None = ...,
         notes: _abc.Iterable[_builtins.str] | None = ...,
         hash: _builtins.str = ...,
+        kept: _abc.Iterable[Global___ClusterFileChange] | None = ...,
+        losses: _abc.Iterable[_builtins.str] | None = ...,
+        needs_recording: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "hash", b"hash", "notes", b"notes", "problems", b"problems", "unchanged", b"unchanged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["changes", b"changes", "hash", b"hash", "kept", b"kept", "losses", b"losses", "needs_recording", b"needs_recording", "notes", b"notes", "problems", b"problems", "unchanged", b"unchanged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -191,7 +211,7 @@ class ClusterFileChange(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     ABRIDGED_FIELD_NUMBER: _builtins.int
     action: _builtins.str
-    """One of "create", "update" or "remove"."""
+    """One of "create", "update", "remove" or "keep"."""
     section: _builtins.str
     name: _builtins.str
     abridged: _builtins.bool

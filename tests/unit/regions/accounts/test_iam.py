@@ -8,10 +8,12 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.base.errors import AlreadyExists, Unauthenticated
 from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
@@ -73,7 +75,7 @@ async def test_policy_that_was_deleted_while_it_was_attached_elsewhere_denies_al
     assert await key.put(f"{BUCKET}/k") == OK
 
 
-async def test_id_that_two_regions_import_gets_the_later_secret_and_is_never_used_again(regions) -> None:
+async def test_id_that_two_regions_import_gets_the_later_secret(regions, monkeypatch) -> None:
     both, eu, us = regions
     await both.converge()
     both.wires.cut("eu", "us")
@@ -84,9 +86,25 @@ async def test_id_that_two_regions_import_gets_the_later_secret_and_is_never_use
     await both.converge()
     found = [await Client(us, "app", secret).put(f"{BUCKET}/k") for secret in ("the old secret", "the new secret")]
     assert found == ["SignatureDoesNotMatch", OK]
+    both.wires.cut("eu", "us")
     await eu.admin("DeleteAccessKey", id="app")
+    await eu.key(USER, id="app", secret="rotated unseen")
+    both.wires.heal()
+    await both.converge()
+    found = [await Client(us, "app", secret).put(f"{BUCKET}/k") for secret in ("the new secret", "rotated unseen")]
+    assert found == ["SignatureDoesNotMatch", OK]
+    await eu.admin("DeleteAccessKey", id="app")
+    monkeypatch.setattr("dwd.api.admin.users.KEY_REUSE_VERSION", eu.node.meta.version(CONTROL_GROUP) + 1)
     with pytest.raises(AlreadyExists, match="cannot use an id twice"):
         await eu.key(USER, id="app", secret="a third secret")
+
+
+async def test_file_leaves_a_key_deleted_when_an_earlier_release_deleted_it(regions) -> None:
+    both, eu, us = regions
+    await eu.key(USER, id="app", secret="long enough")
+    await eu.node.meta.control(DeleteAccessKey(access_key="app"), deadline=soon())
+    await both.converge()
+    assert KeyHandler(us.context).drop_revoked("app", KeyEntry(user=USER, secret="long enough"), None) is None
 
 
 async def test_limited_key_is_never_unlimited_in_a_region_that_upgrades_later(tmp_path: Path, monkeypatch) -> None:
