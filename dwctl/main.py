@@ -90,6 +90,7 @@ GROUPS = {
         "dwctl.commands.features.intrusion.verbs",
         "Monitor attacks, lockouts and vulnerabilities.",
     ),
+    "approval": ("dwctl.commands.features.approvals", "Review destructive operations: list, approve, cancel."),
     "audit": ("dwctl.commands.features.audit.verbs", "Search, export and verify the audit log."),
     "worker": ("dwctl.commands.node.worker", "Manage background workers: list, set, gateways."),
     "settings": (
@@ -128,7 +129,7 @@ HEADINGS = {
     "Users and access": ("user", "key", "policy", "group", "role", "oidc", "access", "operator", "token", "keyring"),
     "Regions and recovery": ("region", "geo", "failover", "backup", "restore", "drill", "runbook", "what-if"),
     "Monitoring": ("metrics", "slo", "job", "worker", "config", "debug"),
-    "Security and compliance": ("security", "audit", "compliance", "incident", "validate"),
+    "Security and compliance": ("security", "approval", "audit", "compliance", "incident", "validate"),
     "Scripting and development": ("export", "diff", "apply", "context", "login", "wait", "completion", "dev"),
 }
 """The section headings of `dwctl --help`, with the commands listed under each."""

@@ -19,6 +19,7 @@ if TYPE_CHECKING:
         advisories_pb2_grpc,
         alert_channels_pb2_grpc,
         alerts_pb2_grpc,
+        approvals_pb2_grpc,
         attestation_pb2_grpc,
         audit_pb2_grpc,
         backups_pb2_grpc,
@@ -94,6 +95,8 @@ class Services:
     )
     alerts_pb = _make_messages_property("alerts")
     alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _make_stub_property("alerts", "AlertsStub")
+    approvals_pb = _make_messages_property("approvals")
+    approvals: cached_property[approvals_pb2_grpc.ApprovalsStub] = _make_stub_property("approvals", "ApprovalsStub")
     siem_pb = _make_messages_property("siem")
     siem: cached_property[siem_pb2_grpc.SiemStub] = _make_stub_property("siem", "SiemStub")
     alert_channels_pb = _make_messages_property("alert_channels")

@@ -3,6 +3,7 @@
 from dwd.api.plugins.registry import register
 from dwd.features.alerting.feature import FEATURE as ALERTING
 from dwd.features.apply.feature import FEATURE as APPLY
+from dwd.features.approvals.feature import FEATURE as APPROVALS
 from dwd.features.audit.feature import FEATURE as AUDIT
 from dwd.features.backup.feature import FEATURE as BACKUP
 from dwd.features.compliance.feature import FEATURE as COMPLIANCE
@@ -34,6 +35,7 @@ FEATURES = (
     SQL,
     APPLY,
     READINESS,
+    APPROVALS,
 )
 
 register(BUILT_IN, *FEATURES)

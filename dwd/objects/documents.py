@@ -6,6 +6,7 @@ which is the Raft group for cluster-wide state.
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from hashlib import sha256
 
 from dwd.base.errors import Conflict, InvalidArgument
@@ -24,7 +25,8 @@ from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_VERSION, SUSPENDED, VERSIONING
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
-from dwd.net.middleware.current import has_current_request, record_audit_change
+from dwd.net.middleware.current import guard_change, has_current_request, record_audit_change
+from dwd.net.middleware.guard import ReplicationChange
 from dwd.objects.access.actions import Action
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket
@@ -145,10 +147,14 @@ async def store_document(
         if must_read_previous:
             previous = await read_document(context, bucket, kind, deadline=deadline)
             replaces = previous if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
+        change = (
+            ReplicationChange(bucket=bucket, before=previous or b"", after=document) if kind == REPLICATION else None
+        )
         try:
-            await context.meta.set_bucket_document(
-                bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
-            )
+            async with guard_change(change) if change else nullcontext():
+                await context.meta.set_bucket_document(
+                    bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
+                )
             break
         except Conflict as error:
             if error.code == TOO_EARLY:  # a shard is upgraded shortly after the control group

@@ -186,6 +186,8 @@ def s3_error(error: DwError) -> S3Error:
     mapped = BY_CODE.get(error.code)
     if mapped is not None:
         return mapped
+    if error.code.startswith("approval."):
+        return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     if is_fixed_limit_error(error):
         return S3Error("InvalidRequest", 400)
     # Clients show only the message, and it has to name the control and the remedy.

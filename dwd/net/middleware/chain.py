@@ -9,13 +9,14 @@ Invariants: a bug in a check rejects the request. A failing observer affects nei
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from typing import Protocol
 
 import structlog
 
 from dwd.base.errors import Busy, DwError, PermissionDenied
+from dwd.net.middleware.guard import Guard
 from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
 
 BROKEN_OFF = "doors.broken_off"
@@ -91,6 +92,7 @@ class Middleware:
         """
         self.suspects = Suspects()
         self.witness: AuditHook | None = None
+        self.guard: Guard | None = None
 
     async def check_before_auth(self, request: Request) -> None:
         """Runs the checks that precede authentication, and propagates their errors."""
@@ -113,6 +115,11 @@ class Middleware:
             await _run_checks(self.quotas, request)
             if request.audit is _STRICT and self.witness is not None and _is_mutation(request):
                 await self.witness.begin(request)
+
+    def guard_call(self, request: Request) -> AbstractAsyncContextManager[None]:
+        """Encloses the work of an admitted request. Raises SafetyRefused if an admin call must wait for approval."""
+        is_guarded = request.message is not None and request.effect in CHANGES
+        return self.guard.wrap(request) if is_guarded and self.guard is not None else nullcontext()
 
     async def check_again(self, request: Request) -> None:
         """Reruns the checks for a request in progress, and propagates their errors. Records nothing."""
@@ -158,11 +165,12 @@ class Middleware:
 
     @asynccontextmanager
     async def wrap_request(self, request: Request) -> AsyncIterator[None]:
-        """Wraps a request's work with `admit`, `release` and `finish`. Send the response after the block."""
+        """Wraps a request's work with `admit`, `guard_call`, `release` and `finish`. Respond after the block."""
         try:
             await self.admit(request)
             try:
-                yield
+                async with self.guard_call(request):
+                    yield
             except DwError as error:
                 request.fail(error)
                 await self.release(request)

@@ -8,10 +8,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
+from typing import TYPE_CHECKING
 
 from dwd.base.errors import InvariantViolation
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
+
+if TYPE_CHECKING:
+    from dwd.base.settings.proposal import Proposal
+    from dwd.net.middleware.guard import ReplicationChange
 
 CHANGES_CHARACTERS_MAX = 512 * 1024
 """The size limit of the changes recorded for one request.
@@ -71,3 +76,10 @@ def wrap_subrequest(effect: Effect, bucket: str, key: str) -> AbstractAsyncConte
         return nullcontext()
     middleware, request = current
     return middleware.wrap_request(request.create_subrequest(effect, bucket, key))
+
+
+def guard_change(change: Proposal | ReplicationChange) -> AbstractAsyncContextManager[None]:
+    """Encloses the commit of a change that may remove protection. Raises what `Guard.wrap` raises."""
+    if (current := _current.get(None)) is None or (guard := current[0].guard) is None:
+        return nullcontext()
+    return guard.wrap(current[1], change)

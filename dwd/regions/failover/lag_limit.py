@@ -23,8 +23,10 @@ def serve_active_version(meta: MetaClient, links: Links) -> None:
     links.serve(AskActiveVersion, report)
 
 
-async def require_lag_limit_support(meta: MetaClient, links: Links, federation: Federation, *, deadline: float) -> None:
-    """Raises VersionRefused unless all regions have finalized release 1.4, or Unavailable if one does not answer."""
+async def list_older_regions(
+    meta: MetaClient, links: Links, federation: Federation, needed: int, *, deadline: float
+) -> list[str]:
+    """Returns the regions whose active version is below `needed`. Raises Unavailable if one does not answer."""
 
     async def fetch_version(region: Region) -> int:
         if region == federation.own:
@@ -38,7 +40,12 @@ async def require_lag_limit_support(meta: MetaClient, links: Links, federation: 
 
     members = federation.charter.members()
     versions = await map_concurrent(members, fetch_version)
-    if older := [region.name for region, version in zip(members, versions, strict=True) if version < LAG_LIMIT_VERSION]:
+    return [region.name for region, version in zip(members, versions, strict=True) if version < needed]
+
+
+async def require_lag_limit_support(meta: MetaClient, links: Links, federation: Federation, *, deadline: float) -> None:
+    """Raises VersionRefused unless all regions have finalized release 1.4, or Unavailable if one does not answer."""
+    if older := await list_older_regions(meta, links, federation, LAG_LIMIT_VERSION, deadline=deadline):
         raise VersionRefused(
             "failover.lag_limit_unsupported",
             f"a limit on lag needs release 1.4 in every region, but it is not finalized in {', '.join(older)}",

@@ -20,6 +20,7 @@ from dwd.meta.core.control.replication.schema import VERSION
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
+from dwd.regions.approval_delay import APPROVALS_VERSION, read_delay_seconds
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
@@ -98,6 +99,9 @@ class Enrolment:
                 "automatic failover has a limit on lag, which needs release 1.4 in every region",
                 hint="finalize 1.4 in this cluster, or remove the limit: `dwctl failover auto --max-lag-seconds 0`",
             )
+        if application.version < APPROVALS_VERSION and read_delay_seconds(self.meta.view):
+            message = "approvals.delay is set, which needs release 1.4 in every region"
+            raise SafetyRefused("approval.unsupported", message, hint="finalize 1.4 in this cluster first")
         amend = partial(
             config_changes.admit,
             token=token,

@@ -38,7 +38,8 @@ def render(
     Run it on the event loop, because gauges must be read there. If `by_bucket` is false, the metrics that are labeled
     by S3 bucket are left out. `also` lists extra, unregistered metrics to include.
     """
-    shown = (metric for metric in metrics.instruments() if by_bucket or BUCKETS.name not in metric.labels)
+    private = {BUCKETS.name, "what"}  # the description of an operation can name a bucket
+    shown = (metric for metric in metrics.instruments() if by_bucket or private.isdisjoint(metric.labels))
     lines = chain.from_iterable(_format_family(instrument, form) for instrument in chain(shown, also))
     if form is Form.OPENMETRICS:
         lines = chain(lines, ["# EOF\n"])

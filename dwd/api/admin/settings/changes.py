@@ -31,7 +31,7 @@ from dwd.meta.core.control.settings import table
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingChangeRow, SettingEdit
 from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.meta.records import retry_on_conflict
-from dwd.net.middleware.current import record_audit_change
+from dwd.net.middleware.current import guard_change, record_audit_change
 
 CHANGES_SHOWN = 5
 _SEE = "run `dwctl settings history` to list versions"
@@ -196,7 +196,8 @@ async def _commit(context: AdminContext, plan: Plan, *, by: str, reason: str) ->
     edits = tuple(SettingEdit(key=key, value=text) for key, text in proposal.edits.items())
     whole = ChangeSettings(edits=edits, by=by, reason=reason, expected=plan.version)
     commands = (*build_setting_commands(whole, meta.version(CONTROL_GROUP)), *_build_tier_touch_commands(proposal))
-    receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
+    async with guard_change(proposal):
+        receipts = [await meta.control(command, deadline=context.deadline()) for command in commands]
     for key, text in proposal.edits.items():
         record_audit_change(key, proposal.before.setting(key), text)
     try:

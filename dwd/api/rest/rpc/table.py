@@ -233,7 +233,8 @@ def _make_handler(method: MethodDescriptor, invoker: AdminInvoker) -> Handler:
                 await anext(lines)
             return Reply(headers={"Content-Type": JSON_LINES}, stream=lines)
         with bind_caller(exchange.bearer.peer), bind_request(exchange.context.middleware, exchange.request):
-            answer = await behaviour(request, None)
+            async with exchange.context.middleware.guard_call(exchange.request):
+                answer = await behaviour(request, None)
         return Reply(headers={"Content-Type": JSON}, body=await run_in_steps(encode_json_message(answer)))
 
     return handle

@@ -13,7 +13,7 @@ import grpc
 from dwd.api.admin.remotes import check_authority
 from dwd.base import subjects
 from dwd.base.clock import Clock
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import Corrupt, InvalidArgument, NotFound
 from dwd.base.ids import hex_id
 from dwd.features.alerting.channels.core.channel import Channel, Mail, OpsGenieOptions, Secrets
 from dwd.features.alerting.channels.core.checks import parse_kind, parse_severities, validate_channel
@@ -39,11 +39,8 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         self._context = context
 
     async def AddAlertChannel(self, request: pb.AddAlertChannelRequest, context: Context) -> pb.AlertChannel:
-        secrets, by = Secrets(url=request.secret_url, key=request.secret), str(peer_of(context))
-        rules = alert_service(self._context).config().rules
-        channel = validate_channel(
-            _parse_channel(request, rules, by, self._context.clock.unix_ms()), secrets, eu=request.eu
-        )
+        by = str(peer_of(context))
+        channel, secrets = self._validate(request, by, self._context.clock.unix_ms())
         check_authority(channel.authority)
         await self._store.add(channel, secrets, replace=request.replace)
         await self._record_event(
@@ -91,6 +88,26 @@ class AlertChannelsServicer(alert_channels_pb2_grpc.AlertChannelsServicer):
         )
         node = topology.node(self._context.node)
         return pb.TestAlertChannelsReply(results=results, node=node.name if node else "")
+
+    async def describe_replacement(self, request: pb.AddAlertChannelRequest) -> str:
+        """Describes the requested channel without its secrets. Returns "" if it is new, or the same as before."""
+        channel, secrets = self._validate(request, "", 0)
+        try:
+            old, old_secrets = await self._store.open(channel.name)
+            if (replace(old, changed_by="", changed_unix_ms=0), old_secrets) == (channel, secrets):
+                return ""
+        except NotFound:
+            return ""
+        except Corrupt:
+            pass  # a damaged channel must stay replaceable
+        return " ".join(str(_to_message(channel)).split())
+
+    def _validate(self, request: pb.AddAlertChannelRequest, by: str, now_unix_ms: int) -> tuple[Channel, Secrets]:
+        secrets, rules = (
+            Secrets(url=request.secret_url, key=request.secret),
+            alert_service(self._context).config().rules,
+        )
+        return validate_channel(_parse_channel(request, rules, by, now_unix_ms), secrets, eu=request.eu), secrets
 
     async def _test_channel(
         self, channel: Channel, secrets: Secrets, trigger: Notification, *, leave_open: bool

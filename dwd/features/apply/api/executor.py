@@ -44,8 +44,10 @@ class Executor:
     async def authorize(self, plan: Plan) -> None:
         """Checks in advance that every call of the plan is allowed.
 
-        Raises PermissionDenied if the caller's role or a compliance framework forbids a call.
+        Raises PermissionDenied if the caller's role or a compliance framework forbids a call, and SafetyRefused if
+        any calls must wait for approval.
         """
+        requests = []
         async for path, call in iter_yielding(plan.calls):
             with _annotate_errors(path, "nothing was changed"):
                 prepared = self._build_admin_call(call)
@@ -55,6 +57,9 @@ class Executor:
                     require_admin_for(self._context, self._peer, "change", call.settings)
                     if not call.method.startswith(("Backups/Remove", "Drills/")):  # the plan may add a replacement
                         await self._context.middleware.check_again(prepared.request)
+                requests.append(prepared.request)
+        if guard := self._context.middleware.guard:
+            await guard.require_approvals(requests)
 
     async def run(self, plan: Plan) -> None:
         """Makes the plan's calls in order, and stops at the first that fails."""

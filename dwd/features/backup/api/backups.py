@@ -47,6 +47,16 @@ class BackupsServicer(backups_pb2_grpc.BackupsServicer):
         await set_policy(dr, name, policy, timetable if wanted.schedule else None, by=str(peer_of(context)))
         return await _describe_policy(dr, name, policy)
 
+    async def list_weakened_settings(self, request: pb.SetBackupPolicyRequest) -> list[str]:
+        """Returns the settings of an existing policy that the request would weaken."""
+        old = await policies(self._dr).find(request.name)
+        if old is None:
+            return []
+        schedule = await schedules(self._dr).find(schedule_name(request.name))
+        return compare_protection(
+            build_policy_settings(old.value, schedule.value if schedule else None), request.settings
+        )
+
     async def ListBackupPolicies(
         self, request: pb.ListBackupPoliciesRequest, context: Context
     ) -> pb.ListBackupPoliciesReply:
@@ -89,6 +99,31 @@ def _policy_from_settings(settings: pb.BackupSettings) -> Policy:
             zone=settings.zone,
         ),
     )
+
+
+def compare_protection(old: pb.BackupSettings, changes: pb.BackupSettings) -> list[str]:
+    """Returns the names of the changes after which a policy may save less, or keep it for less long."""
+    new = pb.BackupSettings()
+    new.CopyFrom(old)
+    new.MergeFrom(changes)
+    names = [
+        name
+        for name in ("repo", "schedule", "continuous")
+        if getattr(old, name) and getattr(old, name) != getattr(new, name)
+    ]
+    if new.bucket not in {"", old.bucket}:
+        names.append("bucket")
+    if not old.prefix.startswith(new.prefix):
+        names.append("prefix")
+    counts = {
+        field.name: (getattr(old, field.name), count)
+        for field, count in new.ListFields()
+        if field.name.startswith("keep_")
+    }
+    if not any(after for _, after in counts.values()):  # everything is kept
+        return names
+    kept_all = not any(before for before, _ in counts.values())
+    return names + [name for name, (before, after) in counts.items() if after < before or (kept_all and after)]
 
 
 def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:

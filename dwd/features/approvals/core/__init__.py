@@ -1,0 +1,1 @@
+"""The states of destructive operations, and the rules for who may approve them."""

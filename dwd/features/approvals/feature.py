@@ -1,0 +1,36 @@
+"""Alerts all regions to destructive operations, and can make them wait for a second operator or a delay."""
+
+from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.plugins.access import ADMIN, OPERATE, READ
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec, has_records
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.meta.core.control.state import Part
+from dwd.regions.approval_delay import DELAY
+
+FEATURE = Feature(
+    name="approvals",
+    needs=("alerting", "backup"),
+    start="dwd.features.approvals.wiring:start",
+    services=(
+        Service(
+            name="Approvals",
+            proto="approvals",
+            build="dwd.features.approvals.api:ApprovalsServicer",
+            access={"ListApprovals": READ, "GetApproval": READ, "GrantApproval": ADMIN, "CancelApproval": OPERATE},
+        ),
+    ),
+    workers=(
+        WorkerSpec(
+            "approvals.share",
+            "dwd.features.approvals.wiring:workers",
+            when=has_records("approval.operation", "approval.activation"),
+            wakes_on=frozenset({Part.RECORDS, Part.REGIONS}),
+        ),
+    ),
+    settings=(DELAY,),
+    admin_only=("approvals.",),
+    extensions=(
+        KINDS.add("dwd.features.approvals.kinds:KINDS"),
+        ALERT_RULES.add("dwd.features.approvals.alerts:SECTIONS"),
+    ),
+)

@@ -1,0 +1,292 @@
+"""Decides which calls, jobs and changes remove protection.
+
+A test requires every method that changes something, and every kind of job, to be listed here or declared harmless.
+Jobs that the cluster starts itself are not calls. They follow policies, and weakening a policy is a call.
+
+Settings and replication are judged where they are committed, because many calls lead there.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from dwd.api.admin.job_access import require_job_permission
+from dwd.api.admin.operators import get_operator_state, parse_role
+from dwd.api.plugins.registry import CATALOGUE
+from dwd.base.errors import SafetyRefused
+from dwd.base.job_arguments import normalize_choices
+from dwd.base.regions import Region
+from dwd.base.replication import Replication, decode_replication
+from dwd.base.settings.proposal import Proposal
+from dwd.features.alerting.core.matchers import all_match
+from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
+from dwd.features.alerting.engine.core.overrides import rule_named
+from dwd.features.alerting.wiring import alert_service
+from dwd.features.approvals.alerts import REMOVED, RULES
+from dwd.features.approvals.core.operation import Threat, Treatment
+from dwd.features.approvals.signals import LABELS
+from dwd.features.context import FeatureContext
+from dwd.net.middleware.guard import ReplicationChange
+from dwd.net.middleware.request import Request
+from dwd.regions.approval_delay import DELAY, read_delay_seconds
+
+BYPASS, URGENT = Treatment.BYPASS, Treatment.URGENT
+_ALERT_WORKERS = ("alerting.", "approvals.", "metrics.history")
+_BACKUP_WORKERS = ("backup.", "dr.schedule")
+
+Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | None]
+
+SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
+    DELAY.name: lambda before, after: (after or 0) < (before or 0),
+    "lifecycle.day_seconds": lambda before, after: after is not None and (before is None or after < before),
+}
+"""The settings that protect data, each with a test of whether a change weakens it."""
+
+
+async def assess(
+    context: FeatureContext, request: Request, change: Proposal | ReplicationChange | None
+) -> Threat | None:
+    """Returns the threat of a change, or else of the request's admin call. Raises if the call is not allowed at all."""
+    message: Any = request.message
+    if isinstance(change, Proposal):
+        return _assess_settings((each.setting.name, each.before.value, each.after.value) for each in change.effects())
+    if change is not None:
+        before, after = decode_replication(change.before), decode_replication(change.after)
+        return _assess_replication(context, change.bucket, before, after)
+    if request.action == "Jobs/StartJob" and message.kind in JOBS:
+        require_job_permission(parse_role(request.role), message.kind, message.arguments)
+        return assess_job(message.kind, message.arguments, force=message.force)
+    threat = METHODS[request.action](context, message) if request.action in METHODS else None
+    return await threat if inspect.isawaitable(threat) else threat
+
+
+async def predict(context: FeatureContext, request: Request) -> Threat | None:
+    """Returns the threat that a call of a cluster file will pose, including one that is judged only at its commit."""
+    view = context.meta.view
+    message: Any = request.message
+    if request.action == "BucketRegions/SetBucketRegions" and message.regions and view.bucket(message.bucket):
+        after = Replication(regions=tuple(message.regions))
+        return _assess_replication(context, message.bucket, view.replication(message.bucket), after)
+    if request.action == "ClusterSettings/ChangeSettings":
+        wishes = ((CATALOGUE[wish.name], wish.value) for wish in message.wishes if wish.name in SETTINGS)
+        return _assess_settings(
+            (setting.name, setting.effective_value(view.topology()), setting.parse(text) if text else setting.default)
+            for setting, text in wishes
+        )
+    return await assess(context, request, None)
+
+
+def assess_job(kind: str, arguments: Mapping[str, str], *, force: bool) -> Threat | None:
+    arguments = {name: value for name, value in normalize_choices(kind, arguments).items() if value}
+    threat = JOBS[kind](defaultdict(str, arguments))
+    details = [f"{name}={value!r}" for name, value in sorted(arguments.items()) if name not in {"at", "pace", "rate"}]
+    return threat and replace(threat, details=" ".join([*details, "force"] if force else details))
+
+
+def loses_copies(region: Region, before: Replication, after: Replication) -> bool:
+    """Returns whether the region may stop holding some of the bucket's objects."""
+    if not before.is_stored_in(region) or after.is_full_replica(region):
+        return False
+    if before.is_full_replica(region) or not after.is_stored_in(region):
+        return True
+    kept = [rule for rule in after.rules if rule.region == region.name and rule.enabled]
+    return not all(
+        any(old.prefix.startswith(new.prefix) and set(new.tags) <= set(old.tags) for new in kept)
+        for old in before.rules
+        if old.region == region.name and old.enabled
+    )
+
+
+def _assess_replication(context: FeatureContext, bucket: str, before: Replication, after: Replication) -> Threat | None:
+    federation = context.meta.view.federation()
+    losers = [
+        each for each in (federation.charter.members() if federation else ()) if loses_copies(each, before, after)
+    ]
+    if not losers:
+        return None
+    filters = (f"{each.name} keeps {after.encode_filters(each)}" for each in losers if after.is_stored_in(each))
+    return Threat(f"drop copies of bucket {bucket} in {', '.join(each.name for each in losers)}", "; ".join(filters))
+
+
+def _assess_settings(changes: Iterable[tuple[str, Any, Any]]) -> Threat | None:
+    weakened = {
+        f"{name} to {CATALOGUE[name].kind.show(after)}"
+        for name, before, after in changes
+        if name in SETTINGS and SETTINGS[name](before, after)
+    }
+    return Threat(f"set {', '.join(sorted(weakened))}") if weakened else None
+
+
+async def _assess_backup_policy(context: FeatureContext, call: Any) -> Threat | None:
+    weakened = await (await context.servicer("Backups")).list_weakened_settings(call)
+    details = " ".join(f"{name}={getattr(call.settings, name)!r}" for name in weakened)
+    return Threat(f"change {', '.join(weakened)} of backup policy {call.name}", details) if weakened else None
+
+
+async def _assess_channel(context: FeatureContext, call: Any) -> Threat | None:
+    if call.replace and (details := await (await context.servicer("AlertChannels")).describe_replacement(call)):
+        return Threat(f"replace alert channel {call.name}", details, channels=(call.name,))
+    return None
+
+
+def _build_muting(context: FeatureContext, what: str, details: str) -> Threat:
+    labels = {"rule": REMOVED.name, "severity": "critical"}
+    channels = alert_service(context).config().channels
+    names = tuple(channel.name for channel in channels if channel.accepts_alert(REMOVED.severity, labels))
+    return Threat(what, details, channels=names, isolates=True)
+
+
+def _assess_silence(context: FeatureContext, call: Any) -> Threat | None:
+    matchers = parse_alert_matchers(call.matchers, alert_service(context).config().rules)
+    fixed = [matcher for matcher in matchers if matcher.label not in LABELS]
+    if not any(all_match(fixed, {"rule": rule.name, "severity": "critical"}) for rule in RULES):
+        return None
+    details = f"{' '.join(map(str, matchers))} for {call.seconds} s"
+    return _build_muting(context, "silence the alerts about destructive operations", details)
+
+
+def _assess_rule(context: FeatureContext, call: Any) -> Threat | None:
+    mutes = call.disabled or call.for_seconds or call.severity.lower() not in {"", "critical"}
+    if mutes and rule_named(alert_service(context).config().rules, call.name).name in {rule.name for rule in RULES}:
+        return _build_muting(context, f"weaken alert rule {call.name}", _format_fields(call))
+    return None
+
+
+def _assess_worker(context: FeatureContext, call: Any) -> Threat | None:
+    what = f"pause or slow worker {call.name}"
+    if (call.paused or call.pace) and call.name.startswith(_ALERT_WORKERS):
+        return _build_muting(context, what, _format_fields(call))
+    return Threat(what, _format_fields(call)) if call.paused and call.name.startswith(_BACKUP_WORKERS) else None
+
+
+def _assess_operator(context: FeatureContext, call: Any) -> Threat:
+    view, now = context.meta.view, context.clock.unix_ms()
+    expired = (row.name for row in view.operators().operators if get_operator_state(row, now) == "expired")
+    if read_delay_seconds(view) and call.name in expired:  # the new key would inherit the old one's right to approve
+        message = f"an expired operator cannot be replaced while {DELAY.name} is set"
+        raise SafetyRefused("approval.expired_operator", message, hint=f"run `dwctl operator revoke {call.name}` first")
+    return Threat(f"add operator {call.name}", treatment=URGENT)
+
+
+def _assess_join(context: FeatureContext, _call: Any) -> None:
+    if read_delay_seconds(context.meta.view):
+        message = f"the other regions might not enforce this cluster's {DELAY.name}"
+        raise SafetyRefused("approval.unsupported", message, hint="turn it off, join, and then set it again")
+
+
+def _format_fields(call: Any) -> str:
+    """Formats a message that holds no secret on one line."""
+    return " ".join(str(call).split())
+
+
+def _threat_if(condition: object, threat: Threat) -> Threat | None:
+    return threat if condition else None
+
+
+METHODS: Mapping[str, Assessor] = {
+    "Admin/CreateJoinToken": lambda *_: Threat("let a node join, and give it the cluster's keys", treatment=URGENT),
+    "Admin/SetWorker": _assess_worker,
+    "AlertChannels/AddAlertChannel": _assess_channel,
+    "AlertChannels/RemoveAlertChannel": lambda _, call: Threat(
+        f"remove alert channel {call.name}", channels=(call.name,)
+    ),
+    "Alerts/AddSilence": _assess_silence,
+    "Alerts/DropDeliveries": lambda _, call: Threat("drop alert notifications", _format_fields(call), BYPASS),
+    "Alerts/RemoveEscalation": lambda _, call: Threat(f"remove escalation policy {call.name}", treatment=BYPASS),
+    "Alerts/SetEscalation": lambda _, call: Threat(f"set escalation policy {call.name}", _format_fields(call), BYPASS),
+    "Alerts/TuneAlertRule": _assess_rule,
+    "Audit/HoldAudit": lambda _, call: _threat_if(not call.reason.strip(), Threat("release the hold on the audit log")),
+    "Audit/RemoveAnchor": lambda _, call: Threat(f"remove audit anchor {call.name}"),
+    "Audit/RestartAudit": lambda *_: Threat("restart the audit log", treatment=URGENT),
+    "Backups/RemoveBackupPolicy": lambda _, call: Threat(f"remove backup policy {call.name}"),
+    "Backups/SetBackupPolicy": _assess_backup_policy,
+    "Compliance/DisableFramework": lambda _, call: Threat(
+        f"disable {call.framework} for {call.bucket or 'the cluster'}"
+    ),
+    "DataClasses/Classify": lambda _, call: _threat_if(
+        call.lower, Threat(f"lower the data class of bucket {call.bucket}", _format_fields(call.label))
+    ),
+    "DataClasses/ReleaseLegalHold": lambda _, call: Threat(f"release legal hold {call.name}"),
+    "DataClasses/SetClassRetention": lambda _, call: _threat_if(
+        call.shorten,
+        Threat(
+            f"shorten the retention of class {call.data_class}", f"{call.seconds} s in {call.bucket or 'all buckets'}"
+        ),
+    ),
+    "Iam/SetSignOn": lambda _, call: Threat(f"change single sign-on through {call.name}", treatment=URGENT),
+    "Keys/PutVaultKey": lambda _, call: Threat(f"set the Vault of encryption key {call.name}", treatment=URGENT),
+    "Keys/SetNamedKey": lambda _, call: _threat_if(not call.enabled, Threat(f"disable encryption key {call.name}")),
+    "Operators/AddOperator": _assess_operator,
+    "Operators/RevokeOperator": lambda _, call: Threat(f"revoke operator {call.name}", treatment=URGENT),
+    "Regions/InviteRegion": lambda _, call: Threat(f"invite region {call.name}", _format_fields(call), BYPASS),
+    "Regions/JoinRegion": _assess_join,
+    "Regions/SetRegion": lambda _, call: _threat_if(
+        call.paused or call.endpoints,
+        Threat(f"pause or redirect replication to {call.name}", treatment=URGENT, isolates=True),
+    ),
+    "Remotes/SetRemote": lambda _, call: Threat(f"set the address and keys of remote {call.name}", treatment=URGENT),
+    "Repositories/ChangeRecipients": lambda _, call: _threat_if(
+        call.remove,
+        Threat(
+            f"remove recipients of repository {call.name}",
+            " ".join(map(_name_recipient, call.remove)),
+            is_atomic=not call.remove[1:],
+        ),
+    ),
+    "Repositories/HoldBackup": lambda _, call: _threat_if(
+        call.release, Threat(f"release the hold on backup {call.backup} of repository {call.name}")
+    ),
+    "Repositories/RemoveRepository": lambda _, call: Threat(f"remove backup repository {call.name}"),
+    "Siem/AddSink": lambda _, call: _threat_if(
+        call.replace, Threat(f"replace SIEM sink {call.name}", treatment=BYPASS)
+    ),
+    "Siem/RemoveSink": lambda _, call: Threat(f"remove SIEM sink {call.name}"),
+}
+
+
+def _name_recipient(recipient: str) -> str:
+    """Hides a private key that was given by mistake."""
+    return "(a private key)" if "SECRET" in recipient.upper() else recipient
+
+
+def _assess_restore(job: Mapping[str, str]) -> Threat | None:
+    if job["accounts"] == "true":  # a backup of another cluster could supply tokens in any operator's name
+        return Threat(f"restore accounts from repository {job['repo']}", treatment=BYPASS)
+    return _threat_if(
+        job["overwrite"] == "true", Threat(f"overwrite objects from repository {job['repo']}", treatment=URGENT)
+    )
+
+
+def _assess_transfer(job: Mapping[str, str]) -> Threat | None:
+    what = f"mirror deletions between bucket {job['here']} and remote {job['remote']}"
+    return _threat_if(job["delete"] == "yes", Threat(what, treatment=BYPASS))
+
+
+def _assess_deletion(job: Mapping[str, str]) -> Threat:
+    if job["versions"] == "all":
+        return Threat(f"delete all versions under a prefix of bucket {job['bucket']}")
+    return Threat(f"delete the objects under a prefix of bucket {job['bucket']}", treatment=BYPASS)
+
+
+JOBS: Mapping[str, Callable[[Mapping[str, str]], Threat | None]] = {
+    "backup.prune": lambda job: Threat(f"prune {job['forget'] or 'the backups'} of repository {job['repo']}"),
+    "backup.restore": _assess_restore,
+    "backup.take_over": lambda job: _threat_if(
+        job["discard"] == "true", Threat("discard the restored backup policies")
+    ),
+    "bucket.empty": lambda job: Threat(f"empty bucket {job['bucket']}"),
+    "bucket.import": _assess_transfer,
+    "bucket.leave": lambda job: Threat(f"delete the region's copies of bucket {job['bucket']}"),
+    "bucket.mirror": _assess_transfer,
+    "bucket.profile": lambda job: Threat(f"change the redundancy of bucket {job['bucket']}", treatment=URGENT),
+    "class.dispose": lambda job: Threat(f"dispose of classified objects in bucket {job['bucket']}"),
+    "device.retire": lambda job: Threat(f"retire device {job['device']}", treatment=URGENT),
+    "node.remove": lambda job: Threat(f"remove node {job['node']}", treatment=URGENT),
+    "object.delete": _assess_deletion,
+    "region.remove": lambda job: Threat(f"remove region {job['region']}", isolates=True),
+}
+"""The assessors of jobs. Each takes the job's arguments, of which a missing one is empty."""

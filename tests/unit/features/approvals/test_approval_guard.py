@@ -1,0 +1,169 @@
+"""The guard and its alerts, on a real control group with a clock that the tests advance."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import dwd.node.features  # noqa: F401 - registers the settings
+from dwd.api.plugins.registry import CATALOGUE
+from dwd.base.errors import DwError, InvalidArgument, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.base.regions import Federation, FederationConfig, Region
+from dwd.base.settings.proposal import Proposal
+from dwd.features.approvals import guard, store
+from dwd.features.approvals.core.operation import ALERT_MS, RUNNING_MS_MAX, USABLE_MS
+from dwd.features.approvals.identities import read_identities
+from dwd.features.approvals.sharing import Sharing
+from dwd.features.approvals.signals import export_gauges
+from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
+from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.records.commands import SetRecord
+from dwd.net.middleware.request import Interface, Request
+from dwd.pb.admin.v1.backups_pb2 import RemoveBackupPolicyRequest
+from dwd.regions.membership.ports import UNKNOWN_METHOD
+from tests.support.fakes.alert_bench import Bench
+from tests.support.fakes.audit_nodes import audit_nodes, raise_control
+from tests.support.fakes.proofs import proves
+from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
+
+DELAY_MS = 3_600_000
+
+
+class Node:
+    def __init__(self, node, stack: AsyncExitStack) -> None:
+        self.meta, self.clock = node.node.client, node.clock
+        self.context = SimpleNamespace(
+            meta=self.meta,
+            clock=self.clock,
+            cluster="c",
+            stack=stack,
+            keyring=lambda: None,
+            deadline=lambda seconds=20: self.clock.monotonic() + seconds,
+        )
+        self.guard, self.store = (
+            guard.ApprovalGuard(self.context, Sharing(self.context)),
+            store.OperationStore(self.context),
+        )
+
+    async def commit(self, command) -> None:
+        await self.meta.control(command, deadline=self.context.deadline())
+
+    async def set_delay(self) -> None:
+        proposal = Proposal(CATALOGUE, {}, {"approvals.delay": "1h"})
+        async with self.guard.wrap(Request(door=Interface.GRPC), proposal):
+            await self.commit(SetSetting(name="approvals.delay", value="1h"))
+
+    def guard_removal(self, name: str = "nightly", who: str = "operator/ann", certificate: str = "aa"):
+        call = {"action": "Backups/RemoveBackupPolicy", "message": RemoveBackupPolicyRequest(name=name)}
+        return self.guard.wrap(Request(door=Interface.GRPC, who=who, certificate=certificate, **call))
+
+    async def remove(self, error: DwError | None = None, **call: str) -> str:
+        """Returns the code of the error, or "" if the call went through."""
+        try:
+            async with self.guard_removal(**call):
+                if error:
+                    raise error
+        except DwError as raised:
+            return raised.code
+        return ""
+
+    def list_states(self) -> list[str]:
+        return sorted(kept.value.state_at(self.clock.unix_ms()) for kept in self.store.list_all())
+
+
+@pytest.fixture
+async def node(tmp_path: Path) -> AsyncIterator[Node]:
+    async with audit_nodes(tmp_path, 1, founded=False) as nodes, AsyncExitStack() as stack:
+        await raise_control(nodes)
+        yield Node(nodes[0], stack)
+
+
+@proves("DestructionRequested", "ProtectionRemoved")
+async def test_request_and_operation_raise_alerts(alerts: Bench, node: Node) -> None:  # noqa: F811
+    export_gauges(node.context)
+    await node.set_delay()
+    await alerts.is_quiet("DestructionRequested", "ProtectionRemoved")
+    assert await node.remove() == "approval.required"
+    await alerts.fires("DestructionRequested")
+    node.clock.ahead_ms += DELAY_MS
+    assert await node.remove() == ""
+    labels = dict((await alerts.fires("ProtectionRemoved")).labels)
+    assert (labels["who"], labels["what"]) == ("operator/ann", "remove backup policy nightly")
+    await alerts.resolves("DestructionRequested")
+    node.clock.ahead_ms += ALERT_MS
+    await alerts.resolves("ProtectionRemoved")
+
+
+async def test_ready_request_serves_its_own_call_once(node: Node) -> None:
+    await node.set_delay()
+    assert [await node.remove(), await node.remove()] == ["approval.required"] * 2
+    assert node.list_states() == ["waiting"]
+    node.clock.ahead_ms += DELAY_MS
+    for other in ({"name": "weekly"}, {"who": "operator/bob"}, {"certificate": "bb"}):
+        assert await node.remove(**other) == "approval.required"
+    assert await node.remove(NotFound("refused", "")) == "refused"
+    assert (await asyncio.gather(*(node.remove() for _ in range(4)))).count("") == 1
+    node.clock.ahead_ms += DELAY_MS + USABLE_MS
+    assert await node.remove(name="weekly") == "approval.required"
+
+
+async def test_operation_counts_as_done_unless_it_was_certainly_refused(node: Node) -> None:
+    await node.remove(NotFound("refused", ""))
+    await node.remove(OutcomeUnknown("unknown", ""))
+    async with node.guard_removal():
+        assert node.list_states() == ["done", "failed", "running"]
+        node.clock.ahead_ms += RUNNING_MS_MAX
+        assert node.list_states() == ["done", "done", "failed"]
+
+
+async def test_failure_to_record_stops_an_operation_only_under_a_delay(node: Node, monkeypatch) -> None:
+    async def fail(*_) -> None:
+        raise Unavailable("down", "")
+
+    monkeypatch.setattr(store.OperationStore, "save", fail)
+    assert await node.remove() == ""
+    await node.set_delay()
+    assert await node.remove() == "down"
+
+
+async def test_records_are_bounded_and_failures_displace_nothing_else(node: Node, monkeypatch) -> None:
+    monkeypatch.setattr(store, "RECORDS_MAX", 3)
+    monkeypatch.setattr(guard, "OPEN_PER_CALLER_MAX", 1)
+    await node.remove(name="\u00e9" * 5_000)
+    for _ in range(4):
+        await node.remove(InvalidArgument("refused", ""))
+    assert node.list_states() == ["done", "failed", "failed"]
+    await node.set_delay()
+    codes = [await node.remove(name=name) for name in ("x" * 700, "a", "b")]
+    assert codes == ["approval.too_long", "approval.required", "approval.too_many"]
+
+
+async def test_delay_is_refused_while_older_nodes_or_regions_would_ignore_it(node: Node, monkeypatch) -> None:
+    async def ask(*_, **__) -> None:
+        raise SafetyRefused(UNKNOWN_METHOD, "")
+
+    regions = (Region(number=1, name="eu"), Region(number=2, name="us"))
+    federation = Federation(own=regions[0], charter=FederationConfig(identity="f", revision=1, regions=regions))
+    monkeypatch.setattr(node.meta.view, "federation", lambda: federation)
+    node.context.regions = SimpleNamespace(links=SimpleNamespace(ask=ask))
+    with pytest.raises(DwError, match="not finalized in us"):
+        await node.set_delay()
+    monkeypatch.setattr(node.meta.view, "federation", lambda: None)
+    monkeypatch.setattr(node.meta, "version", lambda _: 20)
+    with pytest.raises(DwError, match=r"approvals\.delay"):
+        await node.set_delay()
+
+
+async def test_sign_on_stops_counting_when_its_rules_change_under_a_delay(node: Node) -> None:
+    rules, identities = SetRecord(path=f"{SIGN_ON_RECORDS}/corp", body=b"{}"), read_identities(node.meta.view)
+    await node.commit(rules)
+    await node.set_delay()
+    assert identities.find_person("oidc/corp/bob") == "oidc/corp/bob"
+    await node.commit(rules)
+    await node.set_delay()
+    assert identities.find_person("oidc/corp/bob") == ""
