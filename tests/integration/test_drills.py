@@ -41,7 +41,7 @@ def store(cluster: Cluster, folder: Path, *options: str) -> None:
     cluster.dwctl("object", "put", "things", "one", str(folder / "body")).good()
 
 
-@pytest.mark.parametrize("scenario", ["corruption", "node-loss", "region-failover", "quorum-loss"])
+@pytest.mark.parametrize("scenario", ["corruption", "node-loss", "region-failover", "quorum-loss", "backup-attack"])
 def test_scratch_drill_passes_and_leaves_nothing(make_cluster: Make, scenario: str) -> None:
     cluster = make_cluster(1)
     found = report(cluster, start(cluster, scenario))

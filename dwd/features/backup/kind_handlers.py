@@ -47,8 +47,8 @@ from dwd.features.backup.maintenance import status
 from dwd.features.backup.maintenance.registry import REPOS_MAX, check_directory
 from dwd.features.backup.repository.identities import Identity, parse_identity, wrap
 from dwd.features.backup.repository.repository import Repository, open_repository, require_empty
+from dwd.features.backup.repository.targets.as_of import make_s3_target, split_as_of
 from dwd.features.backup.repository.targets.port import Target
-from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.schedules import Schedule, schedules
 from dwd.features.context import FeatureContext
 
@@ -218,7 +218,8 @@ class RepositoryHandler(Handler[RepositoryEntry]):
             if not can_contact(self, remote):
                 return entry
             async with open_remote_bucket(self, remote, bucket_name) as bucket:
-                return await self._inspect_target(S3Target(bucket, prefix), entry, key)
+                target = make_s3_target(bucket, prefix, split_as_of(entry.location)[1])
+                return await self._inspect_target(target, entry, key)
         try:
             async with asyncio.timeout(OPEN_SECONDS):
                 await check_directory(self._dr, entry.location)

@@ -23,6 +23,7 @@ from dwd.features.backup.maintenance.registry import record_archive_ends, remove
 from dwd.features.backup.maintenance.status import PRUNE
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
+from dwd.features.backup.repository.targets.as_of import AS_OF
 from dwd.features.backup.restore import records
 from dwd.features.backup.restore.core.spec import format_stamp_time
 from dwd.features.backup.restore.history import Restoration, restorations
@@ -60,7 +61,7 @@ class TakeOverKind:
         if arguments.keys() != {"repo"}:
             hint = "see `dwctl backup take-over --help`"
             raise InvalidArgument("restore.arguments", "specify a repository, or pass --discard", hint=hint)
-        await require_repo(dr, repo)
+        is_earlier_state = AS_OF in (await require_repo(dr, repo)).value.location
         if why := why_pending(dr):
             raise Conflict("restore.pending", why, hint="take over after the restore finishes")
         restored = await self._find_restoration(repo)
@@ -73,7 +74,10 @@ class TakeOverKind:
                 hint = "stop the old cluster, or pass --force; never take over after a test restore"
                 raise SafetyRefused("restore.original_runs", warnings[-1], hint=hint)
         lines = (
-            f"become the writer of repository {repo} (under its original name) and of the other restored repositories",
+            f"become the writer of the restored repositories except {repo}, which you must replace with a new one"
+            if is_earlier_state
+            else f"become the writer of repository {repo} (under its original name) "
+            "and of the other restored repositories",
             (
                 "restore remotes, lifecycle rules, notifications and access logs "
                 f"as of {format_stamp_time(restored.recovered)}"
@@ -126,19 +130,26 @@ class TakeOverKind:
             await records.resume_paused_record(self._dr, job, record)
 
     async def _take_over_repository(self, job: RunningJob) -> None:
-        """Takes over the repository, and registers it under the name that the saved policies use."""
+        """Takes over the repository, and registers it under the name that the saved policies use.
+
+        An earlier state of a repository stays read-only, and leaves that name free for a new repository.
+        """
         dr, name = self._dr, job.arguments["repo"]
         if (attached := await repos(dr).find(name)) is None:
             return
-        secret = repos(dr).decrypt_secret(attached)
+        secret, is_earlier_state = repos(dr).decrypt_secret(attached), AS_OF in attached.value.location
         for record in await records.list_paused_records(dr, Resumed.ON_TAKE_OVER):
             if record.path.startswith(_REPOS) and record.secret == secret:
                 saved = from_json(Repo, record.body)
-                if not saved.read_only:
+                if is_earlier_state:
+                    await records.discard_paused_record(job, record)
+                elif not saved.read_only:
                     location = self._choose_location(saved.location, attached.value.location)
                     await self._become_writer(location, secret)
                     repo = replace(saved, location=location, added_unix_ms=dr.clock.unix_ms())
                     await records.resume_paused_record(dr, job, replace(record, body=to_json(repo)))
+        if is_earlier_state:
+            return
         others = [entry async for entry in repos(dr).each() if entry.name != name and not entry.value.read_only]
         if any(repos(dr).decrypt_secret(entry) == secret for entry in others):
             await remove_repo(dr, name)

@@ -10,6 +10,7 @@ from dwd.features.drills.cleanup import Janitor
 from dwd.features.drills.drill_run import Scenario
 from dwd.features.drills.job import DrillKind
 from dwd.features.drills.scenarios.array_rebuild import ArrayRebuild
+from dwd.features.drills.scenarios.backup_attack import BackupAttack
 from dwd.features.drills.scenarios.corruption import Corruption
 from dwd.features.drills.scenarios.node_loss import DrainedNode, KilledNode
 from dwd.features.drills.scenarios.quorum_loss import QuorumLoss
@@ -27,6 +28,7 @@ def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
         "region-failover": CutRegion(),
         "node-loss": KilledNode(),
         "corruption": Corruption(),
+        "backup-attack": BackupAttack(),
         "quorum-loss": QuorumLoss(dr),
     }
     live: dict[str, Scenario] = {

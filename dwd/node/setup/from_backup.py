@@ -13,6 +13,7 @@ from dwd.base.ids import Stamp
 from dwd.base.json_form import to_json
 from dwd.base.user_files import read_keys
 from dwd.features.backup.core.saved_control import SavedRemote
+from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.identities import Identity, read_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import open_repository
@@ -24,6 +25,7 @@ from dwd.meta.core.control.remotes import AUTHORITY_BYTES_MAX
 from dwd.meta.core.control.rows import KeySource, RemoteRow
 from dwd.net.keys.remote_keys import encode_remote_keys
 from dwd.objects.s3client.credentials import read_host_credentials
+from dwd.runtime.clock import SystemClock
 
 REMOTE = "backup-origin"
 _S3 = "s3://"
@@ -47,8 +49,11 @@ def build_restore_request(location: str, identity: Path | None, options: Mapping
 
 async def _read_repository_secret(location: str, identity: Identity, spec: RestoreSpec) -> bytes:
     async with open_target(location) as target:
-        repository = await open_repository(target, identity, scratch=Path(tempfile.gettempdir()))
-        await (await requested_view(Reader(repository), spec)).control()
+        scratch = Path(tempfile.gettempdir())
+        earlier = EarlierStates(location=location, target=target, key=identity, scratch=scratch, clock=SystemClock())
+        async with offer_earlier_state(earlier.advise):
+            repository = await open_repository(target, identity, scratch=scratch)
+            await (await requested_view(Reader(repository), spec)).control()
         return repository.key.secret
 
 

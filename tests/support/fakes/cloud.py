@@ -117,6 +117,8 @@ class Cloud:
         if method == "DELETE":
             self._remove(key, query.get("versionId"))
             return web.Response(status=204)
+        if "versionId" in query:
+            found = next((version for version in self.versions.get(key, ()) if version.id == query["versionId"]), None)
         if found is None or "tagging" in query:
             return _error(404, "NoSuchKey")
         return self._read(found, headers.get("range"))

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeVar
 
 from dwctl.credentials import now_unix_ms
-from dwctl.output import Output
+from dwctl.output import Output, print_stderr
 from dwctl.tables import format_utc, table
 from dwd.base.errors import AlreadyExists, Corrupt, DwError, NotFound, PermissionDenied, VersionRefused
 from dwd.base.escaping import escape_invisible
@@ -27,6 +27,7 @@ from dwd.features.backup.maintenance import extraction
 from dwd.features.backup.maintenance.repo_scan import FINDINGS_MAX, RepoScan, find_incomplete_backups
 from dwd.features.backup.maintenance.volumes import export_volumes, import_volume
 from dwd.features.backup.repository.chain import read_chain
+from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.identities import new_identity, read_identity
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository
@@ -74,6 +75,7 @@ class Opened:
 
     def __init__(self, location: str, identity: Path, sink: Output) -> None:
         self._location, self._identity, self._sink = location, identity, sink
+        self._damaged_file = ""
 
     async def list_backups(self) -> list[str]:
         async with self._open_for_reading() as repository:
@@ -135,6 +137,7 @@ class Opened:
                     file = await extraction.extract(view, entry, directory)
                 except (Corrupt, PermissionDenied, VersionRefused) as error:
                     failed += 1
+                    self._damaged_file = str(error.fields.get("file", self._damaged_file))
                     if failed <= FINDINGS_MAX:
                         problems.append(f"{_format_name(entry.name)} was not extracted: {error.message}")
                     continue
@@ -166,6 +169,7 @@ class Opened:
                 async for file in scan.iter_needed_files():
                     await scan.check(file)
                     progress.advance(task, file.size)
+            self._damaged_file = next(reversed(scan.findings), "")
         backups, findings = len(chain.manifests), [*scan.findings.values(), *find_incomplete_backups(chain)]
         verdict = "FAILED" if findings else "SUCCESSFUL"
         document = {"verdict": verdict, "backups": backups, "files": files, "bytes": size, "findings": findings}
@@ -187,11 +191,11 @@ class Opened:
 
     @asynccontextmanager
     async def _open_for_reading(self) -> AsyncIterator[Repository]:
-        """Yields the open backup repository, and afterward warns if it changed while it was being read.
+        """Yields the open backup repository, and afterward warns if it changed meanwhile or has hidden files.
 
         Readers take no lock, so the cluster may delete expired backups at the same time.
         """
-        async with _open_repository(self._location, self._identity) as repository:
+        async with _open_repository(self._location, self._identity) as (repository, earlier):
             generation = repository.config.generation
 
             async def warn_if_changed() -> None:
@@ -207,6 +211,9 @@ class Opened:
                 await warn_if_changed()
                 raise
             await warn_if_changed()
+            may_have_versions = repository.config.lock_days or self._damaged_file
+            if may_have_versions and (advice := await earlier.advise(self._damaged_file)):
+                print_stderr(f"warning: the repository has hidden or damaged files; {advice}\n")
 
     async def _read_disabled_keys(self, reader: Reader, view: View, *, required: bool) -> set[str]:
         try:
@@ -242,7 +249,7 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
     async with open_target(to) if to else nullcontext() as target:
         for volume in volumes:
             try:
-                async with _open_repository(str(volume), identity) as repository:
+                async with _open_repository(str(volume), identity) as (repository, _):
                     inventory, lacking = await import_volume(repository, target)
             except Corrupt as error:
                 raise Corrupt(
@@ -256,16 +263,20 @@ async def import_volumes(volumes: Sequence[Path], identity: Path, to: str, sink:
 
 
 @asynccontextmanager
-async def _open_repository(location: str, identity: Path) -> AsyncIterator[Repository]:
+async def _open_repository(location: str, identity: Path) -> AsyncIterator[tuple[Repository, EarlierStates]]:
     async with open_target(location) as target:
-        try:
-            repository = await open_repository(target, read_identity(identity), scratch=Path(tempfile.gettempdir()))
-        except NotFound as error:
-            if error.code != "repository.none":
-                raise
-            hint = "pass the repository's location, not its name, or a volume such as tapes/volume-0001"
-            raise NotFound(error.code, f"no repository or volume found at {location}", hint=hint) from error
-        yield repository
+        key, scratch = read_identity(identity), Path(tempfile.gettempdir())
+        earlier = EarlierStates(location=location, target=target, key=key, scratch=scratch, clock=SystemClock())
+        async with offer_earlier_state(earlier.advise):
+            try:
+                repository = await open_repository(target, key, scratch=scratch)
+            except NotFound as error:
+                if error.code != "repository.none":
+                    raise
+                hint = "pass the repository's location, not its name, or a volume such as tapes/volume-0001"
+                message = f"no repository or volume found at {location}"
+                raise NotFound(error.code, message, hint=hint, **error.fields) from error
+            yield repository, earlier
 
 
 def _format_name(name: VersionName) -> str:

@@ -12,9 +12,10 @@ import structlog
 
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
+from dwd.base.units import DAY_MS
 from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
-from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
+from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
 from dwd.features.backup.context import dr_context
 from dwd.features.backup.maintenance import registry
 from dwd.features.backup.maintenance.kept_versions import ASK_SECONDS, describe_repository_versions
@@ -65,7 +66,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
 
     async def ShowRepository(self, request: pb.ShowRepositoryRequest, context: Context) -> pb.RepositoryInfo:
         try:
-            repository = await open_named_repo(self._dr, request.name)
+            async with offer_earlier_repo(self._dr, request.name):
+                repository = await open_named_repo(self._dr, request.name)
         except DwError as error:
             info = await self._describe_repository(request.name)
             info.alarms.append(f"cannot open {request.name}: {error.message}")
@@ -81,6 +83,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         repository = await open_named_repo(self._dr, request.name, writable=True)
         for recipient in (*request.add, *request.add_escrows):
             await repository.add_recipient(recipient, escrow=recipient in request.add_escrows)
+            if days := repository.config.lock_days:  # only this file lets the recipient open the locked backups
+                await repository.target.retain(repository.config.path, self._dr.clock.unix_ms() + days * DAY_MS)
             _log.info("recipient added", repo=request.name, recipient=recipient, by=str(peer_of(context)))
         for recipient in request.remove:
             await repository.remove_recipient(recipient)
@@ -99,6 +103,10 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         return pb.UnlockRepositoryReply(removed=removed, kept=kept)
 
     async def ListBackups(self, request: pb.ListBackupsRequest, context: Context) -> pb.ListBackupsReply:
+        async with offer_earlier_repo(self._dr, request.name):
+            return await self._list_backups(request)
+
+    async def _list_backups(self, request: pb.ListBackupsRequest) -> pb.ListBackupsReply:
         repository = await open_named_repo(self._dr, request.name)
         runs_by_backup = {record.value.backup: record.value async for record in runs(self._dr, request.name).each()}
         reader, reply = Reader(repository), pb.ListBackupsReply()
@@ -112,6 +120,8 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
             if request.policy and not (manifests or chain.damage):
                 await require_policy(self._dr, request.policy)
             reply.damage.extend(error.message for error in chain.damage[:LISTED_MAX])
+            if chain.damage or repository.config.lock_days:
+                reply.damage.extend(filter(None, [await advise_on_repo(self._dr, request.name)]))
             await self._add_windows_and_gaps(reply, request, await reader.list_restore_windows(request.policy))
         for manifest in manifests:
             reply.backups.append(

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager, suppress
+from functools import partial
 from pathlib import Path
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound, StorageFailed
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, StorageFailed
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.units import format_instant
 from dwd.features.backup.catalogue import repo_lock
@@ -14,11 +16,12 @@ from dwd.features.backup.catalogue.entries import Repo, policies, repos, runs
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.archive import archive_ends, find_archive_end, is_archive_pruned
 from dwd.features.backup.repository.chain import read_end_markers
+from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import FORMAT_2_VERSION, Repository, open_repository, read_config
+from dwd.features.backup.repository.targets.as_of import AS_OF, make_read_only_error, make_s3_target, split_as_of
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
-from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.meta.records import Kept
 
 _LOCATION = re.compile(r"/.{1,1000}|(?P<remote>[^:/]+):(?P<bucket>[A-Za-z0-9._-]{1,255})(?P<prefix>/.{0,700})?")
@@ -31,6 +34,8 @@ async def require_repo(dr: DrContext, name: str, *, writable: bool = False) -> K
         hint = "run `dwctl backup repo list`"
         raise NotFound("backup.no_such_repo", f"repository {name[:64]!r} not found", hint=hint)
     if writable and record.value.read_only:
+        if AS_OF in record.value.location:
+            raise make_read_only_error()
         hint = "attach it again with --take-over"
         raise Conflict("backup.read_only", f"repository {name} is attached read-only", hint=hint)
     return record
@@ -47,6 +52,26 @@ async def open_named_repo(dr: DrContext, name: str, *, writable: bool = False) -
     return repository
 
 
+async def advise_on_repo(dr: DrContext, name: str, file: str = "") -> str:
+    """Returns how to attach an earlier state of the repository, or "" if none is better than the present state."""
+    with suppress(DwError):
+        record = await require_repo(dr, name)
+        return await EarlierStates(
+            location=record.value.location,
+            target=await open_target_at(dr, record.value.location),
+            key=repos(dr).decrypt_secret(record),
+            scratch=dr.scratch,
+            clock=dr.clock,
+            command="run `dwctl backup repo attach NAME {} --identity FILE`, and use that repository",
+        ).advise(file)
+    return ""
+
+
+def offer_earlier_repo(dr: DrContext, name: str) -> AbstractAsyncContextManager[None]:
+    """Adds the result of `advise_on_repo` to an error that is raised because the repository is unreadable."""
+    return offer_earlier_state(partial(advise_on_repo, dr, name))
+
+
 def get_newest_format(dr: DrContext) -> int:
     """Returns the newest repository format that every release to which the cluster can roll back reads."""
     return 2 if dr.meta.version(CONTROL_GROUP) >= FORMAT_2_VERSION else 1
@@ -57,7 +82,7 @@ def parse_location(location: str) -> tuple[str, str, str]:
 
     All three are empty if the location is a directory. Raises InvalidArgument.
     """
-    match = _LOCATION.fullmatch(location)
+    match = _LOCATION.fullmatch(split_as_of(location)[0])
     if match is None or not location.isprintable():
         hint = "specify an absolute path, or REMOTE:bucket/prefix with a remote from `dwctl remote list`"
         raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
@@ -67,11 +92,11 @@ def parse_location(location: str) -> tuple[str, str, str]:
 async def open_target_at(dr: DrContext, location: str) -> Target:
     """Opens the storage at a location, which is an absolute path or `<remote S3 server>:<bucket>/<prefix>`.
 
-    Raises InvalidArgument or NotFound.
+    The latter may end with `@as-of=TIME`. Raises InvalidArgument or NotFound.
     """
     remote, bucket, prefix = parse_location(location)
     if remote:
-        return S3Target(await dr.remotes.bucket(remote, bucket), prefix)
+        return make_s3_target(await dr.remotes.bucket(remote, bucket), prefix, split_as_of(location)[1])
     return DirectoryTarget(Path(location))
 
 
@@ -104,4 +129,6 @@ async def find_truncation_warnings(dr: DrContext, repo: str, reader: Reader) -> 
                 f"repository {repo} HAS LOST the data that policy {policy} saved from {since} to {until}: "
                 "recover its files from a copy, then restore again"
             )
+    if repository.config.lock_days and await advise_on_repo(dr, repo):  # plans are compared, so it names no time
+        warnings.append(f"repository {repo} has hidden backups or changes: see `dwctl backup list {repo}`")
     return warnings

@@ -29,9 +29,11 @@ from dwd.features.backup.repository.archive import find_archive_end
 from dwd.features.backup.repository.chain import read_end_markers
 from dwd.features.backup.repository.core.segments import archive_folder_path
 from dwd.features.backup.repository.core.values import Manifest
+from dwd.features.backup.repository.earlier_state import EarlierStates, offer_earlier_state
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, create_repository, open_repository
+from dwd.features.backup.repository.targets.as_of import AsOfTarget, make_read_only_error
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.schedules import schedules
 from dwd.meta.core.control.records.commands import ABSENT
@@ -186,7 +188,13 @@ async def _open_or_create(dr: DrContext, spec: RepoSpec, probe: Probe | None) ->
     for recipient in (*spec.recipients, *spec.escrows):
         wrap(recipient, b"")
     target = await open_target_at(dr, spec.location)
-    existing = await open_repository(target, spec.identity, scratch=dr.scratch) if spec.identity else None
+    if isinstance(target, AsOfTarget) and (spec.take_over or not spec.identity):
+        raise make_read_only_error()
+    existing = None
+    if key := spec.identity:
+        earlier = EarlierStates(location=spec.location, target=target, key=key, scratch=dr.scratch, clock=dr.clock)
+        async with offer_earlier_state(earlier.advise):
+            existing = await open_repository(target, key, scratch=dr.scratch)
     if isinstance(target, DirectoryTarget):
         await check_directory(dr, spec.location)
         if probe and existing and not spec.take_over:

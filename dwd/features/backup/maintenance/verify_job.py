@@ -37,7 +37,7 @@ from dwd.features.backup.catalogue.entries import (
     read_manifest_digests,
     verification_records,
 )
-from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
+from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.maintenance.legal_holds import sync_legal_holds
 from dwd.features.backup.maintenance.repo_scan import RepoScan, find_incomplete_backups
@@ -120,13 +120,15 @@ class _Verification:
         self._cursor = from_json(Cursor, job.cursor) if job.cursor else Cursor(started_unix_ms=dr.clock.unix_ms())
         self._due_unix_ms = self._cursor.started_unix_ms + _timeout_seconds(job.arguments) * 1000
         self._listed: list[str] = []
+        self._damaged_file = ""
 
     async def verify(self) -> VerifyResult:
         """Runs the verification and returns its result. Retryable errors are raised until the timeout expires."""
         await self._save_cursor(self._cursor)
         outcome = Outcome.SUCCESSFUL
         try:
-            summary = await self._check()
+            async with offer_earlier_repo(self._dr, self._repo):
+                summary = await self._check()
         except DwError as error:
             if error.code == FENCED:
                 raise
@@ -136,6 +138,8 @@ class _Verification:
             outcome, summary = Outcome.TIMED_OUT if error.retryable else Outcome.FAILED, error.message
         if wrong := len(self._listed) + self._cursor.damaged:
             outcome, summary = Outcome.FAILED, f"{wrong} missing or damaged; {summary}"
+            if advice := await advise_on_repo(self._dr, self._repo, self._damaged_file):
+                summary += f"; {advice}"
         return VerifyResult(
             outcome=outcome,
             job=self._job.id,
@@ -157,6 +161,7 @@ class _Verification:
         if not deep:
             await scan.recheck_damaged_files()
         self._listed = [*scan.findings.values(), *find_incomplete_backups(chain)]
+        self._damaged_file = next(reversed(scan.findings), "")
         for finding in self._listed:
             _log.warning("repository is damaged", repo=self._repo, finding=finding)
         if repository.config.format > 1 and await self._is_owned(repository):
@@ -199,6 +204,7 @@ class _Verification:
             try:
                 await check_file(repository, file.path)
             except (Corrupt, VersionRefused) as error:
+                self._damaged_file = file.path
                 if file.path not in scan.findings:
                     finding = await scan.describe_damage(file, error)
                     _log.warning("repository is damaged", repo=self._repo, finding=finding)

@@ -25,9 +25,10 @@ from dwd.base.json_form import from_json, to_json
 from dwd.base.units import KIB, format_bytes
 from dwd.features.backup.maintenance.repo_scan import RepoScan
 from dwd.features.backup.repository.core.authentication import authenticate_file
-from dwd.features.backup.repository.core.damage import make_damaged_error
+from dwd.features.backup.repository.core.damage import MISSING, make_damaged_error
 from dwd.features.backup.repository.core.keys import HEAD, SIGNATURE_BYTES, verify_signed_file
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.as_of import AsOfTarget
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
 
@@ -71,10 +72,12 @@ async def export_volumes(repository: Repository, to: Path, volume_bytes: int, *,
     await require_empty(DirectoryTarget(to))
     scan = RepoScan(repository)
     chain = await scan.scan_all({})
-    for finding in scan.findings.values():
-        raise Corrupt(
-            "backup.export_damaged", finding, hint="repair the backup, or remove it with `dwctl backup prune --forget`"
-        )
+    # An earlier state cannot be pruned, so its copy keeps the holes in the chain.
+    holes = {error.fields.get("file") for error in chain.damage if error.code == MISSING}
+    for path, finding in scan.findings.items():
+        if path not in holes or not isinstance(repository.target, AsOfTarget):
+            hint = "repair the backup, or remove it with `dwctl backup prune --forget`"
+            raise Corrupt("backup.export_damaged", finding, hint=hint, file=path)
     config = (await repository.reload()).path
     inventory = Inventory(
         export=secrets.token_hex(8),

@@ -63,6 +63,7 @@ from dwd.features.backup.repository.core.values import (
 )
 from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
+from dwd.features.backup.repository.targets.as_of import AsOfTarget
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target, VirtualPageTarget
 from dwd.features.backup.repository.virtual_pages import build_virtual_tree, load_virtual_page
 from dwd.runtime.request_window import RequestWindow
@@ -312,7 +313,21 @@ async def open_repository(target: Target, key: Identity | bytes, *, scratch: Pat
     Anyone who can write to the target can substitute another repository with the same recipients. To detect this, pass
     a `fingerprint`, pin a fingerprint in the identity, or open with the secret key.
     """
+
+    def find_key(path: str, stored: bytes) -> RepositoryKey | None:
+        with suppress(PermissionDenied):
+            return _unwrap_key(_parse_config(path, stored), key, fingerprint)
+        return None
+
+    if isinstance(target, AsOfTarget):
+        await target.load_catalogue(find_key)
     config = await read_config(target)
+    if isinstance(target, AsOfTarget) and target.key is not None:  # a removed recipient has an earlier configuration
+        key = target.key.secret
+    return Repository(target, _unwrap_key(config, key, fingerprint), config, scratch)
+
+
+def _unwrap_key(config: Config, key: Identity | bytes, fingerprint: str) -> RepositoryKey:
     actual, pins = fingerprint_of(config.public), key.pins if isinstance(key, Identity) else ()
     if fingerprint not in {"", actual} or (pins and actual not in pins):
         message = f"{config.path} has fingerprint {actual}, which does not match the pinned fingerprint"
@@ -326,7 +341,7 @@ async def open_repository(target: Target, key: Identity | bytes, *, scratch: Pat
     )
     for secret in tried:
         if secret is not None and (opened := RepositoryKey(secret)).public == config.public:
-            return Repository(target, opened, config, scratch)
+            return opened
     hint = "use the identity of one of these recipients: " + ", ".join(entry.recipient for entry in config.recipients)
     raise PermissionDenied(
         "repository.wrong_key", f"this key cannot decrypt {config.path}", hint=hint, file=config.path
@@ -344,7 +359,10 @@ async def read_config(target: Target) -> Config:
         raise NotFound(
             "repository.none", f"no repository found at this location: {path} is missing", hint=hint, file=path
         )
-    stored = await target.get(path, 0, CONFIG_BYTES_MAX)
+    return _parse_config(path, await target.get(path, 0, CONFIG_BYTES_MAX))
+
+
+def _parse_config(path: str, stored: bytes) -> Config:
     try:
         config = from_json(Config, bytes(strip_file_header(path, stored)[:-SIGNATURE_BYTES]))
     except Corrupt:

@@ -26,7 +26,7 @@ from dwd.base.policy import AUTO, Policy
 from dwd.base.units import counted, format_bytes
 from dwd.base.versions import UNLOCKED, Versioning
 from dwd.features.backup.catalogue import repo_lock
-from dwd.features.backup.catalogue.lookup import find_truncation_warnings
+from dwd.features.backup.catalogue.lookup import find_truncation_warnings, offer_earlier_repo
 from dwd.features.backup.core.saved import VersionName
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl
 from dwd.features.backup.repository.archive import FOR_EVER
@@ -106,8 +106,9 @@ class RestoreKind:
         if spec.sample:
             require_samples(self._dr)
         try:
-            view = await self._open_view(spec)
-            return await self._plan(spec, view)
+            async with offer_earlier_repo(self._dr, spec.repo):
+                view = await self._open_view(spec)
+                return await self._plan(spec, view)
         except DwError as error:
             is_of_cluster = error.code.startswith(("meta.", "raft.", "rpc."))
             is_unreadable = not is_of_cluster and (view is None or isinstance(error, Corrupt | StorageFailed))
@@ -166,7 +167,8 @@ class RestoreKind:
             await self._restore_control_state(job, source)
             return
         try:
-            await self._process_items(job, source)
+            async with offer_earlier_repo(self._dr, source.spec.repo):
+                await self._process_items(job, source)
         except StorageFailed as error:
             if error.retryable or "file" not in error.fields or source.spec.drill:
                 raise

@@ -49,6 +49,7 @@ SCENARIO_INFO: Mapping[str, ScenarioInfo] = {
     "quorum-loss": ScenarioInfo(
         does="recovers after two of three voters are lost", rto="15m", rpo="5m", timeout="12h", takes=_FROM
     ),
+    "backup-attack": ScenarioInfo(does="damages a locked scratch repository, then restores from it", rto="15m"),
 }
 
 

@@ -16,7 +16,7 @@ from dwd.base.ids import Stamp, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import KIB, counted, format_bytes
 from dwd.features.backup.capture.flush import flush_collected
 from dwd.features.backup.catalogue.entries import policies, repos, runs
-from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
+from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.core.values import Manifest
 from dwd.features.backup.repository.identities import Identity
@@ -64,7 +64,8 @@ async def plan_restore_source(dr: DrContext, spec: DrillSpec) -> tuple[str, int]
                 "drill.not_continuous", f"no matching policy archives continuously to {repo.name}", hint=hint
             )
     try:
-        manifest = (await choose_restore_source(dr, repo.name, spec)).manifest
+        async with offer_earlier_repo(dr, repo.name):
+            manifest = (await choose_restore_source(dr, repo.name, spec)).manifest
     except DwError as error:
         if error.code in _BAD_REQUEST_CODES:
             raise
@@ -105,6 +106,7 @@ async def choose_restore_source(dr: DrContext, repo: str, spec: DrillSpec) -> So
             backup.policy == policy and backup.number >= number for backup in manifests
         ):
             message = f"backup b{number}, the newest of policy {policy}, is missing or damaged"
+            message = "; ".join(filter(None, (message, await advise_on_repo(dr, repo))))
             raise DwError("drill.backup_lost", message, hint=f"run `dwctl backup verify {repo}`")
     if not manifests:
         raise NotFound(
@@ -122,7 +124,8 @@ async def restore_into(
     Without `identity`, it uses the repository key stored in this cluster.
     """
     dr, name = drill.dr, drill.spec.repo
-    source, repo = await choose_restore_source(dr, name, drill.spec), await require_repo(dr, name)
+    async with offer_earlier_repo(dr, name):
+        source, repo = await choose_restore_source(dr, name, drill.spec), await require_repo(dr, name)
     manifest, replays = source.manifest, source.stamp > source.manifest.cut
     scope = f"{manifest.scope.bucket}/{manifest.scope.prefix}" if manifest.scope.bucket else "all buckets"
     chosen = f"backup {manifest.id} of {scope}{' with the changes archived after it' if replays else ''}"

@@ -21,6 +21,12 @@ class ScratchCluster:
         self.root = scratch_dir.root / "scratch"
         self.document: dict[str, Any] = {}
 
+    def beside(self, name: str) -> ScratchCluster:
+        """Returns another cluster of the same drill, which is not started yet."""
+        other = ScratchCluster(self._scratch_dir, self._server)
+        other.root = self.root.with_name(name)
+        return other
+
     async def up(self, *options: str, variables: Mapping[str, str] | None = None) -> None:
         """Starts the cluster and waits until every daemon is serving."""
         self.document = await self._scratch_dir.dwctl(

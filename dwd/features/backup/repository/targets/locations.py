@@ -12,9 +12,9 @@ from pathlib import Path
 from dwd.base.aws_profile import DEFAULT_PROFILE, keys_in_environment
 from dwd.base.errors import InvalidArgument, NotFound, Unauthenticated
 from dwd.base.user_files import read_keys
+from dwd.features.backup.repository.targets.as_of import make_s3_target, split_as_of
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
 from dwd.features.backup.repository.targets.port import Target
-from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.net.http.tls import client_context
 from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import AWS_REGION, ServerAddress, normalize_endpoint
@@ -29,7 +29,9 @@ async def open_target(location: str) -> AsyncIterator[Target]:
     """Opens a directory or an `s3://bucket/prefix` URL. Raises InvalidArgument or Unauthenticated.
 
     For S3, the endpoint and credentials come from the same environment variables and files that the AWS CLI uses.
+    A URL that ends with `@as-of=TIME` gives the state at that time.
     """
+    location, as_of = split_as_of(location)
     if ":" not in location.partition("/")[0] and location:
         yield DirectoryTarget(Path(location))
         return
@@ -40,7 +42,8 @@ async def open_target(location: str) -> AsyncIterator[Target]:
     profile, place, authority = await asyncio.to_thread(read_aws_config)
     clock = SystemClock()
     async with Server(clock=clock, rng=SystemRng(), authority=authority) as server:
-        yield S3Target(HttpBucket(server, HostCredentials(clock, profile), place, bucket, MemoryFeatures()), prefix)
+        client = HttpBucket(server, HostCredentials(clock, profile), place, bucket, MemoryFeatures())
+        yield make_s3_target(client, prefix, as_of)
 
 
 def read_aws_config() -> tuple[str, ServerAddress, ssl.SSLContext | None]:

@@ -34,9 +34,11 @@ from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LO
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.bucket import HttpBucket
+from dwd.objects.s3client.core.answers import ListedVersion
 from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.reader import HttpReader
+from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Precondition
 from dwd.runtime.files import Buffer
@@ -56,7 +58,7 @@ _BALLOT = re.compile(r"/lock-[0-9a-f]{32}-(?P<round>[0-9a-f]{8})[0-9a-f]{16}-(?P
 _OLD_LOCK = re.compile(r"/lock-[0-9a-f]{32}-[0-9a-f]{16}\Z")
 _BALLOTS_MAX = 5
 _CONTENDED = "repository.file_locked"
-_DELETED_AT_ONCE = 1_000
+_LISTED_AT_ONCE = _DELETED_AT_ONCE = 1_000
 
 
 async def finish_interrupted_writes(target: Target) -> list[int]:
@@ -145,6 +147,23 @@ class S3Target:
                 if not entry.key.endswith("/"):  # consoles make such objects to show folders
                     path = entry.key.removeprefix(self._prefix)
                     yield StoredFile(path=path, size=entry.size, modified_unix_ms=entry.modified_unix_ms)
+
+    async def iter_versions(self, prefix: str, *, after: str = "") -> AsyncGenerator[ListedVersion, None]:
+        """Yields the versions and delete markers of the paths that begin with `prefix`, with paths as their keys."""
+        lister, start = HttpVersions(self._bucket), after and self._prefix + after
+        async with aclosing(lister.pages(prefix=self._prefix + prefix, after=start, limit=_LISTED_AT_ONCE)) as pages:
+            while True:
+                async with self._request(prefix):
+                    page = await anext(pages, None)
+                if page is None:
+                    return
+                for version in page:
+                    if not version.key.endswith("/"):
+                        yield replace(version, key=version.key.removeprefix(self._prefix))
+
+    def at_version(self, version: str) -> S3Target:
+        """Returns a target whose `get` reads the version with this ID."""
+        return S3Target(self._bucket.with_version(version), self._prefix)
 
     async def delete(self, path: str) -> None:
         async with self._request(path) as key:
