@@ -14,6 +14,7 @@ from dwd.api.console.pages.downloads import attachment_headers
 from dwd.api.console.pages.lists import ROWS
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import NotFound
+from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.instants import parse_time
 from dwd.runtime.files import Buffer
 
@@ -38,6 +39,7 @@ async def _load_records(view: View) -> Values:
     page = await view.call("Audit/QueryAudit", filter=_parse_filter(view), newest_first=True, cursor=cursor, limit=ROWS)
     return {
         "found": page,
+        "omitted": describe_omitted_regions(page.omitted_regions),
         "kept": filters,
         "first": with_query(view.path, **filters) if cursor else "",
         "later": with_query(view.path, **filters, cursor=page.cursor) if page.cursor else "",

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Iterable, Mapping
 
+from dwd.base.formats.audit.coverage import describe_omitted_regions, list_omitted_regions
 from dwd.base.formats.audit.events import TEXT_FIELDS, split_event
 from dwd.base.formats.audit.records import Record
 from dwd.base.ids import NodeId, hex_id
@@ -26,7 +27,7 @@ _COLUMN_OF = {field: "who" if field == "user" else field for field in TEXT_FIELD
 
 AUDIT = table(
     "audit",
-    "The audit log, including archived records. Text columns that do not apply are NULL.",
+    "This region's audit log, including archived records. Text columns that do not apply are NULL.",
     ("sequence", INTEGER, "Sequence number of the record in the hash chain."),
     ("time", TIME, "Time of the event, by the clock of the node that recorded it."),
     ("node", TEXT, "Name of that node, or its ID if it has been removed."),
@@ -83,4 +84,8 @@ def _scan(context: FeatureContext, scan: Scan) -> AsyncGenerator[Iterable[Row], 
     return scan_audit_rows(retention_context(context).history, nodes, scan)
 
 
-TABLE = OperatorTable(AUDIT, "Audit/QueryAudit", _scan)
+def _describe_coverage(context: FeatureContext) -> str:
+    return describe_omitted_regions(list_omitted_regions(context.meta.view.federation()))
+
+
+TABLE = OperatorTable(AUDIT, "Audit/QueryAudit", _scan, _describe_coverage)

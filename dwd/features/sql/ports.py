@@ -103,6 +103,8 @@ class Sources:
 
     It is called for each file range and table page as that is read, so failed queries are charged too.
     """
+    list_notices: Callable[[], list[str]] = list
+    """Returns the notices of the tables that were scanned."""
 
 
 class Engine(Protocol):

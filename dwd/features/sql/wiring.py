@@ -95,6 +95,7 @@ def query_service(context: FeatureContext) -> QueryService:
             catalogue=Catalogue(tables=tables.tables, views=visible, user=user, unreadable=denied),
             files=QueryFiles(requester, access, throttle, recent),
             tables=tables,
+            list_notices=tables.notices.copy,
         )
 
     usage = Usage(meta, meta.view, clock)

@@ -17,6 +17,7 @@ from dwctl.files import convert_file_errors, replace_atomically, write_atomicall
 from dwctl.output import Output, print_bytes, print_stderr
 from dwctl.session import Client, ContextOption, admin
 from dwd.base.errors import InvalidArgument
+from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.units import DAY_SECONDS, counted, format_bytes
 
 if TYPE_CHECKING:
@@ -95,16 +96,19 @@ def stream_audit_export(
 ) -> Generator[audit_pb2.AuditPiece, None, None]:
     """Yields the chunks of an audit log export. Shows a progress bar until the generator ends or is closed."""
     request = client.audit_pb.ExportAuditRequest(filter=wanted, format=form)
-    stale = False
+    stale, omitted = False, list[str]()
     with sink.progress(unit="records") as progress:
         task = progress.add_task("reading the audit log", total=None)
         for piece in client.stream(client.audit.ExportAudit, request, seconds=EXPORT_SECONDS):
             if piece.total:
                 progress.update(task, completed=piece.done, total=piece.total)
             stale |= piece.stale
+            omitted = omitted or list(piece.omitted_regions)
             yield piece
     if stale:  # scripts are told too
         print_stderr(f"{STALE}\n")
+    if omitted:
+        print_stderr(describe_omitted_regions(omitted, "export FILE") + "\n")
 
 
 def _finish_export(sink: Output, fields: dict[str, Any], what: str, *, with_verifier: bool) -> None:

@@ -10,11 +10,12 @@ import typer
 
 from dwctl import live_view
 from dwctl.commands.features.audit import filters
-from dwctl.output import Output
+from dwctl.output import Output, print_stderr
 from dwctl.session import Client, ContextOption, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError, NotFound
 from dwd.base.escaping import escape_invisible
+from dwd.base.formats.audit.coverage import describe_omitted_regions
 from dwd.base.units import format_instant
 
 if TYPE_CHECKING:
@@ -50,6 +51,8 @@ def query(
         sink.note(f"earlier records may also match; add --before {page.cursor + 1}")
     if page.stale:
         sink.note(STALE)
+    if page.omitted_regions:
+        sink.note(describe_omitted_regions(page.omitted_regions))
 
 
 def show(sink: Output, record: filters.SequenceArgument, context: ContextOption = None) -> None:
@@ -79,6 +82,8 @@ def tail(
     _print_each(page.records, sink)
     if page.stale:
         sink.note(STALE)
+    if page.omitted_regions:  # its JSON has no field for them
+        print_stderr(describe_omitted_regions(page.omitted_regions, "tail") + "\n")
     if follow:
         _follow(context, conditions, max([page.newest, *(record.sequence for record in page.records)]) + 1, sink)
 
@@ -97,6 +102,7 @@ def _fetch_latest(client: Client, conditions: dict[str, Any], limit: int, cursor
         page = client.ask(client.audit.QueryAudit, request)
         whole.records.extend(page.records[:missing])
         whole.newest, whole.stale = whole.newest or page.newest, whole.stale or page.stale
+        whole.omitted_regions[:] = page.omitted_regions
         cursor = whole.cursor = page.cursor
         if not cursor or len(whole.records) == limit:
             whole.records.reverse()

@@ -17,6 +17,7 @@ from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.s3.core.routing import Operation
 from dwd.base.choices import parse_choice
 from dwd.base.errors import DwError, InvalidArgument, InvariantViolation
+from dwd.base.formats.audit.coverage import list_omitted_regions
 from dwd.base.formats.audit.events import TEXT_FIELDS, Kind, Outcome, split_event
 from dwd.base.ids import hex_id
 from dwd.base.remarks import sanitize_remark
@@ -83,6 +84,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
         reply = await run_in_steps(build_page_message(page))
         reply.newest, reply.stale = head.last, stale
+        reply.omitted_regions.extend(self._list_omitted_regions())
         return reply
 
     async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
@@ -97,6 +99,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             reply = await run_in_steps(build_page_message(await self._history.query(query, cursor=cursor)))
             cursor = reply.cursor or max(newest, reply.records[-1].sequence if reply.records else 0) + 1
             reply.cursor, reply.newest = cursor, newest
+            reply.omitted_regions.extend(self._list_omitted_regions())
             yield reply
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
@@ -109,7 +112,12 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
                 for offset in earlier:
                     yield pb.AuditPiece(data=piece.data[offset : offset + PAGE_BYTES_MAX])
                 yield pb.AuditPiece(
-                    data=piece.data[last:], records=piece.records, done=piece.done, total=piece.total, stale=piece.stale
+                    data=piece.data[last:],
+                    records=piece.records,
+                    done=piece.done,
+                    total=piece.total,
+                    stale=piece.stale,
+                    omitted_regions=self._list_omitted_regions(),
                 )
 
     async def ProveRecord(self, request: pb.ProveRecordRequest, context: Context) -> pb.RecordProof:
@@ -173,6 +181,9 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             except DwError as error:
                 reply.error = error.message
             yield reply
+
+    def _list_omitted_regions(self) -> list[str]:
+        return list_omitted_regions(self._context.meta.view.federation())
 
     async def _build_status(self, state: ArchiveState) -> pb.AuditStatus:
         (head, stale), years = await self._history.head(), self._retention.archive.retention_years()

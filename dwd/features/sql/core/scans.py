@@ -79,6 +79,8 @@ class OperatorTable:
     """The admin API method whose authorization and auditing apply to a scan, such as "Events/ListEvents"."""
     rows: Callable[[Any, Scan], AsyncGenerator[Iterable[Row], None]]
     """Takes the node's context, and yields batches of rows."""
+    notice: Callable[[Any], str] | None = None
+    """Takes the node's context, and returns a notice for a query that scans the table, or ""."""
 
 
 def encode_scan(scan: Scan) -> bytes:

@@ -214,7 +214,7 @@ class QueryService:
             async for part in parts:
                 if isinstance(part, Summary):
                     entry.rows = part.rows
-                    return part
+                    return replace(part, notices=(*sources.list_notices(), *part.notices))
                 if isinstance(part, Head):
                     entry.shape = redact_statement(statement.text, parsed=True)
                 await run.send_part(part)

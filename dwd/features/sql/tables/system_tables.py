@@ -42,6 +42,7 @@ class SystemTables:
     def __init__(self, context: FeatureContext, throttle: ReadThrottle, requester: Requester) -> None:
         self.tables = visible_tables(requester, all_tables())
         """The tables in the caller's catalog."""
+        self.notices: list[str] = []
         self._context, self._throttle, self._operator_tables = context, throttle, operator_tables()
         self._access = ScanGuard(context.meta.view, context.middleware, requester)
 
@@ -53,6 +54,8 @@ class SystemTables:
         objects = self._context.regions.objects
         if table := self._operator_tables.get(scan.table):
             await self._access.authorize(scan.table, table.method)
+            if table.notice and (notice := table.notice(self._context)) and notice not in self.notices:
+                self.notices.append(notice)
             pages = self._encode_pages(table.rows(self._context, scan), scan)
         elif scan.table == tables.BUCKETS.name:
             pages = self._encode_pages(bucket_rows(objects, self._access, scan), scan)

@@ -196,6 +196,7 @@ class AuditPage(_message.Message):
     CURSOR_FIELD_NUMBER: _builtins.int
     NEWEST_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    OMITTED_REGIONS_FIELD_NUMBER: _builtins.int
     cursor: _builtins.int
     """The cursor for the next page, or 0 on the last page. An empty page is not always the last page."""
     newest: _builtins.int
@@ -204,6 +205,10 @@ class AuditPage(_message.Message):
     """True if the audit log has no quorum, so newer records may exist."""
     @_builtins.property
     def records(self) -> _containers.RepeatedCompositeFieldContainer[Global___AuditRecord]: ...
+    @_builtins.property
+    def omitted_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other regions, whose requests are not in this log. Repeat the call there, or use `dwctl audit query --context`."""
+
     def __init__(
         self,
         *,
@@ -211,10 +216,11 @@ class AuditPage(_message.Message):
         cursor: _builtins.int = ...,
         newest: _builtins.int = ...,
         stale: _builtins.bool = ...,
+        omitted_regions: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor", "newest", b"newest", "records", b"records", "stale", b"stale"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["cursor", b"cursor", "newest", b"newest", "omitted_regions", b"omitted_regions", "records", b"records", "stale", b"stale"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -277,6 +283,7 @@ class AuditPiece(_message.Message):
     DONE_FIELD_NUMBER: _builtins.int
     TOTAL_FIELD_NUMBER: _builtins.int
     STALE_FIELD_NUMBER: _builtins.int
+    OMITTED_REGIONS_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     records: _builtins.int
     """The number of records that end in this chunk."""
@@ -285,6 +292,10 @@ class AuditPiece(_message.Message):
     total: _builtins.int
     stale: _builtins.bool
     """True if the audit log has no quorum, so the export may lack newer records."""
+    @_builtins.property
+    def omitted_regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The other regions, whose requests are not in this log."""
+
     def __init__(
         self,
         *,
@@ -293,10 +304,11 @@ class AuditPiece(_message.Message):
         done: _builtins.int = ...,
         total: _builtins.int = ...,
         stale: _builtins.bool = ...,
+        omitted_regions: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "records", b"records", "stale", b"stale", "total", b"total"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["data", b"data", "done", b"done", "omitted_regions", b"omitted_regions", "records", b"records", "stale", b"stale", "total", b"total"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
