@@ -24,6 +24,7 @@ from dwd.objects.consistency import wrong_region_error
 from dwd.objects.context import Context
 from dwd.objects.documents import get_document, read_document, store_document
 from dwd.objects.regions_port import BORROWED, require_port
+from dwd.objects.removed_regions import record_removals, was_removed_recently
 from dwd.objects.values import EVERY_REGION, Caller, ReplicationStatus
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -71,6 +72,7 @@ async def set_destinations(
     after = replace(before, regions=names, rules=rules).plan_seeding(before, federation, context.clock.unix_ms())
     await refuse_stale_copies(context, federation, bucket, before, after, deadline=deadline)
     await require_catch_up_sources(context, federation, before, after)
+    await record_removals(context, federation, bucket, before, after)
     await store_document(
         context,
         bucket,
@@ -96,6 +98,8 @@ async def refuse_stale_copies(
         for member in federation.charter.members()
         if after.is_stored_in(member) and not before.is_stored_in(member)
     ):
+        if await was_removed_recently(context, bucket, region):
+            continue
         try:
             finding = (
                 "has" if await require_port(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
@@ -110,7 +114,8 @@ async def refuse_stale_copies(
                     "bucket; it would serve objects that were deleted over a week ago"
                 ),
                 hint=(
-                    "wait until `dwctl job list` in that region shows that the copies are deleted; or add it with "
+                    "within five days, add it through the region that removed it; or delete the copies with "
+                    f"`dwctl geo drop-copies {bucket}` in {region.name}; or add it with "
                     f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, and in "
                     "that region delete the objects that `dwctl geo dead-letters list` shows"
                 ),

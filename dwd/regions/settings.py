@@ -1,9 +1,11 @@
-"""The cluster settings for failover between regions and for strongly consistent buckets."""
+"""The cluster settings for failover, for removing a region from a bucket, and for strongly consistent buckets."""
 
 from enum import StrEnum
 
+from dwd.base.replication import RETURN_MS
 from dwd.base.settings.declaration import Setting
-from dwd.base.settings.kinds import OneOf, Whole
+from dwd.base.settings.kinds import Duration, OneOf, Whole
+from dwd.base.units import DAY_SECONDS
 
 DEFAULT_ROWS = 10_000_000
 """The minimum for a strongly consistent bucket's limit on deleted keys, when that limit is derived from a quota.
@@ -31,6 +33,16 @@ WHEN_CUT_OFF = Setting(
         "reject writes; an unplanned failover waits until that is guaranteed."
     ),
     portable=False,
+)
+
+LEAVE_GRACE = Setting(
+    name="regions.leave_grace",
+    kind=Duration(least=0, most=RETURN_MS // 1_000),
+    default=DAY_SECONDS,
+    affects=(
+        "How long this region keeps its copies of a bucket after it was removed from that bucket. Adding it back "
+        "meanwhile keeps them. Locked versions stay until their locks end."
+    ),
 )
 
 DELETED_KEYS_MAX = Setting(

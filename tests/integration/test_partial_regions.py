@@ -90,6 +90,7 @@ def test_an_operator_merges_two_buckets_and_the_region_that_then_leaves_drops_it
             return [job["result"] for job in jobs if job["kind"] == "bucket.leave" and job["state"] == "done"]
 
         world.dwctl("eu", "geo", "bucket", BUCKET, "--regions", "eu", "--yes").good()
+        world.dwctl("us", "settings", "set", "regions.leave_grace", "1s").good()
         assert until("us has dropped its copies", dropped) == [f"this region has no copies of bucket {BUCKET}"]
         world.dwctl("eu", "geo", "bucket", BUCKET, "--regions", "all", "--yes").good()
         until("us is seeded again", lambda: us.list_objects_v2(Bucket=BUCKET)["KeyCount"] == 2)

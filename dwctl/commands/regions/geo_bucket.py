@@ -58,7 +58,8 @@ def bucket(
     info = client.ask(service.GetBucketRegions, pb.GetBucketRegionsRequest(bucket=name))
     before = set(info.regions)
     if requested and (left := ", ".join(sorted(before - set(requested)))):
-        confirm(f"Stop serving {name} in {left}? Existing copies there stay on the devices.", yes=yes)
+        fate = "Unlocked copies there are deleted after regions.leave_grace, which is one day by default."
+        confirm(f"Stop serving {name} in {left}? {fate}", yes=yes)
     if regions is not None and info.rules:
         confirm(f"Remove the replication rules of {name}? These regions will then receive the whole bucket.", yes=yes)
     if lost := ", ".join(relearn_without or ()):

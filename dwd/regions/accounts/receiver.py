@@ -45,6 +45,7 @@ from dwd.regions.accounts.messages import (
 )
 from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.membership.ports import Links
+from dwd.regions.replication.left_copies import is_drop_pending
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
@@ -181,6 +182,8 @@ class AccountReceiver:
             except Conflict as error:
                 if error.code != "objects.bucket_not_empty":
                     raise
+                if await is_drop_pending(self._meta, self._clock, bucket.name):
+                    return
                 _log.warning(
                     "keeping a bucket deleted in another region because it has objects here", bucket=bucket.name
                 )

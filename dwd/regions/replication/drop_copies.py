@@ -3,6 +3,7 @@
 Invariants:
 * Nothing is dropped until a first pass has found every object version safe to drop. A second pass then drops them page
   by page. It compares each page with the bucket's current regions again before dropping it.
+* A version under retention or legal hold is never dropped, even by force.
 * Nothing is fetched into this region, and nothing is deleted in the bucket's current regions.
 """
 
@@ -11,6 +12,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers
@@ -30,8 +32,9 @@ from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
 from dwd.meta.usage import iter_bucket_usage
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication.copies import NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
+from dwd.regions.replication.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
 from dwd.regions.replication.lag import read_backlogs
+from dwd.regions.replication.left_copies import LeftCopies, is_deleted_elsewhere, left_copies, read_locks
 from dwd.regions.replication.object_replicator import ASK_SECONDS, LOCAL_SECONDS
 from dwd.regions.replication.shard_config import DROP_COPIES, find_drop_job, try_get_replication
 from dwd.regions.replication.tree import Trees
@@ -63,6 +66,7 @@ class DropCopiesKind:
         self._meta, self._links, self._clock = meta, links, clock
         self._trees = Trees(meta, clock)
         self._unknown = Records("unknown-copies", UnknownCopies, meta=meta, clock=clock)
+        self._left = left_copies(meta, clock)
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Plans the job. Raises Unavailable until the bucket's regions have received all changes."""
@@ -72,10 +76,10 @@ class DropCopiesKind:
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         if await read_backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
             raise _make_copies_needed_error(f"changes to bucket {bucket} are still being replicated")
-        for holder in holders:
+        for holder in () if await self.is_bucket_gone(bucket) else holders:
             await self._fetch_version_states(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
-        line = f"compare each copy of bucket {bucket} with {names}, then drop all of them from this region"
+        line = f"compare each copy of bucket {bucket} with {names}, then drop the unlocked ones from this region"
         return JobPlan(
             steps=STEPS,
             lines=(line,),
@@ -92,13 +96,22 @@ class DropCopiesKind:
         if job.cursor:
             done, key, name = json.loads(job.cursor)
             after = Slot(key=key, name=name)
-        first = (await self._find_full_replicas(bucket))[0]
+        elif job.step_name == DROP:
+            await self._record_locks(bucket, 0)
+        first, has_locks = (await self._find_full_replicas(bucket))[0], False
         async for page in self._trees.iter_entry_pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
-            if losers := await self._verify_and_find_losers(bucket, page, first, forced=job.plan.details == FORCED):
+            if is_gone := await self.is_bucket_gone(bucket):
+                _require_delivered(page, first)
+            elif losers := await self._verify_and_find_losers(bucket, page, first, forced=job.plan.details == FORCED):
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
                 raise _make_copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
-                await self._drop(job, bucket, (Copy(slot=entry.slot, changed=entry.changed) for entry in page))
+                locked = await self._find_locked(bucket, page, None if is_gone else first)
+                if locked and not has_locks:
+                    await self._record_locks(bucket, self._clock.unix_ms())
+                    has_locks = True
+                copies = (Copy(slot=entry.slot, changed=entry.changed) for entry in page if entry not in locked)
+                await self._drop(job, bucket, copies)
             done += sum(not entry.deleted for entry in page)
             last = page[-1].slot
             await job.report(done=done, cursor=json.dumps([done, last.key, last.name], ensure_ascii=False).encode())
@@ -106,6 +119,9 @@ class DropCopiesKind:
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
         if remaining := await self.count_copies(bucket):
+            if (record := await self._left.find(bucket)) and record.value.locked_unix_ms:
+                job.conclude(f"this region keeps {counted(remaining, 'locked version')} of bucket {bucket}")
+                return
             copies = counted(remaining, "new copy", "new copies")
             raise Conflict(
                 "geo.copies_left", f"{copies} in bucket {bucket} arrived while the others were being dropped"
@@ -121,6 +137,34 @@ class DropCopiesKind:
         return sum(
             [row.objects async for row in iter_bucket_usage(self._meta, [bucket], deadline=self._new_deadline())]
         )
+
+    async def is_bucket_gone(self, bucket: str) -> bool:
+        """Returns whether every region that stored the bucket has deleted it."""
+        if not is_deleted_elsewhere(self._meta.view, bucket):
+            return False
+        for holder in await self._find_full_replicas(bucket):
+            try:
+                await self._fetch_version_states(holder, bucket, ())
+            except Conflict as error:
+                if error.code != BUCKET_GONE:
+                    raise
+            else:
+                return False
+        return True
+
+    async def _find_locked(self, bucket: str, page: Sequence[Sighting], holder: Region | None) -> set[Sighting]:
+        """Returns the versions that must stay. Changes no longer arrive, so only a deletion shows a lifted lock."""
+        locks = await read_locks(self._meta, self._clock, bucket, page)
+        if holder and (liftable := [entry for entry, can_be_lifted in locks.items() if can_be_lifted]):
+            trusts_horizon = await self._unknown.find(bucket) is None
+            for entry, remote in zip(liftable, await self._fetch_version_states(holder, bucket, liftable), strict=True):
+                if remote.has_deleted(entry) or (trusts_horizon and remote.may_have_deleted(entry)):
+                    del locks[entry]
+        return set(locks)
+
+    async def _record_locks(self, bucket: str, unix_ms: int) -> None:
+        new = LeftCopies(since_unix_ms=self._clock.unix_ms())
+        await self._left.update(bucket, lambda old: replace(old or new, locked_unix_ms=unix_ms))
 
     async def _find_full_replicas(self, bucket: str) -> list[Region]:
         await self._meta.refresh_view(deadline=self._new_deadline())
@@ -146,9 +190,9 @@ class DropCopiesKind:
         Raises Conflict for a version that none of them has a record of.
         """
         holders = await self._find_full_replicas(bucket)
-        for entry in page:
-            if entry.delivery is not Delivery.ACKNOWLEDGED or entry.left_out or first not in holders:
-                raise _make_copies_needed_error(f"{entry.slot.key!r} has not reached region {first.name}")
+        if first not in holders:
+            raise _make_copies_needed_error(f"region {first.name} no longer stores bucket {bucket}")
+        _require_delivered(page, first)
         versions = [entry for entry in page if not entry.deleted]
         answers = [await self._fetch_version_states(holder, bucket, versions) for holder in holders]
         trusts_horizon = await self._unknown.find(bucket) is None
@@ -195,7 +239,7 @@ class DropCopiesKind:
 
 
 class LeftBuckets:
-    """A `Worker` that starts the drop job for each bucket that has moved out of this region.
+    """A `Worker` that starts the drop job for each bucket that has moved out of this region, after a grace period.
 
     It runs on the leader of the control Raft group.
     """
@@ -205,6 +249,7 @@ class LeftBuckets:
 
     def __init__(self, *, meta: MetaClient, kind: DropCopiesKind, jobs: JobStore, clock: Clock) -> None:
         self._meta, self._kind, self._jobs, self._clock = meta, kind, jobs, clock
+        self._left = left_copies(meta, clock)
         self._due: dict[tuple[str, int], float] = {}
         """When to recheck each bucket that left this region, by its name and the time of its last move."""
 
@@ -220,19 +265,40 @@ class LeftBuckets:
             if config and not config.is_stored_in(federation.own)
         ]
         self._due = {move: self._due.get(move, 0.0) for move in moves}
+        records = {record.name: record.value for record in self._left.read_local(view)}
+        for name in records.keys() - dict(moves):
+            await self._left.remove(name)
         for move, due in self._due.items():
             if due <= self._clock.monotonic() and not find_drop_job(view, move[0]):
                 with suppress(Unavailable, Conflict, NotFound):
-                    await self._start_drop_job(move[0])
-                    self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
+                    if await self._start_job_if_due(move[0], records.get(move[0])):
+                        self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
         return Progress.IDLE
 
-    async def _start_drop_job(self, bucket: str) -> None:
-        if await self._kind.count_copies(bucket):
-            deadline = self._clock.monotonic() + LOCAL_SECONDS
-            await self._jobs.start(
-                DROP_COPIES, {"bucket": bucket}, agreed="", force=False, asked_by=self.name, deadline=deadline
-            )
+    async def _start_job_if_due(self, bucket: str, left: LeftCopies | None) -> bool:
+        """Starts the grace period or the job. Returns False while the copies wait. A deleted bucket has no grace."""
+        if left and self._clock.unix_ms() < left.compute_due_unix_ms(self._meta.view):
+            is_cut_short = not left.locked_unix_ms and await self._kind.is_bucket_gone(bucket)
+            if not is_cut_short:
+                return False
+        if not await self._kind.count_copies(bucket):
+            if left:
+                await self._left.remove(bucket)
+            return True
+        if left is None:
+            await self._left.update(bucket, lambda old: old or LeftCopies(since_unix_ms=self._clock.unix_ms()))
+            return False
+        deadline = self._clock.monotonic() + LOCAL_SECONDS
+        await self._jobs.start(
+            DROP_COPIES, {"bucket": bucket}, agreed="", force=False, asked_by=self.name, deadline=deadline
+        )
+        return True
+
+
+def _require_delivered(page: Sequence[Sighting], holder: Region) -> None:
+    for entry in page:
+        if entry.delivery is not Delivery.ACKNOWLEDGED or entry.left_out:
+            raise _make_copies_needed_error(f"{entry.slot.key!r} has not reached region {holder.name}")
 
 
 def _is_same_or_newer(remote: Held, local: Sighting) -> bool:

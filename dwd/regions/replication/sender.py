@@ -250,7 +250,8 @@ class Sender:
         for group, (_, shares) in self._shares.items():
             wanted = self._wanted.get(group, {})
             for bucket in sorted({*shares, *wanted}):
-                if shard_config.next_step(shares.get(bucket), wanted.get(bucket), now) is not None:
+                step = shard_config.next_step(shares.get(bucket), wanted.get(bucket), now)
+                if step is not None and not shard_config.is_step_postponed(self._meta.view, step, now):
                     with suppress(VersionRefused):  # `_load_desired_config` has named the bucket; the others go on
                         changed = await self._reconcile_bucket(group, bucket, shares.get(bucket)) or changed
         return changed

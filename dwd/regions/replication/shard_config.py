@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dwd.base.errors import Unavailable, VersionRefused
 from dwd.base.ids import GroupId, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Federation, Region
-from dwd.base.replication import Replication
+from dwd.base.replication import RECENT_MS, Replication
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobRow
@@ -110,6 +110,17 @@ def next_step(share: Share | None, wanted: ShareBucket | None, now_unix_ms: int)
     if share.identity and share.collectable and stamp_ms(share.collectable) < old_unix_ms - COLLECT_EVERY_MS:
         return CollectTombstones(bucket=share.bucket, before=stamp_from_unix_ms(old_unix_ms))
     return None
+
+
+def is_step_postponed(view: ControlView, step: SharedCommand, now_unix_ms: int) -> bool:
+    """Returns whether the step collects tombstones that a recently removed region needs if it returns."""
+    federation = view.federation()
+    if not isinstance(step, CollectTombstones) or federation is None:
+        return False
+    settings = try_get_replication(view, step.bucket)
+    if settings is None or settings.moved_unix_ms + RECENT_MS <= now_unix_ms:
+        return False
+    return any(peer.name in settings.sources and not settings.is_stored_in(peer) for peer in federation.peers())
 
 
 async def read_replication_states(

@@ -162,6 +162,8 @@ KINDS = (
                 "region-behind",
                 "strong-unused-votes",
                 "unknown-copies",
+                "left-copies",
+                "region-removal",
                 "region-inventory",
                 "region-waiver",
             ),

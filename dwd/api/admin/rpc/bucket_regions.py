@@ -23,6 +23,7 @@ from dwd.base.strong_buckets import PactState
 from dwd.meta.freshness import FRESHNESS_SECONDS
 from dwd.meta.view import ControlView
 from dwd.objects.read_through import open_seeding
+from dwd.objects.removed_regions import record_removals
 from dwd.objects.replication import refuse_stale_copies, require_catch_up_sources, validate_data_regions
 from dwd.pb.admin.v1 import bucket_regions_pb2 as pb
 from dwd.pb.admin.v1 import bucket_regions_pb2_grpc
@@ -113,6 +114,7 @@ class BucketRegionsServicer(Servicer, bucket_regions_pb2_grpc.BucketRegionsServi
         if not request.with_stale_copies:
             await refuse_stale_copies(objects, federation, request.bucket, before, after, deadline=deadline)
         await require_catch_up_sources(objects, federation, before, after)
+        await record_removals(objects, federation, request.bucket, before, after)
         return after.plan_seeding(before, federation, objects.clock.unix_ms())
 
     def _require_survives_region_loss(

@@ -19,7 +19,7 @@ from dwd.objects.settings import (
     OUTBOX_BYTES_MAX,
 )
 from dwd.regions.replication.schedule import BANDWIDTH
-from dwd.regions.settings import DELETED_KEYS_MAX, WHEN_CUT_OFF
+from dwd.regions.settings import DELETED_KEYS_MAX, LEAVE_GRACE, WHEN_CUT_OFF
 
 BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     AUTO_CONVERT,
@@ -47,5 +47,6 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     TIER,
     VERSION_MAX,
     DELETED_KEYS_MAX,
+    LEAVE_GRACE,
     WHEN_CUT_OFF,
 )

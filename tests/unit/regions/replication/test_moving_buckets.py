@@ -81,6 +81,7 @@ async def test_copies_that_may_have_outlived_their_tombstones_return_only_on_dem
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(replication, "RECENT_MS", -DAY_MS)
+    monkeypatch.setattr("dwd.objects.removed_regions.RETURN_MS", -DAY_MS)
     async with federation(tmp_path, "eu", "us") as world:
         eu, us = world.sites
         await move(world, "eu")
