@@ -13,8 +13,9 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from dwd.base.choices import match_spelling
-from dwd.base.instants import normalize_restore_time
+from dwd.base.instants import normalize_restore_time, parse_time
 from dwd.base.quantities import convert_to_unit, normalize_duration, normalize_rate
+from dwd.base.units import format_instant
 
 Rewrite = Callable[[str], str]
 
@@ -69,6 +70,7 @@ _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
     },
     "bucket.mirror": {"outward": _YES, "delete": _YES, "versions": _YES},
     "bucket.profile": {"tier": _normalize_choice, "criticality": _normalize_choice, "fallback": _YES, "convert": _YES},
+    "bucket.undo": dict.fromkeys(("unattributed", "keep_settings", "no_backup", "check"), _TRUE),
     "cluster.verify": {"pages": _YES},
     "drill.run": {"scenario": _normalize_choice},
     "failover.node": {"return": _YES},
@@ -96,6 +98,8 @@ def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) 
     rewrites = dict(_VALUES.get(kind, {}))
     if kind in {"backup.restore", "drill.run"}:
         rewrites["at"] = partial(normalize_restore_time, now_unix_ms=now_unix_ms)
+    if kind == "bucket.undo":
+        rewrites["since"] = lambda text: format_instant(parse_time(text, now_unix_ms, code="undo.arguments"))
     return _apply_rewrites(arguments, rewrites)
 
 

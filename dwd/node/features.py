@@ -15,6 +15,7 @@ from dwd.features.readiness.feature import FEATURE as READINESS
 from dwd.features.runbooks.feature import FEATURE as RUNBOOKS
 from dwd.features.slo.feature import FEATURE as SLO
 from dwd.features.sql.feature import FEATURE as SQL
+from dwd.features.undo.feature import FEATURE as UNDO
 from dwd.features.upgrade.feature import FEATURE as UPGRADE
 from dwd.features.vulnerabilities.feature import FEATURE as VULNERABILITIES
 from dwd.node.built_in import BUILT_IN
@@ -27,6 +28,7 @@ FEATURES = (
     VULNERABILITIES,
     SLO,
     BACKUP,
+    UNDO,
     DRILLS,
     RUNBOOKS,
     UPGRADE,

@@ -29,6 +29,8 @@ MERGED_OBJECTS_MAX limits their total number of objects in the same way. Request
 keep that wait from lasting seconds.
 """
 RESTORE_KIND = "backup.restore"
+_TRACKING = frozenset({RESTORE_KIND, "bucket.undo"})
+"""The jobs that may track clients' changes in the shards. A merge drops those records."""
 UNFINISHED_RESTORES = "restore.attempt"
 
 
@@ -50,9 +52,9 @@ class MergeKind:
                 "shard.no_neighbour", f"shard {left} is the last shard and has no right neighbor", hint=hint
             )
         await steps.require_reshardable(topology, (left, right))
-        if restore := next((row for row in steps.meta.view.live_jobs() if row.kind == RESTORE_KIND), None):
+        if restore := next((row for row in steps.meta.view.live_jobs() if row.kind in _TRACKING), None):
             hint = f"wait for it with `dwctl job watch {job_name(restore.job)}`"
-            raise Conflict(SHARD_BUSY, "a restore is in progress, and a merge would make it fail", hint=hint)
+            raise Conflict(SHARD_BUSY, "an undo or a restore is in progress, and a merge would make it fail", hint=hint)
         if steps.meta.view.has_records(UNFINISHED_RESTORES):
             message = "a restore is unfinished, and a merge would lose track of objects deleted since it started"
             raise Conflict(SHARD_BUSY, message, hint="start that restore again, or wait a week")

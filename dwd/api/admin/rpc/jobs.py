@@ -20,6 +20,7 @@ from dwd.api.admin.why.find import explain
 from dwd.api.plugins.registry import JOBS
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import hex_id, job_name, parse_job_name, stamp_ms
+from dwd.base.job_arguments import normalize_values
 from dwd.blocks.healing.profile_job import ProfileKind, Walk
 from dwd.meta.core.control.job_rows import JobRow, JobState, JobWish
 from dwd.meta.core.control.queries import NEWEST
@@ -48,6 +49,8 @@ class JobsServicer(Servicer, jobs_pb2_grpc.JobsServicer):
         if request.kind in JOBS and JOBS[request.kind].costly_plan:
             require_job_permission(self._context.role_of(peer_of(context)), request.kind, request.arguments)
         arguments = dict(request.arguments)
+        if since := arguments.get("since"):  # the reply gives the instant, so that callers can start this very plan
+            arguments |= normalize_values(request.kind, {"since": since}, self._context.clock.unix_ms())
         plan, plan_hash = await self._context.jobs.plan(request.kind, arguments, force=request.force)
         return pb.JobPlanInfo(
             kind=request.kind,

@@ -7,7 +7,8 @@ from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, V
 from dwd.api.console.pages.lists import ROWS
 from dwd.base.errors import InvalidArgument, SafetyRefused
 
-PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at", "bucket", "prefix", "versions")
+_OF_UNDO = ("since", "access_key", "user", "unattributed", "no_backup", "keep_settings")
+PLANNED = ("policy", "repo", "depth", "scenario", "shard", "at", "bucket", "prefix", "versions", *_OF_UNDO)
 """The job arguments that the plan page accepts in its URL. Other pages start a job by linking to that page."""
 EVENTS = 10
 _OUTCOMES = {"pause": "is paused", "resume": "has resumed", "cancel": "is being cancelled"}
@@ -44,9 +45,12 @@ async def change_job_state(view: View, form: Arguments) -> Done:
 STEERING = dict.fromkeys(_OUTCOMES, change_job_state)
 
 
-def _build_job_request(view: View) -> dict[str, object]:
-    arguments = view.arguments
-    return {"kind": arguments["kind"], "arguments": {name: arguments[name] for name in PLANNED if arguments[name]}}
+def _build_job_request(view: View, since: str = "") -> dict[str, object]:
+    """Builds the request from the URL. `since` is the instant that a time such as "2h" meant in the shown plan."""
+    kind, typed = view.arguments["kind"], {name: view.arguments[name] for name in PLANNED if view.arguments[name]}
+    if since:
+        typed["since"] = since
+    return {"kind": kind, "arguments": typed}
 
 
 async def _load_plan(view: View) -> Values:
@@ -60,7 +64,7 @@ async def _start(view: View, form: Arguments) -> Done:
     """Starts the job, but only if its plan still has the hash of the plan that the user confirmed."""
     if not form["plan"]:
         raise InvalidArgument("console.no_plan", "no plan was confirmed", hint="reload the page")
-    started = await view.call("Jobs/StartJob", **_build_job_request(view), plan_hash=form["plan"])
+    started = await view.call("Jobs/StartJob", **_build_job_request(view, form["since"]), plan_hash=form["plan"])
     message = f"Job {started.job} is already doing this." if started.existed else f"Job {started.job} has started."
     return Done(message=message, go_to=url("jobs", started.job))
 

@@ -41,6 +41,7 @@ UNINTERRUPTIBLE = frozenset(
         "authority.rotate",
         "keyring.rotate",
         "backup.restore",
+        "bucket.undo",
         "drill.run",
         "failover.node",
         "failover.zone",

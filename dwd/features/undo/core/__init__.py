@@ -1,0 +1,1 @@
+"""The arguments of an undo, and its decisions about keys, without I/O."""

@@ -1,0 +1,50 @@
+"""Counts an undo's outcomes, for its plan and its result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from dwd.features.undo.core.decisions import ACTIONS, Decision, Outcome
+
+EXAMPLES_MAX = 5
+KEY_CHARACTERS_MAX = 60
+_LABELS = {
+    Outcome.RETURNS: ("return to an earlier version", "returned to an earlier version"),
+    Outcome.FROM_BACKUP: ("return from the backup", "returned from the backup"),
+    Outcome.GOES: ("go, with a delete marker", "went, with a delete marker"),
+    Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
+    Outcome.UNATTRIBUTED: ("cannot be attributed, left alone without --unattributed",) * 2,
+    Outcome.UNRECOVERABLE: ("cannot be recovered, left alone",) * 2,
+}
+"""How a plan and a result describe each outcome."""
+
+
+@dataclass(slots=True)
+class Tally:
+    """The number of keys with each outcome, and the first few of them."""
+
+    counts: dict[Outcome, int] = field(default_factory=dict)
+    examples: dict[Outcome, list[str]] = field(default_factory=dict)
+
+    @property
+    def actions(self) -> int:
+        """The number of keys that the undo writes."""
+        return sum(self.counts.get(outcome, 0) for outcome in ACTIONS)
+
+    def add(self, decisions: Iterable[Decision]) -> None:
+        for decision in decisions:
+            count = self.counts[decision.outcome] = self.counts.get(decision.outcome, 0) + 1
+            if count <= EXAMPLES_MAX:
+                self.examples.setdefault(decision.outcome, []).append(quote_key(decision.key))
+
+    def describe(self, *, is_done: bool = False) -> Iterator[str]:
+        for outcome, (planned, done) in _LABELS.items():
+            if count := self.counts.get(outcome):
+                names = ", ".join(self.examples[outcome]) + (", ..." if count > EXAMPLES_MAX else "")
+                yield f"keys that {done if is_done else planned}: {count:,} ({names})"
+
+
+def quote_key(key: str) -> str:
+    quoted = repr(key)
+    return quoted if len(quoted) <= KEY_CHARACTERS_MAX else f"{quoted[:KEY_CHARACTERS_MAX]}..."

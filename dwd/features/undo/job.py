@@ -1,0 +1,206 @@
+"""The job bucket.undo.
+
+Invariants:
+* It only adds versions and delete markers, so another undo can take it back.
+* All its versions have one timestamp, from the start of the job. A later write in any region therefore stays the
+  latest, even if it arrives after the key was reverted. Earlier writes of other regions are awaited first.
+* A repeated page writes nothing twice, because the job recognizes its own versions by that timestamp.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import aclosing
+from dataclasses import dataclass, field
+
+from dwd.base.crdt.clock import SKEW_MS_MAX, dot_at
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.ids import JobId, RegionId, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.base.units import UNIX_MS_MAX, format_instant, join_first_few
+from dwd.base.versions import Versioning
+from dwd.features.backup.catalogue import repo_lock
+from dwd.features.backup.restore.source import Source
+from dwd.features.backup.restore.sources import Sources
+from dwd.features.backup.wiring import instant_restores
+from dwd.features.context import FeatureContext
+from dwd.features.undo.backups import open_source
+from dwd.features.undo.core.decisions import ACTIONS, Decision, Outcome, Selection
+from dwd.features.undo.core.spec import KIND, UNDO_USER, parse_spec
+from dwd.features.undo.core.tally import Tally
+from dwd.features.undo.planner import SETTINGS, Details, plan_undo
+from dwd.features.undo.reverter import Reverter
+from dwd.features.undo.scan import scan
+from dwd.features.undo.settings import review_settings
+from dwd.meta.core.control.documents import SUSPENDED, VERSIONING
+from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil
+from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
+from dwd.objects.attribution import identify_job
+from dwd.objects.bulk_delete.core.spec import DeleteSpec
+from dwd.objects.bulk_delete.job import PendingSenders
+from dwd.objects.bulk_delete.listing import Listing
+from dwd.objects.bulk_delete.walk import LOOK_SECONDS, read_latest_shard_time, wait_for_older_objects
+from dwd.objects.documents import store_document
+from dwd.objects.setting_history import hash_setting
+from dwd.runtime.pacing import Pacer
+
+TICK_SECONDS = 0.01
+"""A pause in which the shards' time passes the job's timestamp."""
+
+
+@dataclass(slots=True)
+class _Cursor:
+    stamp: Stamp
+    after: str = ""
+    tally: Tally = field(default_factory=Tally)
+    is_complete: bool = False
+
+
+def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
+    return (UndoKind(instant_restores(context).sources, context.regions.failover.gate.find_pending_senders),)
+
+
+class UndoKind:
+    """The undo job. What it has reverted stays if it fails or is canceled."""
+
+    name = KIND
+
+    def __init__(self, sources: Sources, senders: PendingSenders) -> None:
+        self._sources, self._senders = sources, senders
+        self._results: dict[JobId, str] = {}
+
+    async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
+        spec = parse_spec(arguments, self._sources.dr.clock.unix_ms() + SKEW_MS_MAX)
+        return await plan_undo(self._sources, spec, force=force)
+
+    async def run(self, job: RunningJob) -> None:
+        undo = _Undo(self._sources, self._senders, job)
+        if job.step_name == SETTINGS:
+            await undo.revert_settings()
+        else:
+            result, live = await undo.revert_objects(), {row.job for row in self._sources.dr.jobs.live()}
+            self._results = {other: text for other, text in self._results.items() if other in live} | {job.id: result}
+
+    async def verify(self, job: RunningJob) -> None:
+        """Cleans up and reports. A page has counted as done only once its shards had confirmed every key."""
+        await self.cancelled(job)
+        job.conclude(self._results.get(job.id, "all keys were processed; run with --check to list those left alone"))
+
+    async def cancelled(self, job: RunningJob) -> None:
+        if from_json(Details, job.plan.details).point:
+            for group in self._sources.dr.meta.holders(job.arguments["bucket"]):
+                while (await job.shard(group, CloseVigil(job=job.id))).more:
+                    await job.report()
+
+
+class _Undo:
+    """One attempt at a step."""
+
+    def __init__(self, sources: Sources, senders: PendingSenders, job: RunningJob) -> None:
+        self._sources, self._senders, self._job, self._dr = sources, senders, job, sources.dr
+        self._spec = spec = parse_spec(job.arguments, UNIX_MS_MAX)
+        self._details = from_json(Details, job.plan.details)
+        self._writer = identify_job(self._dr.meta, UNDO_USER, job.id)
+        scope = DeleteSpec(bucket=spec.bucket, prefix=spec.prefix, all_versions=True, pace=spec.pace)
+        self._listing = Listing(meta=self._dr.meta, clock=self._dr.clock, spec=scope)
+
+    async def revert_settings(self) -> None:
+        """Reverts the planned settings that nobody has changed since."""
+        await self._listing.require_same_bucket(self._details.created)
+        for setting in (await review_settings(self._dr, self._spec)).changed:
+            if setting.wanted is not None and self._details.settings.get(setting.kind) == hash_setting(setting.current):
+                await self._store_setting(setting.kind, setting.current, setting.wanted)
+
+    async def revert_objects(self) -> str:
+        """Reverts or checks all keys, and returns the result. Raises Conflict if a check finds work."""
+        job, spec, source = self._job, self._spec, None
+        cursor = from_json(_Cursor, job.cursor) if job.cursor else await self._begin()
+        await wait_for_older_objects(job, self._listing)
+        while self._details.waits_for_regions and (pending := await self._senders(spec.bucket, cursor.stamp)):
+            advice = "if a region is lost, cancel the job and pass --force"
+            await job.report(blocker=f"earlier writes from {join_first_few(pending)}; {advice}")
+            await job.wait(LOOK_SECONDS)
+        if point := self._details.point:
+            await repo_lock.acquire_shared(self._dr, point.repo, job)
+            source = await open_source(self._sources, point, spec, job.id)
+        selection = Selection(spec=spec, until=cursor.stamp, expiry=(await review_settings(self._dr, spec)).expiry)
+        while not cursor.is_complete:
+            await self._process_pages(selection, source, cursor)
+        return await self._describe_result(cursor.tally)
+
+    async def _begin(self) -> _Cursor:
+        job, spec, meta = self._job, self._spec, self._dr.meta
+        for group in meta.holders(spec.bucket) if self._details.point and not spec.check else ():
+            await job.shard(group, OpenVigil(job=job.id, bucket=spec.bucket, prefix=spec.prefix))
+        now_ms, federation = stamp_ms(await read_latest_shard_time(job, self._listing)), meta.view.federation()
+        cursor = _Cursor(dot_at(stamp_from_unix_ms(now_ms + 1), federation.own.number if federation else RegionId(0)))
+        await job.report(cursor=to_json(cursor), flush=True)
+        await job.wait(TICK_SECONDS)
+        return cursor
+
+    async def _process_pages(self, selection: Selection, source: Source | None, cursor: _Cursor) -> None:
+        """Advances the cursor to the end, or to a page that must be read again because a key has changed."""
+        job, clock, pacer = self._job, self._dr.clock, Pacer(self._spec.pace)
+        began = clock.monotonic()
+        async with aclosing(scan(self._dr, selection, source.view if source else None, cursor.after)) as pages:
+            async for page in pages:
+                decisions = page.decisions if self._spec.check else await self._write(page.decisions, source, cursor)
+                if decisions is None:
+                    await job.wait(pacer.compute_pause(clock.monotonic() - began))
+                    return
+                cursor.tally.add(decisions)
+                cursor.after, cursor.is_complete, done = page.after, page.is_last, cursor.tally.actions
+                await job.report(done=done, total=job.plan.total and max(done, job.plan.total), cursor=to_json(cursor))
+                if not page.is_last:
+                    await job.wait(pacer.compute_pause(clock.monotonic() - began))
+                began = clock.monotonic()
+
+    async def _write(self, decisions: list[Decision], source: Source | None, cursor: _Cursor) -> list[Decision] | None:
+        """Carries out a page's decisions. Returns what has happened, or None if they were outdated."""
+        due = [decision for decision in decisions if decision.outcome in ACTIONS and not decision.is_done]
+        if not due:
+            return decisions
+        bucket = await self._listing.require_same_bucket(self._details.created)
+        if bucket.versioning is Versioning.OFF:
+            await self._store_setting(VERSIONING, b"", SUSPENDED)
+            bucket = await self._listing.require_same_bucket(self._details.created)
+        reverter = Reverter(self._dr, self._job, bucket, cursor.stamp)
+        if not await reverter.revert([decision for decision in due if decision.saved is None]):
+            return None
+        saved = [decision.saved for decision in due if decision.saved]
+        skipped = await reverter.restore(saved, source, self._sources.budget) if source else set()
+        return [
+            Decision(decision.key, Outcome.CHANGED_LATER) if decision.key in skipped else decision
+            for decision in decisions
+        ]
+
+    async def _store_setting(self, kind: str, current: bytes, wanted: bytes) -> None:
+        """Stores a setting by compare-and-swap, which is harmless if a former runner does it late."""
+        dr, bucket = self._dr, self._spec.bucket
+        try:
+            await store_document(
+                dr.objects, bucket, kind, wanted, replaces=current, writer=self._writer, deadline=dr.deadline()
+            )
+        except Conflict as error:
+            if error.code in {"meta.document_changed", "meta.bucket_stale"}:
+                raise Unavailable(error.code, error.message) from error
+            raise
+
+    async def _describe_result(self, tally: Tally) -> str:
+        spec, review = self._spec, await review_settings(self._dr, self._spec)
+        parts, left = list(tally.describe(is_done=not spec.check)), [setting.kind for setting in review.changed]
+        if not spec.check and (reverted := sorted(self._details.settings.keys() - left)):
+            parts.append(f"settings reverted: {', '.join(reverted)}")
+        if left:
+            parts.append(f"changed settings to review: {', '.join(left)}")
+        if spec.check and (tally.actions or review.reverted):
+            message = f"changes are left to undo: {'; '.join(parts)}"
+            raise Conflict("undo.incomplete", message, hint="run the same command without --check")
+        if not spec.check and (tally.actions or self._details.settings):
+            since = format_instant(stamp_ms(spec.since))
+            parts.append(
+                f"to take this back: dwctl undo {spec.bucket} --since {since} --key {self._writer.key} --no-backup"
+            )
+        else:
+            parts.insert(0, "nothing is left that this undo would change")
+        return "; ".join(parts)

@@ -1,0 +1,139 @@
+"""Builds the plan of an undo."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import aclosing
+
+from dwd.base import writers
+from dwd.base.errors import NotFound, SafetyRefused
+from dwd.base.escaping import escape_invisible
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
+from dwd.base.json_form import to_json
+from dwd.base.units import format_instant, join_first_few
+from dwd.base.versions import Versioning
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.repository.view import View
+from dwd.features.backup.restore.sources import Sources
+from dwd.features.undo.backups import RecoveryPoint, choose_backup
+from dwd.features.undo.core.decisions import Selection
+from dwd.features.undo.core.spec import UndoSpec
+from dwd.features.undo.core.tally import Tally, quote_key
+from dwd.features.undo.scan import scan
+from dwd.features.undo.settings import review_settings
+from dwd.meta.core.command_versions import version_needed_error
+from dwd.meta.core.control.rows import BucketRow, Standing
+from dwd.meta.jobs.kinds import JobPlan
+from dwd.objects.consistency import wrong_region_error
+from dwd.objects.context import read_current_bucket
+from dwd.objects.setting_history import hash_setting
+
+SETTINGS, OBJECTS, CHECK = "revert settings", "revert objects", "check objects"
+SAMPLE_SECONDS = 3.0
+SAMPLE_KEYS = 5_000
+"""A plan stops counting after this time, or this many affected keys."""
+
+
+@frozen
+class Details:
+    """What the operator has agreed to."""
+
+    created: Stamp
+    """The bucket's creation time, which tells it from a later bucket of the same name."""
+    point: RecoveryPoint | None
+    settings: dict[str, bytes]
+    """The digest of the present value of each setting to revert."""
+    waits_for_regions: bool
+
+
+async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan:
+    dr = sources.dr
+    bucket = await _require_undoable(dr, spec)
+    point, backup = await choose_backup(sources, spec, bucket) or (None, None)
+    review = await review_settings(dr, spec)
+    estimates, total = await _sample(dr, Selection(spec=spec, expiry=review.expiry), backup)
+    settings = {setting.kind: hash_setting(setting.current) for setting in review.reverted}
+    return JobPlan(
+        steps=(CHECK,) if spec.check else (SETTINGS, OBJECTS),
+        lines=(f"check that nothing is left to undo of {spec.description}; change nothing",)
+        if spec.check
+        else (*_describe(spec, bucket, point), *(setting.description for setting in review.reverted)),
+        warnings=(
+            *(setting.description for setting in review.changed if setting.wanted is None),
+            *_list_blind_spots(spec, bucket, point),
+            *_list_live_writers(dr, spec),
+            *(("writes that have not arrived from other regions may be hidden or missed",) if force else ()),
+        ),
+        estimates=tuple(estimates),
+        total=total,
+        unit="keys",
+        details=to_json(Details(created=bucket.created, point=point, settings=settings, waits_for_regions=not force)),
+    )
+
+
+async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
+    await dr.meta.refresh_view(deadline=dr.deadline())
+    if dr.meta.version(CONTROL_GROUP) < writers.VERSION:
+        raise version_needed_error("an undo", writers.VERSION)
+    try:
+        bucket = await read_current_bucket(dr.objects, spec.bucket, deadline=dr.deadline())
+    except NotFound as error:
+        error.hint = f"to bring back a deleted bucket, run `dwctl restore REPO --bucket {spec.bucket} --at TIME`"
+        raise
+    federation, replication = dr.meta.view.federation(), dr.meta.view.replication(spec.bucket)
+    if federation and not replication.is_full_replica(federation.own):
+        raise wrong_region_error(federation, replication, spec.bucket)
+    if dr.meta.view.get_strong_config(spec.bucket):
+        raise SafetyRefused(
+            "undo.strong_bucket",
+            f"bucket {spec.bucket} uses `strong` consistency, which keeps no versions",
+            hint=f"restore it into a new bucket, or run `dwctl geo bucket {spec.bucket} --consistency local` first",
+        )
+    return bucket
+
+
+async def _sample(dr: DrContext, selection: Selection, backup: View | None) -> tuple[list[str], int]:
+    """Describes the outcomes of the first keys. Also returns the number of keys to write, or 0 if it is unknown."""
+    tally, by_writer, limit, rest = Tally(), Counter[str](), dr.deadline(SAMPLE_SECONDS), ""
+    async with aclosing(scan(dr, selection, backup)) as pages:
+        async for page in pages:
+            tally.add(page.decisions)
+            by_writer.update(str(writers.read_writer(due.latest.headers)) for due in page.decisions if due.latest)
+            if not page.is_last and (sum(tally.counts.values()) >= SAMPLE_KEYS or dr.clock.monotonic() > limit):
+                rest = f"these figures cover only the keys up to {quote_key(page.after)}; --check counts all keys"
+                break
+    lines = [*([] if tally.actions else ["no key needs to change"]), *tally.describe()]
+    if by_writer:
+        names = (f"{escape_invisible(name) or 'unknown'}: {count:,}" for name, count in by_writer.most_common())
+        lines.append(f"last writers of the keys that change: {join_first_few(names)}")
+    return ([*lines, rest], 0) if rest else (lines, tally.actions)
+
+
+def _describe(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
+    yield f"undo {spec.description}"
+    yield "add versions and delete markers, and remove none; keys written after the job starts are left alone"
+    if point:
+        when = format_instant(stamp_ms(point.stamp))
+        yield f"take what has no version left from repository {point.repo}, as of {when}"
+        if bucket.versioning is Versioning.OFF:
+            yield "change versioning from off to suspended, to keep the replaced objects; it cannot be turned off again"
+
+
+def _list_blind_spots(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
+    yield "edits to the tags, ACLs and locks of existing versions are not attributed or undone"
+    if point is None:
+        yield "no backup is used, so permanently deleted objects and versions are neither listed nor recovered"
+        return
+    if stamp_ms(point.stamp) < stamp_ms(spec.since) - 1:
+        yield "the backup is older than the start of the undo: keys without a version also lose the changes in between"
+    if bucket.versioning is not Versioning.ENABLED and (spec.access_key or spec.user):
+        yield "without versioning, only a key's last writer is known: what others wrote since the backup is not in it"
+
+
+def _list_live_writers(dr: DrContext, spec: UndoSpec) -> Iterator[str]:
+    if spec.access_key:
+        answer = dr.meta.view.access_key(spec.access_key)
+        if answer.key and answer.user and Standing.DISABLED not in {answer.key.standing, answer.user.standing}:
+            yield f"key {spec.access_key} can still write: if it has leaked, run `dwctl key disable` first"

@@ -1,0 +1,118 @@
+"""Writes an undo's versions and delete markers, in batches for each shard."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import lru_cache
+from itertools import groupby
+
+from dwd.base.errors import Conflict, Unavailable
+from dwd.base.ids import Stamp
+from dwd.base.units import KIB
+from dwd.base.versions import UNLOCKED, Lock
+from dwd.base.writers import Writer, add_writer
+from dwd.features.backup.context import DrContext
+from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.restore.core.items import Item, split_by_size
+from dwd.features.backup.restore.source import Source
+from dwd.features.backup.restore.version_writer import VersionWriter
+from dwd.features.undo.core.decisions import Decision, decode_returning_headers
+from dwd.features.undo.core.spec import UNDO_USER
+from dwd.meta.core.command_versions import TOO_EARLY
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.batches import split_into_batches
+from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.attribution import identify_job
+from dwd.objects.context import lock_for
+from dwd.objects.core.headers import encode_without_writer
+from dwd.runtime.budget import ByteBudget
+
+BATCH_BYTES = 768 * KIB
+"""The most bytes of keys, headers and inline data that one command writes."""
+HEADERS_CACHED = 128
+
+
+class Reverter:
+    """Carries out the decisions of one page. Every new version gets the timestamp `stamp`."""
+
+    def __init__(self, dr: DrContext, job: RunningJob, bucket: BucketRow, stamp: Stamp) -> None:
+        self._dr, self._job, self._bucket, self._stamp = dr, job, bucket, stamp
+        self._writer = identify_job(dr.meta, UNDO_USER, job.id)
+
+    async def revert(self, decisions: Sequence[Decision]) -> bool:
+        """Returns keys to their earlier versions, or hides them. Returns False if some key has changed meanwhile."""
+        bucket, count = self._bucket, 0
+        for group, of_shard in groupby(decisions, lambda due: self._dr.meta.view.group_of(bucket.name, due.key)):
+            for fitting in split_by_size(of_shard, _measure, bytes_max=BATCH_BYTES, count_max=BATCH_MAX):
+                for batch in split_into_batches(fitting, lambda due: due.source.size if due.source else 0):
+                    command = RevertKeys(
+                        job=self._job.id,
+                        bucket=bucket.name,
+                        bucket_epoch=bucket.epoch,
+                        stamp=self._stamp,
+                        reversions=tuple(map(self._build_reversion, batch)),
+                    )
+                    try:
+                        count += (await self._job.shard(group, command)).count
+                    except Conflict as error:
+                        if error.code in {TOO_EARLY, "meta.bucket_stale"}:
+                            raise Unavailable(error.code, error.message) from error
+                        raise
+        return count == len(decisions)
+
+    async def restore(self, versions: Sequence[SavedVersion], source: Source, budget: ByteBudget) -> set[str]:
+        """Adds saved versions as new versions. Returns the keys that it skipped, because clients have changed them."""
+        name, items = self._bucket.name, [self._build_item(saved) for saved in versions]
+        states = await source.inspect(name, [item.latest_lookup for item in items])
+        changed = {item.slot.key for item, state in zip(items, states, strict=True) if state.touched}
+        due = (item for item in items if item.slot.key not in changed)
+        for _, of_shard in groupby(due, lambda item: self._dr.meta.view.group_of(name, item.slot.key)):
+            batches = split_by_size(
+                of_shard, lambda item: item.command_bytes, bytes_max=BATCH_BYTES, count_max=BATCH_MAX
+            )
+            for batch in batches:
+                await VersionWriter(source, self._bucket, self._job.shard, budget).fill(batch)
+        return changed
+
+    def _build_reversion(self, decision: Decision) -> Reversion:
+        source, latest = decision.source, decision.latest.modified if decision.latest else Stamp(0)
+        writer = Writer(UNDO_USER, self._writer.key, source.modified if source else 0)
+        if source is None or source.marker:
+            return Reversion(key=decision.key, latest=latest, headers=add_writer(b"", writer))
+        return Reversion(
+            key=decision.key,
+            latest=latest,
+            headers=add_writer(_encode_returning_headers(source.headers), writer),
+            source=source.version,
+            source_seen=source.changed,
+            lock=self._choose_lock(decision.key, source.headers),
+        )
+
+    def _build_item(self, saved: SavedVersion) -> Item:
+        key, headers = saved.name.key, saved.content.headers
+        content = replace(
+            saved.content,
+            modified=self._stamp,
+            headers=add_writer(_encode_returning_headers(headers), self._writer),
+            lock=self._choose_lock(key, headers),
+        )
+        return Item(saved=saved, bucket=self._bucket.name, slot=Slot(key=key, name=self._stamp), content=content)
+
+    def _choose_lock(self, key: str, headers: bytes) -> Lock:
+        """Returns the lock that any new version of the key would get."""
+        if not self._bucket.object_lock:
+            return UNLOCKED
+        return lock_for(self._dr.objects, self._bucket, key, decode_returning_headers(headers))
+
+
+@lru_cache(HEADERS_CACHED)
+def _encode_returning_headers(encoded: bytes) -> bytes:
+    return encode_without_writer(decode_returning_headers(encoded))
+
+
+def _measure(decision: Decision) -> int:
+    source = decision.source
+    return len(decision.key.encode()) + (len(source.headers) + max(source.inline_bytes, 0) if source else 0)

@@ -1,0 +1,342 @@
+"""The job bucket.undo, and the writers that it relies on, on real metadata in one process."""
+
+from __future__ import annotations
+
+import random  # noqa: TID251 - seeded
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from dwd.base.errors import InvalidArgument, NotFound, Unavailable
+from dwd.base.ids import job_name
+from dwd.base.units import format_instant
+from dwd.base.versions import Versioning
+from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_writer
+from dwd.features.backup.restore.sources import Sources
+from dwd.features.undo.core.spec import KIND, parse_spec
+from dwd.features.undo.job import UndoKind
+from dwd.meta.core.shard.commands import DeleteObject, RevertKeys
+from dwd.meta.core.shard.queries import ListVersions
+from dwd.meta.jobs.leased import LeasedJob
+from dwd.objects.bodies import GivenBody
+from dwd.objects.core.headers import DEFAULT, decode_headers, encode_headers
+from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encode_rules
+from dwd.objects.encryption import Encryption, EncryptionMode
+from dwd.objects.setting_history import CHANGES_MAX, SettingChange, trim_history
+from dwd.objects.values import Caller, CopySource, ObjectHeaders
+from tests.support.fakes.dr_node import backup_kinds, dr_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.object_node import object_node
+from tests.support.fakes.regions import BUCKET, federation, later
+from tests.support.fakes.restore_site import OWNER, Site
+from tests.support.fakes.solo_job import SoloJob
+
+THIEF, OTHER = (Caller(user="u", access_key=key, admin=True) for key in ("leaked", "other"))
+LARGE = bytes(range(256)) * 100
+EXPIRY = encode_rules(Rules(rules=(Rule(id="all", expires=When(days=1)),)))
+
+
+async def no_senders(*_):
+    return ()
+
+
+@pytest.fixture
+async def plain(tmp_path):
+    async with dr_node(tmp_path / "n", lambda dr: (*backup_kinds(dr), UndoKind(Sources(dr), no_senders))) as node:
+        site = Site(node)
+        await site.objects.create_bucket(OWNER, "photos", deadline=soon())
+        yield site
+
+
+@pytest.fixture
+async def site(plain):
+    await plain.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    return plain
+
+
+async def write(site, caller, bucket="photos", **bodies):
+    for key, body in bodies.items():
+        if body is None:
+            await site.objects.delete(caller, bucket, key, deadline=soon())
+        else:
+            await site.objects.put(caller, bucket, key, GivenBody(body), headers=DEFAULT, deadline=soon())
+
+
+async def list_rows(site, bucket="photos"):
+    return (await site.meta.list_versions(ListVersions(bucket=bucket), deadline=soon())).versions
+
+
+async def read_all(site, bucket="photos"):
+    return {row.key: await site.get(row.key) for row in await list_rows(site, bucket) if row.latest and not row.marker}
+
+
+async def now():
+    await later()
+    return format_instant(CLOCK.unix_ms())
+
+
+async def undo(site, since, *, fails="", **arguments):
+    row = await site.node.run(KIND, bucket="photos", since=since, pace="0", **arguments)
+    assert row.error_code == fails, row.error
+    return row
+
+
+@pytest.mark.parametrize(
+    "headers", [DEFAULT, ObjectHeaders(user={"by": '"by":["a","b"]'}), ObjectHeaders(tags={'x"by': "["})]
+)
+def test_writer_survives_encoding_and_cannot_be_forged(headers):
+    writer, encoded = Writer('é"by":["x","y"]', "K", 7), encode_headers(headers)
+    assert read_writer(encoded) == UNKNOWN
+    decoded = decode_headers(add_writer(encoded, writer))
+    assert (decoded, decoded.writer) == (headers, writer)
+    assert read_writer(encode_headers(replace(decoded, tags={"a": "b"}))) == writer
+
+
+async def test_no_writer_is_stored_before_version_21(tmp_path):
+    async with object_node(tmp_path, version=20) as node:
+        old = SimpleNamespace(objects=node.service, meta=node.meta)
+        await node.service.create_bucket(OWNER, "photos", deadline=soon())
+        await node.service.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+        await write(old, THIEF, a=b"1", b=None)
+        await expire(old, "a")
+        assert {row.headers for row in await list_rows(old)} == {b""}
+        assert list(node.meta.view.documents("photos")) == ["versioning"]
+
+
+async def expire(site, key, writer=LIFECYCLE_RULE):
+    epoch, headers = site.meta.view.bucket("photos").epoch, add_writer(b"", writer)
+    command = DeleteObject(
+        bucket="photos", key=key, bucket_epoch=epoch, versioning=Versioning.ENABLED, marker_headers=headers
+    )
+    await site.meta.keyed(command, deadline=soon())
+
+
+@pytest.mark.parametrize(
+    "bad",
+    [
+        {"since": ""},
+        {"since": "2999-01-01"},
+        {"access_key": ""},
+        {"user": "a", "access_key": "b"},
+        {"check": "y"},
+        {"x": ""},
+    ],
+)
+def test_bad_arguments_are_refused(bad):
+    with pytest.raises(InvalidArgument):
+        parse_spec({"bucket": "photos", "since": "1h", **bad}, CLOCK.unix_ms())
+
+
+def test_flood_of_changes_keeps_the_value_from_before_it():
+    history = ()
+    for time in (0, *range(1_000, 1_200)):
+        change = SettingChange(
+            kind="k", user="u", key="", first_unix_ms=time, last_unix_ms=time, packed=b"%d" % time, digest=b""
+        )
+        history = trim_history([*history, change])
+    assert len(history) == CHANGES_MAX
+    assert [change.packed for change in history[:2]] == [b"0", b"1000"]
+
+
+async def test_one_key_is_undone_without_copying_and_the_undo_is_undone(site, monkeypatch):
+    await write(site, OWNER, big=LARGE, gone=b"g", shared=b"s", expired=b"e", unknown=b"u")
+    since = await now()
+    await site.objects.copy(THIEF, CopySource(bucket="photos", key="big"), "photos", "note", deadline=soon())
+    await write(site, THIEF, big=b"x", gone=None, shared=b"x")
+    await site.objects.set_document(THIEF, "photos", LIFECYCLE, EXPIRY, deadline=soon())
+    await expire(site, "expired")
+    await expire(site, "unknown", UNKNOWN)
+    await write(site, OWNER, shared=b"honest", new=b"n")
+    attacked, rows = await read_all(site), await list_rows(site)
+    await undo(site, since, access_key="leaked", check="true", fails="undo.incomplete")
+    assert await list_rows(site) == rows
+
+    monkeypatch.setattr(site.shelf, "write", None)
+    job = await undo(site, since, access_key="leaked")
+    assert job.plan.estimates[:4] == (
+        "keys that return to an earlier version: 3 ('big', 'expired', 'gone')",
+        "keys that go, with a delete marker: 1 ('note')",
+        "keys that others changed afterwards, left alone: 1 ('shared')",
+        "keys that cannot be attributed, left alone without --unattributed: 1 ('unknown')",
+    )
+    assert "from [all keys: expire after 1 day] to [none]" in job.plan.lines[-1]
+    wanted = {"big": LARGE, "gone": b"g", "shared": b"honest", "expired": b"e", "new": b"n"}
+    assert await read_all(site) == wanted
+    assert LIFECYCLE not in site.meta.view.documents("photos")
+    assert {row.version for row in rows} < {row.version for row in await list_rows(site)}
+    assert "settings" not in (await undo(site, since, access_key="leaked", check="true")).result
+
+    await undo(site, since, access_key=job_name(job.job))
+    assert await read_all(site) == attacked
+    assert site.meta.view.documents("photos")[LIFECYCLE] == EXPIRY
+    await undo(site, since, access_key="leaked", unattributed="true")
+    assert await read_all(site) == wanted | {"unknown": b"u"}
+    assert LIFECYCLE not in site.meta.view.documents("photos")
+
+
+async def test_returned_version_outlives_its_source_and_an_intruders_encryption(site):
+    first = [
+        await site.put(key, body, headers=ObjectHeaders(tags={"t": "1"})) for key, body in (("a", LARGE), ("b", b"b"))
+    ]
+    since, secret = await now(), Encryption(mode=EncryptionMode.CUSTOMER_KEY, customer_key=bytes(32))
+    for key in "ab":
+        await site.objects.copy(
+            THIEF, CopySource(bucket="photos", key=key), "photos", key, encryption=secret, deadline=soon()
+        )
+    await undo(site, since)
+    for info in first:
+        await site.objects.delete_version(OWNER, "photos", info.key, info.version, deadline=soon())
+    assert await read_all(site) == {"a": LARGE, "b": b"b"}
+    assert not (await site.meta.counts(site.meta.shards()[0], deadline=soon())).gc_waiting
+    assert (await site.objects.head(OWNER, "photos", "a", deadline=soon())).headers.tags == {"t": "1"}
+
+
+async def test_prefix_limits_the_undo_and_two_keys_are_undone_in_turn(site):
+    await write(site, OWNER, a=b"a", b=b"b")
+    since = await now()
+    await write(site, THIEF, a=b"1", b=b"1")
+    await write(site, OTHER, a=b"2")
+    await site.objects.set_document(THIEF, "photos", LIFECYCLE, EXPIRY, deadline=soon())
+    await undo(site, since, access_key="other")
+    job = await undo(site, since, access_key="leaked", prefix="a")
+    assert await read_all(site) == {"a": b"a", "b": b"1"}
+    assert "setting lifecycle was changed by u (leaked)" in job.plan.warnings[0]
+    assert LIFECYCLE in site.meta.view.documents("photos")
+
+
+@pytest.mark.slow
+async def test_interrupted_job_writes_each_key_once_and_spares_a_concurrent_write(site, monkeypatch):
+    monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", 3)
+    await write(site, OWNER, **dict.fromkeys("abcdef", b"good"))
+    since, propose, batches = await now(), LeasedJob.shard, []
+    await write(site, THIEF, **dict.fromkeys("abcdef", b"bad"))
+
+    async def disturb(job, group, command):
+        if not isinstance(command, RevertKeys):
+            return await propose(job, group, command)
+        batches.append(command)
+        if len(batches) == 1:
+            await write(site, OWNER, a=b"honest")
+        receipt = await propose(job, group, command)
+        if len(batches) == 3:
+            raise Unavailable("test.lost", "the reply was lost")
+        return receipt
+
+    monkeypatch.setattr(LeasedJob, "shard", disturb)
+    result = (await undo(site, since)).result
+    assert "earlier version: 5 " in result
+    assert "afterwards, left alone: 1 ('a')" in result
+    assert await read_all(site) == {**dict.fromkeys("bcdef", b"good"), "a": b"honest"}
+    assert len(await list_rows(site)) == 18
+
+
+@pytest.mark.slow
+async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, monkeypatch):
+    monkeypatch.setattr("dwd.features.undo.scan.COMPARED_MAX", 2)
+    await write(plain, OWNER, big=LARGE * 200, deleted=b"d", honest=b"1", small=LARGE, zlast=b"z")
+    await plain.add_repository(tmp_path / "vault")
+    with pytest.raises(NotFound, match="no backup"):
+        await undo(plain, await now(), repo="vault")
+    await plain.back_up()
+    since = await now()
+    await write(plain, THIEF, big=b"x", deleted=None, small=b"x", note=b"pay", zlast=None)
+    await write(plain, OWNER, honest=b"2")
+    attacked = await read_all(plain)
+    assert (
+        "cannot be recovered, left alone: 3" in (await undo(plain, since, access_key="leaked", no_backup="true")).result
+    )
+    assert plain.meta.view.bucket("photos").versioning is Versioning.OFF
+
+    assert "--unattributed: 2 ('deleted', 'zlast')" in (await undo(plain, since, access_key="leaked")).result
+    assert await read_all(plain) == (wanted := {"big": LARGE * 200, "honest": b"2", "small": LARGE})
+    await undo(plain, since, access_key="leaked", unattributed="true")
+    assert await read_all(plain) == wanted | {"deleted": b"d", "zlast": b"z"}
+    await undo(plain, since, access_key="leaked", unattributed="true", check="true")
+    await undo(plain, since, user="dwd/undo", no_backup="true")
+    assert await read_all(plain) == attacked
+
+
+@pytest.mark.slow
+async def test_destroyed_version_returns_from_a_backup_which_keeps_writers(site, tmp_path):
+    await write(site, OTHER, a=b"older", b=None)
+    good = await site.put("a", b"good")
+    await site.add_repository(tmp_path / "vault")
+    await site.back_up()
+    since = await now()
+    await write(site, THIEF, a=b"bad")
+    await site.objects.delete_version(THIEF, "photos", "a", good.version, deadline=soon())
+    await undo(site, since, access_key="leaked")
+    assert await read_all(site) == {"a": b"good"}
+    await site.restore(bucket="photos", to_bucket="copy")
+    assert [read_writer(row.headers).key for row in await list_rows(site, "copy")] == ["k", "other", "other"]
+
+
+class RegionJob(SoloJob):
+    """Runs an undo in one region of a federation. `before_batch` is awaited before each RevertKeys."""
+
+    @classmethod
+    async def run(cls, region, before_batch, **arguments):
+        dr = SimpleNamespace(meta=region.meta, clock=CLOCK, objects=region.node.context, deadline=lambda *_: soon())
+        dr.jobs = SimpleNamespace(live=tuple)
+        kind = UndoKind(Sources(dr), region.parts.failover.gate.find_pending_senders)
+        arguments |= {"bucket": BUCKET, "no_backup": "true"}
+        job = cls(await kind.plan(arguments, force=False), arguments)
+        job.meta, job.before_batch = region.meta, before_batch
+        for step in range(len(job.plan.steps)):
+            job.step = step
+            await kind.run(job)
+
+    async def wait(self, seconds):
+        await later()
+
+    async def shard(self, group, command):
+        if isinstance(command, RevertKeys):
+            await self.before_batch(command)
+        return await self.meta.shard(group, command, deadline=soon())
+
+
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=pytest.mark.slow if seed < 2 else pytest.mark.campaign) for seed in range(8)]
+)
+async def test_two_keys_write_through_two_regions_and_one_is_undone(tmp_path, monkeypatch, seed):
+    """The model is the bucket in which the leaked key wrote nothing after the given time."""
+    rng, model = random.Random(seed), {}
+    monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", rng.choice((1, 4, 7)))
+    monkeypatch.setattr("dwd.meta.core.shard.read_objects.SKIPPED_MAX", rng.choice((1, 3, 100)))
+    async with federation(tmp_path, "eu", "us") as world:
+        here, there = rng.sample(world.sites, 2)
+
+        async def change(region, caller, key, *, counts):
+            body = rng.choice((None, rng.randbytes(8), rng.randbytes(8) + LARGE))
+            await write(region, caller, BUCKET, **{key: body})
+            await later()
+            if counts:
+                model[key] = body
+
+        async def write_unseen(command):
+            world.wires.cut("eu", "us")
+            if rng.random() < 0.5:
+                await change(rng.choice((here, there, there)), OTHER, command.reversions[0].key, counts=True)
+
+        await here.objects.set_versioning(OTHER, BUCKET, Versioning.ENABLED, deadline=soon())
+        await world.converge()
+        for _ in range(30):
+            await change(rng.choice(world.sites), rng.choice((THIEF, OTHER)), f"k{rng.randrange(24)}", counts=True)
+        since = await now()
+        await there.objects.set_document(THIEF, BUCKET, LIFECYCLE, EXPIRY, deadline=soon())
+        await world.converge()
+        for number in range(50):
+            if number == 30:
+                world.wires.cut("eu", "us")
+            caller = rng.choice((THIEF, THIEF, OTHER))
+            await change(rng.choice(world.sites), caller, f"k{rng.randrange(30)}", counts=caller is OTHER)
+        world.wires.heal()
+        await RegionJob.run(here, write_unseen, since=since, access_key="leaked")
+        world.wires.heal()
+        await world.converge()
+        for region in world.sites:
+            assert await read_all(region, BUCKET) == {key: body for key, body in model.items() if body}
+            assert LIFECYCLE not in region.meta.view.documents(BUCKET)
+            await RegionJob.run(region, None, since=since, access_key="leaked", check="true")
+        assert here.rows("SELECT * FROM leaves") == there.rows("SELECT * FROM leaves")
