@@ -42,6 +42,7 @@ Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | N
 
 SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
     DELAY.name: lambda before, after: (after or 0) < (before or 0),
+    "regions.leave_grace": lambda before, after: after < before,
     "lifecycle.day_seconds": lambda before, after: after is not None and (before is None or after < before),
 }
 """The settings that protect data, each with a test of whether a change weakens it."""

@@ -52,7 +52,7 @@ Runbooks/ClaimRunbookScript Runbooks/PutRunbook Runbooks/RemoveRunbook Runbooks/
 Slos/ApplyObjectives Sql/CancelQuery SqlViews/CreateView SqlViews/DropView Tokens/CreateToken Tokens/RevokeToken
 Topology/SetMaintenance Upgrades/PauseUpgrade Upgrades/ResumeUpgrade Validation/SetBucketRules
 
-authority.drop authority.rotate backup.lock backup.run backup.verify bucket.copy cluster.verify device.drain
+authority.drop authority.rotate backup.lock backup.run backup.verify bucket.copy bucket.undo cluster.verify device.drain
 device.undrain drill.run failover.leader failover.node failover.zone keyring.rotate node.drain node.replace
 node.undrain region.drain region.failback region.failover region.fence region.seed scrub shard.merge shard.move
 shard.split upgrade.finalize upgrade.regions upgrade.roll upgrade.rollback
