@@ -1069,3 +1069,25 @@ groups:
       description: Someone used break-glass access instead of a grant, and no one else has reviewed it yet. If the access is not reviewed within three days after it ends, the HIPAA emergency access check is violated.
       command: dwctl compliance break-glass list
       runbook: docs/how-to/compliance.md#give-emergency-access
+- name: 'dwd: destructive operations'
+  rules:
+  - alert: ProtectionRemoved
+    expr: max by (cluster, request, origin, who, what) (dwd_approvals_done) > 0
+    keep_firing_for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.who }} in {{ $labels.origin }} removed protection: {{ $labels.what }}'
+      description: Someone deleted data in bulk, or removed something that protects it. The alert lasts an hour. If this was a mistake or a stolen credential, fewer ways to recover remain.
+      command: dwctl approval list --all
+      runbook: docs/how-to/approvals.md#respond-to-an-alert
+  - alert: DestructionRequested
+    expr: max by (cluster, request, origin, who, what) (dwd_approvals_requested) > 0
+    keep_firing_for: 30s
+    labels:
+      severity: critical
+    annotations:
+      summary: '{{ $labels.who }} in {{ $labels.origin }} asks to {{ $labels.what }}'
+      description: A destructive operation waits for a second operator, or for `approvals.delay` to pass. Unless someone cancels the request, its requester can carry it out after the delay.
+      command: dwctl approval show {{ $labels.request }}
+      runbook: docs/how-to/approvals.md#respond-to-an-alert
