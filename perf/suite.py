@@ -17,6 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 BENCHMARKS = {path.stem.removeprefix("bench_"): path for path in sorted(ROOT.glob("perf/*/bench_*.py"))}
 QUICK = {
     "apply": "--count 100 --rounds 3",
+    "undo": "--only undo --objects 10_000",
     "store": "--quick",
     "minio": "--quick",
     "coding": "--blocks 24",

@@ -199,3 +199,28 @@ def test_xml_form_of_release_1_2_is_accepted(s3: Any, node: Node) -> None:
     document = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>"
     visitor.post("/ui/buckets/scripted/settings", action="document", name="tagging", document=document)
     assert s3.get_bucket_tagging(Bucket="scripted")["TagSet"] == [{"Key": "a", "Value": "b"}]
+
+
+def test_writer_is_shown_and_undone(tab: Page, s3: Any, node: Node) -> None:
+    s3.create_bucket(Bucket="undone")
+    s3.put_bucket_versioning(Bucket="undone", VersioningConfiguration={"Status": "Enabled"})
+    for key, body in (("a", b"good"), ("a", b"bad"), (MARKUP_KEY, b"bad")):
+        s3.put_object(Bucket="undone", Key=key, Body=body)
+    for address in ("?show=versions", "/object?key=a"):
+        visit(tab, f"/undone{address}")
+        expect(tab.locator("main")).to_contain_text(node.s3_settings()["access_key"])
+        assert examine(tab, f"writers{address}") == []
+    follow(tab, "Undo writer…")
+    assert examine(tab, "undo plan") == []
+    press(tab, "Start this job", "has started")
+    until("the writer is undone", lambda: list_keys(s3, "undone") == ["a"])
+    assert s3.get_object(Bucket="undone", Key="a")["Body"].read() == b"good"
+
+    visit(tab, "/undone/settings")
+    assert examine(tab, "undo form") == []
+    tab.get_by_label("Since").fill("1h")
+    with tab.expect_navigation():
+        tab.get_by_role("button", name="Plan undo…").click()
+    wait_live(tab)
+    press(tab, "Start this job", "has started")
+    until("everything is undone", lambda: not list_keys(s3, "undone"))

@@ -28,7 +28,7 @@ from dwd.features.undo.backups import open_source
 from dwd.features.undo.core.decisions import ACTIONS, Decision, Outcome, Selection
 from dwd.features.undo.core.spec import KIND, UNDO_USER, parse_spec
 from dwd.features.undo.core.tally import Tally
-from dwd.features.undo.planner import SETTINGS, Details, plan_undo
+from dwd.features.undo.planner import SETTINGS, Details, may_name_keys, plan_undo
 from dwd.features.undo.reverter import Reverter
 from dwd.features.undo.scan import scan
 from dwd.features.undo.settings import review_settings
@@ -188,7 +188,8 @@ class _Undo:
 
     async def _describe_result(self, tally: Tally) -> str:
         spec, review = self._spec, await review_settings(self._dr, self._spec)
-        parts, left = list(tally.describe(is_done=not spec.check)), [setting.kind for setting in review.changed]
+        parts = list(tally.describe(names_keys=may_name_keys(self._dr, spec.bucket), is_done=not spec.check))
+        left = [setting.kind for setting in review.changed]
         if not spec.check and (reverted := sorted(self._details.settings.keys() - left)):
             parts.append(f"settings reverted: {', '.join(reverted)}")
         if left:

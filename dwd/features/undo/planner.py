@@ -12,6 +12,7 @@ from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
 from dwd.base.json_form import to_json
+from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant, join_first_few
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
@@ -20,7 +21,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.backups import RecoveryPoint, choose_backup
 from dwd.features.undo.core.decisions import Selection
 from dwd.features.undo.core.spec import UndoSpec
-from dwd.features.undo.core.tally import Tally, quote_key
+from dwd.features.undo.core.tally import Tally
 from dwd.features.undo.scan import scan
 from dwd.features.undo.settings import review_settings
 from dwd.meta.core.command_versions import version_needed_error
@@ -73,6 +74,11 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
     )
 
 
+def may_name_keys(dr: DrContext, bucket: str) -> bool:
+    """Returns False under a compliance framework: object names may then be sensitive, and every role can read jobs."""
+    return not enabled_frameworks(dr.meta.view.topology(), bucket)
+
+
 async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     await dr.meta.refresh_view(deadline=dr.deadline())
     if dr.meta.version(CONTROL_GROUP) < writers.VERSION:
@@ -102,9 +108,12 @@ async def _sample(dr: DrContext, selection: Selection, backup: View | None) -> t
             tally.add(page.decisions)
             by_writer.update(str(writers.read_writer(due.latest.headers)) for due in page.decisions if due.latest)
             if not page.is_last and (sum(tally.counts.values()) >= SAMPLE_KEYS or dr.clock.monotonic() > limit):
-                rest = f"these figures cover only the keys up to {quote_key(page.after)}; --check counts all keys"
+                rest = "these figures cover only the first part of the bucket; --check counts all keys"
                 break
-    lines = [*([] if tally.actions else ["no key needs to change"]), *tally.describe()]
+    lines = [
+        *([] if tally.actions else ["found no key that needs to change"]),
+        *tally.describe(names_keys=may_name_keys(dr, selection.spec.bucket)),
+    ]
     if by_writer:
         names = (f"{escape_invisible(name) or 'unknown'}: {count:,}" for name, count in by_writer.most_common())
         lines.append(f"last writers of the keys that change: {join_first_few(names)}")

@@ -114,7 +114,8 @@ def _describe_value(kind: str, value: bytes) -> str:
     if not value:
         return "none"
     if kind == LIFECYCLE:
-        text = join_first_few(map(describe_rule, decode_rules(value).rules), RULES_SHOWN)
+        enabled = [describe_rule(rule) for rule in decode_rules(value).rules if rule.enabled]
+        text = join_first_few(enabled, RULES_SHOWN) or "no enabled rule"
     else:
         text = " ".join(value.decode(errors="replace").split())
     text = escape_invisible(text)

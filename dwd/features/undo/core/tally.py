@@ -36,15 +36,15 @@ class Tally:
         for decision in decisions:
             count = self.counts[decision.outcome] = self.counts.get(decision.outcome, 0) + 1
             if count <= EXAMPLES_MAX:
-                self.examples.setdefault(decision.outcome, []).append(quote_key(decision.key))
+                self.examples.setdefault(decision.outcome, []).append(_quote_key(decision.key))
 
-    def describe(self, *, is_done: bool = False) -> Iterator[str]:
+    def describe(self, *, names_keys: bool, is_done: bool = False) -> Iterator[str]:
         for outcome, (planned, done) in _LABELS.items():
             if count := self.counts.get(outcome):
                 names = ", ".join(self.examples[outcome]) + (", ..." if count > EXAMPLES_MAX else "")
-                yield f"keys that {done if is_done else planned}: {count:,} ({names})"
+                yield f"keys that {done if is_done else planned}: {count:,}" + (f" ({names})" if names_keys else "")
 
 
-def quote_key(key: str) -> str:
+def _quote_key(key: str) -> str:
     quoted = repr(key)
     return quoted if len(quoted) <= KEY_CHARACTERS_MAX else f"{quoted[:KEY_CHARACTERS_MAX]}..."

@@ -11,7 +11,7 @@ from typing import Any
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Request
 
-_DELETING = frozenset({"bucket.empty", "class.dispose", "object.delete"})
+_DELETING = frozenset({"bucket.empty", "bucket.undo", "class.dispose", "object.delete"})
 
 
 def record_job_start(middleware: Middleware, request: Request) -> Awaitable[None] | None:
