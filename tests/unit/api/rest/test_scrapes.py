@@ -84,6 +84,7 @@ async def test_buckets_are_named_only_to_this_machine_unless_the_settings_allow_
     monkeypatch: pytest.MonkeyPatch, *, here: bool, host: str, options: RestOptions, named: bool
 ) -> None:
     metrics.counter("dwd.test.sent", "sent", labels=("bucket",)).add(bucket="merger-plans")
+    metrics.counter("dwd.test.done", "done", labels=("what",)).add(what="empty bucket merger-plans")
     if not here:
         monkeypatch.setattr(server, "is_loopback", lambda _: False)
     async with rest(options) as running:
