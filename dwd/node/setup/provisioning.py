@@ -25,6 +25,7 @@ from dwd.node.setup.desired_state import DesiredState
 from dwd.node.setup.initialise import FIRST_USER
 from dwd.node.setup.quickstart import read_env_key_id, record_env_key_id, write_key_files
 from dwd.objects.values import Caller
+from dwd.regions.approval_delay import read_delay_seconds
 
 OPERATOR_NAME = "quickstart"
 RETRY_SECONDS_MAX = 60
@@ -73,7 +74,9 @@ async def _apply_file(context: AdminContext, settings: Settings, file: Path, ope
         await asyncio.to_thread(shutil.rmtree, operator_dir, ignore_errors=True)
     if status in _TEMPORARY:
         raise Unavailable("quickstart.apply_unfinished", f"applying {file} did not finish")
-    if status != Exit.DONE:
+    if status == Exit.SAFETY_REFUSED and read_delay_seconds(context.meta.view):  # a stopped store approves nothing
+        _log.warning("the file was not applied; run `dwctl apply` yourself to request approval", file=str(file))
+    elif status != Exit.DONE:
         hint = f"correct the error above, or unset {APPLY} to start without the file"
         raise InvalidArgument("quickstart.apply", f"cannot apply {file}", hint=hint)
 

@@ -7,12 +7,14 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
 import dwd.node.features  # noqa: F401 - registers the settings
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import DwError, InvalidArgument, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.base.exits import Exit
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.settings.proposal import Proposal
 from dwd.features.approvals import guard, store
@@ -24,6 +26,7 @@ from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.commands import SetSetting
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.net.middleware.request import Interface, Request
+from dwd.node.setup import provisioning
 from dwd.pb.admin.v1.backups_pb2 import RemoveBackupPolicyRequest
 from dwd.regions.membership.ports import UNKNOWN_METHOD
 from tests.support.fakes.alert_bench import Bench
@@ -167,3 +170,14 @@ async def test_sign_on_stops_counting_when_its_rules_change_under_a_delay(node: 
     await node.commit(rules)
     await node.set_delay()
     assert identities.find_person("oidc/corp/bob") == ""
+
+
+async def test_quickstart_store_starts_when_its_file_must_wait(node: Node, tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(provisioning, "issue_operator_certificate", AsyncMock())
+    monkeypatch.setattr(provisioning, "_run_dwctl", AsyncMock(return_value=Exit.SAFETY_REFUSED))
+    monkeypatch.setattr(provisioning, "_create_buckets", AsyncMock())
+    desired = SimpleNamespace(file=tmp_path / "cluster.yaml", key=None, buckets=())
+    with pytest.raises(InvalidArgument):
+        await provisioning.provision(tmp_path, None, desired, node.context)
+    await node.set_delay()
+    await provisioning.provision(tmp_path, None, desired, node.context)
