@@ -55,6 +55,7 @@ MISTAKES = {
     ),
     "1 to 100 steps": "runbooks: {empty: {source: 'name: empty'}}",
     "the port is missing": "siem_sinks: {splunk: {kind: splunk, endpoint: 'https://127.0.0.1'}}",
+    "did you mean readonly": "groups: {bad: {policies: [READONLY]}}",
     "is built in": "policies: {readonly: {document: {}}}",
     "expires cannot be changed": "keys: {ANNKEY: {user: ann, expires: 2099-01-01}}",
     "admin cannot be changed": "users: {valid: {}, ann: {admin: true}}",

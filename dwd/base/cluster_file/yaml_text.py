@@ -37,6 +37,7 @@ class _Size(NamedTuple):
 
 def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
     """Yields each document that is not empty. Raises InvalidArgument."""
+    _refuse_foreign_syntax(text, f"{source}:1")
     text = _join_surrogates(text)
     events = iter(yaml.parse(text, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader)))
     builder = _Builder(events, source)
@@ -48,6 +49,7 @@ def parse_documents(text: str, source: str) -> Iterator[tuple[Any, Lines]]:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         begun = f" ({error.context} from line {error.context_mark.line + 1})" if error.context_mark else ""
         for number, content in list(enumerate(text.split("\n"), start=1))[max(0, line - 2) : line]:
+            _refuse_foreign_syntax(content.lstrip(), f"{source}:{number}")
             if "\t" in content or "\xa0" in content:
                 message = "invalid YAML: the line has a tab or a no-break space"
                 raise build_config_error(f"{source}:{number}", message, "use ordinary spaces") from None
@@ -172,6 +174,13 @@ class _Builder:
 
     def _build_error(self, event: Any, message: str, hint: str) -> InvalidArgument:
         return build_config_error(f"{self._source}:{event.start_mark.line + 1}", message, hint)
+
+
+def _refuse_foreign_syntax(line: str, place: str) -> None:
+    if line.startswith("```"):
+        raise build_config_error(place, "invalid YAML: found a Markdown code fence", "remove the lines with ```")
+    if line.startswith("//"):
+        raise build_config_error(place, "invalid YAML: // does not start a comment", "write # instead")
 
 
 def _join_surrogates(text: str) -> str:

@@ -24,6 +24,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import join_first_few
 from dwd.features.apply.entries import Fields, find_format
 from dwd.features.apply.memory import Memory
+from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES
 from dwd.meta.core.control.rows import Role
 
 T = TypeVar("T")
@@ -268,8 +269,9 @@ class Planner:
                     if exists or len(self._plan.problems) >= PROBLEMS_MAX:
                         continue
                     message = f"{target.kind}/{target.name[:64]} is neither in the cluster nor in the file"
+                    built_in = BUILT_IN_POLICIES if target.kind == "policies" else ()
                     hint = suggest_spelling(
-                        target.name, [*given, *stored][:2_000], f"add it to the section {target.kind}"
+                        target.name, [*built_in, *given, *stored][:2_000], f"add it to the section {target.kind}"
                     )
                     self._plan.problems.append(Problem((section, name, target.field_name), message, hint))
 

@@ -38,6 +38,8 @@ def test_folder_from_windows_is_merged_with_its_secrets(tmp_path: Path, encoding
     ("text", "expected"),
     [
         ("", "is empty"),
+        ("```yaml\nusers: {}\n```", "c.yaml:1: invalid YAML: found a Markdown"),
+        ('// exported\n{"users": {}}', "c.yaml:1: invalid YAML: // does not"),
         ("# nothing", "only comments"),
         ("users:\n", "c.yaml:1: users: expected entries"),
         ("users:\n\tann: {}", "c.yaml:2: invalid YAML: the line has a tab"),
