@@ -28,6 +28,9 @@ EXTENDED_METHODS = {
     # Only programs call these. dwd never does.
     "AdminMethods.apply_recovery",
     "AdminMethods.set_auto_failover",
+    "AdminMethods.apply_cluster_file",
+    "AdminMethods.delete_access_key",
+    "AdminMethods.plan_cluster_file",
     # The `model` of a handler, which has a new optional field. A subclass inherits it.
     "BackupPolicyEntry",
 }
