@@ -15,7 +15,7 @@ from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import Earlier, Restoration
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.undo.core.spec import UndoSpec
+from dwd.features.undo.spec import UndoSpec
 from dwd.meta.core.control.rows import BucketRow
 
 _HINT = "choose another repository with --repo, or pass --no-backup to use only the bucket's versions"

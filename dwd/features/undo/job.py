@@ -25,13 +25,13 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.wiring import instant_restores
 from dwd.features.context import FeatureContext
 from dwd.features.undo.backups import open_source
-from dwd.features.undo.core.decisions import ACTIONS, Decision, Outcome, Selection
-from dwd.features.undo.core.spec import KIND, UNDO_USER, parse_spec
-from dwd.features.undo.core.tally import Tally
+from dwd.features.undo.decisions import ACTIONS, Decision, Outcome, Selection
 from dwd.features.undo.planner import SETTINGS, Details, may_name_keys, plan_undo
 from dwd.features.undo.reverter import Reverter
 from dwd.features.undo.scan import scan
 from dwd.features.undo.settings import review_settings
+from dwd.features.undo.spec import KIND, UNDO_USER, parse_spec
+from dwd.features.undo.tally import Tally
 from dwd.meta.core.control.documents import SUSPENDED, VERSIONING
 from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob

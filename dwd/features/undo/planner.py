@@ -19,11 +19,11 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.backups import RecoveryPoint, choose_backup
-from dwd.features.undo.core.decisions import Selection
-from dwd.features.undo.core.spec import UndoSpec
-from dwd.features.undo.core.tally import Tally
+from dwd.features.undo.decisions import Selection
 from dwd.features.undo.scan import scan
 from dwd.features.undo.settings import review_settings
+from dwd.features.undo.spec import UndoSpec
+from dwd.features.undo.tally import Tally
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow, Standing
 from dwd.meta.jobs.kinds import JobPlan

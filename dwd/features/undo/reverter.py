@@ -17,8 +17,8 @@ from dwd.features.backup.core.saved import SavedVersion
 from dwd.features.backup.restore.core.items import Item, split_by_size
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.version_writer import VersionWriter
-from dwd.features.undo.core.decisions import Decision, decode_returning_headers
-from dwd.features.undo.core.spec import UNDO_USER
+from dwd.features.undo.decisions import Decision, decode_returning_headers
+from dwd.features.undo.spec import UNDO_USER
 from dwd.meta.core.command_versions import TOO_EARLY
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batches import split_into_batches

@@ -12,8 +12,8 @@ from dwd.base.versions import DRAFTED, is_hidden_version
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.view import View
-from dwd.features.undo.core.decisions import Decision, KeyHistory, Selection
-from dwd.features.undo.core.spec import UndoSpec
+from dwd.features.undo.decisions import Decision, KeyHistory, Selection
+from dwd.features.undo.spec import UndoSpec
 from dwd.meta.core.shard.commands import BATCH_MAX
 from dwd.meta.core.shard.queries import ListVersions
 

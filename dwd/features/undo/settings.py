@@ -16,8 +16,8 @@ from dwd.base.replication import SEEDED
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant, join_first_few
 from dwd.features.backup.context import DrContext
-from dwd.features.undo.core.decisions import NO_END
-from dwd.features.undo.core.spec import UNDO_USER, UndoSpec
+from dwd.features.undo.decisions import NO_END
+from dwd.features.undo.spec import UNDO_USER, UndoSpec
 from dwd.meta.core.control.documents import ENABLED, RULES, VERSIONING
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.objects.access.stored_format import KINDS as ACCESS_KINDS

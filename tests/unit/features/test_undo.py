@@ -14,8 +14,8 @@ from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_writer
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.undo.core.spec import KIND, parse_spec
 from dwd.features.undo.job import UndoKind
+from dwd.features.undo.spec import KIND, parse_spec
 from dwd.meta.core.shard.commands import DeleteObject, RevertKeys
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.jobs.leased import LeasedJob

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
-from dwd.features.undo.core.decisions import ACTIONS, Decision, Outcome
+from dwd.features.undo.decisions import ACTIONS, Decision, Outcome
 
 EXAMPLES_MAX = 5
 KEY_CHARACTERS_MAX = 60

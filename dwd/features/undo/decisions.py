@@ -15,7 +15,7 @@ from dwd.base.ids import Stamp
 from dwd.base.versions import NULL_VERSION
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, read_writer
 from dwd.features.backup.core.saved import SavedVersion
-from dwd.features.undo.core.spec import UNDO_USER, UndoSpec
+from dwd.features.undo.spec import UNDO_USER, UndoSpec
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.objects.at_rest import object_encryption
