@@ -27,7 +27,7 @@ The record is not replicated to other regions.
 RECENT_MS = 6 * DAY_MS
 """How long a deletion's tombstone is sure to exist: the minimum retention of 7 days, less one day for safety."""
 RETURN_MS = 5 * DAY_MS
-"""How long a region that was removed from a bucket can return with its copies. Tombstones are kept for a day longer."""
+"""How long a region that was removed from a bucket can return with its copies. Tombstones are kept longer."""
 _DECODED_MAX = 1_000
 
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dwd.base.errors import Unavailable, VersionRefused
 from dwd.base.ids import GroupId, stamp_from_unix_ms, stamp_ms
 from dwd.base.regions import Federation, Region
-from dwd.base.replication import RECENT_MS, Replication
+from dwd.base.replication import Replication
 from dwd.base.units import DAY_MS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.job_rows import JobRow
@@ -118,7 +118,7 @@ def is_step_postponed(view: ControlView, step: SharedCommand, now_unix_ms: int) 
     if not isinstance(step, CollectTombstones) or federation is None:
         return False
     settings = try_get_replication(view, step.bucket)
-    if settings is None or settings.moved_unix_ms + RECENT_MS <= now_unix_ms:
+    if settings is None or settings.moved_unix_ms + TOMBSTONE_MS_MIN <= now_unix_ms:
         return False
     return any(peer.name in settings.sources and not settings.is_stored_in(peer) for peer in federation.peers())
 
