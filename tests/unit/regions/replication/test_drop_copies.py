@@ -13,11 +13,11 @@ from dwd.base.errors import Conflict, Unavailable
 from dwd.base.versions import Versioning
 from dwd.objects.read_through import open_seeding
 from dwd.regions.replication.copies import AskAboutCopies
-from dwd.regions.replication.drop_copies import STEPS
 from dwd.regions.replication.messages import Offer
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, federation
 from tests.support.fakes.solo_job import SoloJob
+from tests.support.regions.copies import drop
 from tests.support.regions.replication import configure, move
 
 ROWS = " UNION ALL ".join(f"SELECT 1 FROM {one}" for one in ("objects", "versions", "displaced", "entries", "leaves"))
@@ -27,16 +27,6 @@ ROWS = " UNION ALL ".join(f"SELECT 1 FROM {one}" for one in ("objects", "version
 async def world(tmp_path: Path) -> AsyncIterator[World]:
     async with federation(tmp_path, "eu", "us", "ap") as made:
         yield made
-
-
-async def drop(site: Site, *, force: bool = False) -> None:
-    kind, arguments = site.parts.leaving, {"bucket": BUCKET}
-    job = SoloJob(await kind.plan(arguments, force=force), arguments)
-    job.shard = lambda group, command: site.meta.shard(group, command, deadline=soon())
-    for job.step in range(len(STEPS)):
-        await kind.run(job)
-        job.cursor = b""
-    await kind.verify(job)
 
 
 @pytest.mark.slow

@@ -14,9 +14,8 @@ from dwd.objects.documents import store_document
 from dwd.regions.replication.shard_config import is_step_postponed
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, federation
+from tests.support.regions.copies import drop, lock
 from tests.support.regions.replication import move
-from tests.unit.regions.replication.test_drop_copies import drop
-from tests.unit.regions.replication.test_replication import lock
 
 pytestmark = pytest.mark.slow
 SIZES = "SELECT size FROM entries WHERE NOT deleted ORDER BY size"

@@ -6,7 +6,6 @@ import os
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -16,10 +15,8 @@ from dwd.base.units import DAY_MS, MIB
 from dwd.base.versions import Lock, LockMode, Versioning
 from dwd.meta import deletion
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
-from dwd.meta.core.shard.commands import LockVersion
 from dwd.meta.core.shard.replication import bucket_setup
 from dwd.objects.bodies import GivenBody
-from dwd.objects.core.names import parse_version
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, ObjectHeaders, VersionRequest
 from dwd.regions.replication import send_queues, shard_config
@@ -29,6 +26,7 @@ from tests.support.fakes import short_blocks
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, USER, Site, World, clusters, federation
 from tests.support.fakes.waiting import until
+from tests.support.regions.copies import lock
 
 SIZES = (0, 100, 100_000, BLOCK_BYTES + 1)
 
@@ -47,13 +45,6 @@ async def keep_versions(world: World) -> None:
 async def versions_in(site: Site) -> list[tuple[str, str, bool, bool]]:
     page = await site.objects.list_versions(USER, VersionRequest(bucket=BUCKET), deadline=soon())
     return [(one.object.key, one.object.version, one.marker, one.latest) for one in page.versions]
-
-
-async def lock(site: Site, version: str, **how: Any) -> None:
-    row = site.meta.view.bucket(BUCKET)
-    assert row is not None
-    command = LockVersion(bucket=BUCKET, key="k", bucket_epoch=row.epoch, version=parse_version(version), **how)
-    await site.meta.keyed(command, deadline=soon())
 
 
 @pytest.mark.parametrize("mode", [EncryptionMode.NONE, EncryptionMode.CLUSTER, EncryptionMode.CUSTOMER_KEY])
