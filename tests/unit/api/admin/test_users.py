@@ -18,6 +18,7 @@ from dwd.meta.core.control.queries import GetAccessKey
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import new_keyring
+from dwd.runtime.clock import SystemClock
 from tests.support.fakes.meta_nodes import running, soon
 
 OLD = "u"
@@ -28,7 +29,7 @@ OLD = "u"
 async def admin(tmp_path: Path) -> AsyncIterator[Any]:
     ring = new_keyring()
     async with running(tmp_path, 1) as nodes:
-        yield SimpleNamespace(meta=nodes[NodeId(1)].client, keyring=lambda: ring, deadline=soon)
+        yield SimpleNamespace(clock=SystemClock(), meta=nodes[NodeId(1)].client, keyring=lambda: ring, deadline=soon)
 
 
 @pytest.mark.parametrize("name", ["", "-a", ".a", "A", "a b", "a/b", "ü", "a\n", "a" * 64])

@@ -16,6 +16,7 @@ from dwd.api.admin import users
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.keys.keyring import new_keyring
 from dwd.objects.credentials import ControlCredentials
+from dwd.runtime.clock import SystemClock
 from tests.support.fakes.gateway import Answer, Gateway, gateway
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
@@ -44,7 +45,7 @@ class Connected:
 async def connected(tmp_path: Path) -> AsyncIterator[Connected]:
     ring = new_keyring()
     async with object_node(tmp_path) as node:
-        admin: Any = SimpleNamespace(meta=node.meta, keyring=lambda: ring, deadline=soon)
+        admin: Any = SimpleNamespace(clock=SystemClock(), meta=node.meta, keyring=lambda: ring, deadline=soon)
         for name in ("ann", "bob"):
             await users.create_user(admin, name, admin=False)
         ann, bob = [await users.create_access_key(admin, name) for name in ("ann", "bob")]
