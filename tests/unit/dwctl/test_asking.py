@@ -128,6 +128,7 @@ RISKY_OPTIONS = {
     "geo dead-letters retry": ("--force",),
     "object cp": ("-r",),
     "object delete": ("--prefix", "old/"),
+    "undo": ("--since", "1h"),
     "shard split": ("--at", "photos/m"),
     "region seed": ("--serve-now",),
 }
