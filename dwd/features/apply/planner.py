@@ -187,7 +187,8 @@ class Planner:
             self._plan.gone |= {f"{section}/{name}" for name in names - stored}
             if (left := sorted(names & stored)) and not (self._prune and section in document):
                 listed = join_first_few((f"{section}/{name}" for name in left), NAMES_PER_NOTE_MAX)
-                hint = "see --prune" if section in document else f"--prune needs the section, such as `{section}: {{}}`"
+                needs = "" if section in document else f" and a section such as `{section}: {{}}`"
+                hint = f"if no other file has them, use --prune{needs}"
                 self._plan.notes.append(f"applied earlier, not in these files, and staying: {listed}; {hint}")
 
     def _note_not_compared(self, document: Mapping[str, Mapping[str, Any]], sections: list[str]) -> None:
