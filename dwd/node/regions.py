@@ -51,6 +51,7 @@ from dwd.regions.replication.delegation import Delegates
 from dwd.regions.replication.drop_copies import DropCopiesKind, LeftBuckets
 from dwd.regions.replication.horizon_check import HorizonCheck
 from dwd.regions.replication.lag_watch import LagWatch
+from dwd.regions.replication.left_copies import is_drop_pending
 from dwd.regions.replication.levels import Levels
 from dwd.regions.replication.read_through_client import ReadThroughClient
 from dwd.regions.replication.read_through_server import ReadThroughServer
@@ -159,7 +160,12 @@ class NodeRegions:
         confirmed = self._watermarks.require_confirmed
         self._resolver = Resolver(objects, self.context.webhooks, self._watermarks.require_caught_up)
         self._account_receiver = AccountReceiver(
-            meta=meta, links=links, ring=ring, clock=clock, require_confirmed=confirmed
+            meta=meta,
+            links=links,
+            ring=ring,
+            clock=clock,
+            require_confirmed=confirmed,
+            is_drop_pending=partial(is_drop_pending, meta, clock),
         )
         self._rollback = RollbackWatch(
             meta=meta,

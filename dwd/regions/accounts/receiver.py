@@ -45,7 +45,6 @@ from dwd.regions.accounts.messages import (
 )
 from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.membership.ports import Links
-from dwd.regions.replication.left_copies import is_drop_pending
 from dwd.runtime.concurrency import for_each_concurrent
 from dwd.runtime.worker import Progress
 
@@ -64,7 +63,7 @@ class AccountReceiver:
 
     The callback `require_confirmed` raises if this region may have restarted on rolled-back disks. It is called before
     a bucket is deleted, because a bucket that still has objects here is revived instead. Objects that a rollback
-    brought back must not revive a bucket.
+    brought back must not revive a bucket, nor must copies that `is_drop_pending` says are about to be dropped.
     """
 
     name = "accounts.settle"
@@ -78,10 +77,12 @@ class AccountReceiver:
         ring: Keyring,
         clock: Clock,
         require_confirmed: Callable[[], Awaitable[None]],
+        is_drop_pending: Callable[[str], Awaitable[bool]] | None = None,
     ) -> None:
         self._meta = meta
         self._links = links
         self._require_confirmed = require_confirmed
+        self._is_drop_pending = is_drop_pending
         self._ring = ring
         self._keys = ObjectKeys(ring, meta.view)
         self._clock = clock
@@ -182,7 +183,7 @@ class AccountReceiver:
             except Conflict as error:
                 if error.code != "objects.bucket_not_empty":
                     raise
-                if await is_drop_pending(self._meta, self._clock, bucket.name):
+                if self._is_drop_pending and await self._is_drop_pending(bucket.name):
                     return
                 _log.warning(
                     "keeping a bucket deleted in another region because it has objects here", bucket=bucket.name
