@@ -42,7 +42,8 @@ def start_disk_workers(
     vacuum = VacuumWorker(disk, host, databases)
 
     def forward_measurement() -> None:
-        log.fit_to_free_space(disk.free, disk.low_bytes)
+        log.fit_to_free_space(disk.free)
+        log.reserve_free_space(disk.low_bytes)
         databases.limit_wal_size(disk.free)
         host.report_disk_full(disk.explain_if_full())
         for worker in (vacuum, report):

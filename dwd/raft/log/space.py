@@ -47,7 +47,7 @@ class LogSpace:
         self._sizes = dict(sizes)
         self._written_ms: dict[int, int] = {}
         self._free_bytes: int | None = None
-        self._reserved_bytes = math.inf
+        self.reserved_bytes = math.inf
 
     def record_recovered_ages(self, index: GroupIndex, entries: Sequence[Entry]) -> None:
         """Derives the segments' ages from the timestamps of one group's recovered entries."""
@@ -59,9 +59,9 @@ class LogSpace:
         """Advances the segment's last write time to the entry's timestamp, if that is later."""
         self._written_ms[segment] = max(stamp_ms(entry.stamp), self._written_ms.get(segment, 0))
 
-    def fit_to_free_space(self, free_bytes: int, reserved_bytes: float = math.inf) -> None:
+    def fit_to_free_space(self, free_bytes: int) -> None:
         """Sets the size of new segments. Ends the current segment if it is much larger, to free its unused space."""
-        self._free_bytes, self._reserved_bytes = free_bytes, reserved_bytes
+        self._free_bytes = free_bytes
         size = self._policy.allocate_bytes = fit_segment_bytes(free_bytes, self._policy.segment_bytes)
         if self._sizes and self._sizes[newest := max(self._sizes)] > 2 * size:
             self._appender.seal(newest)
@@ -72,7 +72,7 @@ class LogSpace:
             return True
         total = sum(self._sizes.values())
         room = total + self._free_bytes
-        return total <= FREE_SHARE_MAX * room or (is_retry and total <= SPARE_SHARE_MAX * (room - self._reserved_bytes))
+        return total <= FREE_SHARE_MAX * room or (is_retry and total <= SPARE_SHARE_MAX * (room - self.reserved_bytes))
 
     def record_written(self, last: Position) -> None:
         """Updates a segment's size after a durable write whose final frame is at `last`. Seals the segment if full."""

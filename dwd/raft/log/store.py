@@ -10,7 +10,6 @@ removed only after durable compactions have freed all its entries, and a newer s
 from __future__ import annotations
 
 import asyncio
-import math
 import struct
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from pathlib import Path
@@ -214,9 +213,13 @@ class RaftLog:
         index = self._groups.get(group)
         return LogIndex(index.find_last_index_in(self._space.find_last_excess_segment(self._segments)) if index else 0)
 
-    def fit_to_free_space(self, free_bytes: int, reserved_bytes: float = math.inf) -> None:
-        """Adapts the log's size to the free space of its disk. What exceeds `reserved_bytes` is spare."""
-        self._space.fit_to_free_space(free_bytes, reserved_bytes)
+    def fit_to_free_space(self, free_bytes: int) -> None:
+        """Adapts the log's size to the free space of its disk."""
+        self._space.fit_to_free_space(free_bytes)
+
+    def reserve_free_space(self, reserved_bytes: float) -> None:
+        """Sets how much of the disk's free space is not spare."""
+        self._space.reserved_bytes = reserved_bytes
 
     async def drop(self, group: GroupId) -> None:
         index = self._groups.get(group)

@@ -327,6 +327,7 @@ async def test_log_may_take_the_spare_space_for_a_retry_but_not_the_reserve(rese
     log = await Bench().open()
     for index in range(1, 41):
         await log.write([entries(BUSY, index, 1, size=16 * KIB)])
-    log.fit_to_free_space(MIB, reserved_bytes)
+    log.fit_to_free_space(MIB)
+    log.reserve_free_space(reserved_bytes)
     assert log.can_exceed_budget(is_retry=True) is has_room
     await log.close()
