@@ -145,18 +145,22 @@ async def apply_recovery(
     _log.warning("recovery finished", epoch=epoch_name(order.epoch), plan=order.plan.hash, ordered_by=ordered_by)
     if context.meta.view.topology().shard_map.reshardings:
         yield pb.RecoveryProgress(step="waiting for the new shards of a split or merge")
-    unfinished = await _wait_for_reshardings(context, order)
+    warnings = [gap.detail] if gap else []
+    warnings += (f"any shard that only {name} has counts as lost" for name in without)
+    yield await _wait_for_outcome(context, order, repair, warnings)
+
+
+async def _wait_for_outcome(
+    context: AdminContext, order: RecoveryOrder, repair: RepairReport, warnings: Sequence[str]
+) -> pb.RecoveryProgress:
+    names, unfinished = _map_node_names(context), await _wait_for_reshardings(context, order)
     unrecovered = sorted({*await _list_unrecovered_shards(context, unfinished), *repair.unavailable})
-    warnings = [*([gap.detail] if gap else []), *map(_describe_unfinished, unfinished), *repair.warnings]
-    warnings += (
-        f"any shard that only {names.get(node, hex_id(node))} has counts as lost" for node in sorted(abandoned)
-    )
-    yield pb.RecoveryProgress(
+    return pb.RecoveryProgress(
         step="partly recovered" if unrecovered else "recovered",
         finished=True,
         epoch=order.epoch,
         groups=[installation.group for installation in order.installations],
-        warnings=warnings,
+        warnings=[*warnings, *map(_describe_unfinished, unfinished), *repair.warnings],
         unrecovered=unrecovered,
         fenced=sorted(names[node] for node in order.plan.gone if node in names),
     )
