@@ -12,6 +12,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import advisories_pb2
     from dwd.pb.admin.v1 import alert_channels_pb2
     from dwd.pb.admin.v1 import alerts_pb2
+    from dwd.pb.admin.v1 import approvals_pb2
     from dwd.pb.admin.v1 import attestation_pb2
     from dwd.pb.admin.v1 import audit_pb2
     from dwd.pb.admin.v1 import backups_pb2
@@ -116,9 +117,9 @@ class AdminMethods(ABC):
         'Answers a question, or resolves a step whose outcome is unknown. Errors: InvalidArgument, NotFound, Conflict.\n\nstep: The step. Empty selects the only step that is waiting for this call.\n\ntext: A comment, the answer, or the output of the script.\n\nnegative: True if the approval is rejected or the script failed.\n\nattempt: For a script, the attempt number from ClaimRunbookScript. 0 means the current attempt.'
         return self._call('runbooks', 'Runbooks', 'AnswerRunbookStep', {'job': job, 'step': step, 'text': text, 'negative': negative, 'attempt': attempt}, changing=True)
 
-    def apply_cluster_file(self, *, content: str | None = None, prune: bool | None = None, force: bool | None = None, plan_hash: str | None = None, compressed_content: bytes | None = None) -> cluster_file_pb2.ClusterFilePlan:
-        'Carries out the plan, unless it has problems. Each change is a call of this API in the caller\'s name. Errors: PermissionDenied, SafetyRefused, Conflict, and those of the calls.\n\ncontent: In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one.\n\nprune: If true, removes what the sections of the file omit.\n\nforce: If true, may remove more than half of a section.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.\n\ncompressed_content: Can replace the content, in zlib format.'
-        return self._call('cluster_file', 'ClusterFile', 'ApplyClusterFile', {'content': content, 'prune': prune, 'force': force, 'plan_hash': plan_hash, 'compressed_content': compressed_content}, changing=True)
+    def apply_cluster_file(self, *, content: str | None = None, prune: bool | None = None, force: bool | None = None, plan_hash: str | None = None, compressed_content: bytes | None = None, compare: bool | None = None) -> cluster_file_pb2.ClusterFilePlan:
+        'Carries out the plan, unless it has problems. Each change is a call of this API in the caller\'s name. Errors: PermissionDenied, SafetyRefused, Conflict, and those of the calls.\n\ncontent: In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one.\n\nprune: If true, removes what the sections of the file omit.\n\nforce: If true, may remove more than half of a section.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.\n\ncompressed_content: Can replace the content, in zlib format.\n\ncompare: If true, a plan lists its changes despite problems, and has notes on what was not compared.'
+        return self._call('cluster_file', 'ClusterFile', 'ApplyClusterFile', {'content': content, 'prune': prune, 'force': force, 'plan_hash': plan_hash, 'compressed_content': compressed_content, 'compare': compare}, changing=True)
 
     def apply_layout(self, *, hash: str | None = None, force: bool | None = None) -> layout_pb2.LayoutPlan:
         'Applies the staged layout. Errors: SafetyRefused, Conflict (the staged layout is not the one that was shown, or the members have changed), NotFound.\n\nhash: The hash of the plan, in hex. Empty applies the currently staged layout.\n\nforce: If true, applies the layout even if it tolerates fewer failures than the profiles promise.'
@@ -128,9 +129,9 @@ class AdminMethods(ABC):
         'Replaces the applied objectives with the objectives in an OpenSLO file. Errors: InvalidArgument, NotFound (bucket).\n\nopenslo: YAML documents of kind SLO. If there are none, only the objectives of the tier remain.\n\ndry_run: If true, only reports what would change.'
         return self._call('slos', 'Slos', 'ApplyObjectives', {'openslo': openslo, 'dry_run': dry_run}, changing=True)
 
-    def apply_recovery(self, *, hash: str | None = None, places: Iterable[str] | None = None, force: bool | None = None) -> Iterator[consensus_pb2.RecoveryProgress]:
-        'Applies a recovery plan. The call can be repeated until the recovery has finished. Errors: SafetyRefused (a quorum still exists), Conflict (the plan is stale).\n\nplaces: Additional addresses to try, as in PlanRecoveryRequest.\n\nforce: Applies the plan even if a node that it fences may have the only current copy of a group.'
-        return self._call('consensus', 'Consensus', 'ApplyRecovery', {'hash': hash, 'places': places, 'force': force}, changing=True)
+    def apply_recovery(self, *, hash: str | None = None, places: Iterable[str] | None = None, force: bool | None = None, without: Iterable[str] | None = None) -> Iterator[consensus_pb2.RecoveryProgress]:
+        'Applies a recovery plan. The call can be repeated until the recovery has finished. Errors: SafetyRefused (a quorum still exists), Conflict (the plan is stale).\n\nplaces: Additional addresses to try, as in PlanRecoveryRequest.\n\nforce: Applies the plan even if a node that it fences may have the only current copy of a group.\n\nwithout: The names of survivors that were lost after the groups had restarted.'
+        return self._call('consensus', 'Consensus', 'ApplyRecovery', {'hash': hash, 'places': places, 'force': force, 'without': without}, changing=True)
 
     def approve_region_weight(self, *, region: str | None = None, percent: int | None = None) -> region_upgrades_pb2.RegionUpgrade:
         'Approves the traffic weight that a region is waiting for. Errors: NotFound, Conflict (the region is not waiting for this approval).\n\npercent: The weight to approve, in percent. It prevents a repeated call from approving the next weight.'
@@ -163,6 +164,10 @@ class AdminMethods(ABC):
     def cancel_access_review(self) -> reviews_pb2.AccessReview:
         'Cancels the open review, so that no more access expires. Errors: NotFound.'
         return self._call('reviews', 'AccessReviews', 'CancelAccessReview', {}, changing=True)
+
+    def cancel_approval(self, *, id: str | None = None) -> approvals_pb2.Approval:
+        'Cancels a request of any region. Errors: NotFound, Conflict (it is closed), Unavailable.'
+        return self._call('approvals', 'Approvals', 'CancelApproval', {'id': id}, changing=True)
 
     def cancel_query(self, *, id: str | None = None, user: str | None = None) -> sql_pb2.QueryInfo:
         'Cancels a query on any node. Admins and operators can cancel the queries of other users. Errors: NotFound.\n\nuser: If set, cancels the query only if it belongs to this account.'
@@ -268,9 +273,9 @@ class AdminMethods(ABC):
         'Accepts or dismisses a proposal. Accepting assigns the class, and can fail with the errors of Classify.\n\naccept: If false, the proposal is dismissed. The last 500 dismissed are not proposed again.'
         return self._call('classes', 'DataClasses', 'DecideClassProposal', {'name': name, 'accept': accept}, changing=True)
 
-    def delete_access_key(self, *, id: str | None = None) -> admin_pb2.DeleteAccessKeyReply:
-        'Calls Admin/DeleteAccessKey.'
-        return self._call('admin', 'Admin', 'DeleteAccessKey', {'id': id}, changing=True)
+    def delete_access_key(self, *, id: str | None = None, pruned: bool | None = None) -> admin_pb2.DeleteAccessKeyReply:
+        'Calls Admin/DeleteAccessKey.\n\npruned: If true, a cluster file can create the key again with the same secret.'
+        return self._call('admin', 'Admin', 'DeleteAccessKey', {'id': id, 'pruned': pruned}, changing=True)
 
     def delete_bucket(self, *, name: str | None = None) -> admin_pb2.DeleteBucketReply:
         'Calls Admin/DeleteBucket.'
@@ -403,6 +408,10 @@ class AdminMethods(ABC):
     def get_alert_channel(self, *, name: str | None = None) -> alert_channels_pb2.AlertChannel:
         'Returns an alert channel. Errors: NotFound.'
         return self._call('alert_channels', 'AlertChannels', 'GetAlertChannel', {'name': name}, changing=False)
+
+    def get_approval(self, *, id: str | None = None) -> approvals_pb2.Approval:
+        'Returns a request. Errors: NotFound.'
+        return self._call('approvals', 'Approvals', 'GetApproval', {'id': id}, changing=False)
 
     def get_audit_status(self) -> audit_pb2.AuditStatus:
         'Returns how much of the audit log is signed, archived and anchored.'
@@ -556,6 +565,10 @@ class AdminMethods(ABC):
         'Returns a view. Errors: NotFound.'
         return self._call('sql_views', 'SqlViews', 'GetView', {'name': name}, changing=False)
 
+    def grant_approval(self, *, id: str | None = None) -> approvals_pb2.Approval:
+        'Approves a request of this region. Errors: NotFound, Conflict (it is closed, or belongs to another region), PermissionDenied (the caller is not independent of the requester).'
+        return self._call('approvals', 'Approvals', 'GrantApproval', {'id': id}, changing=True)
+
     def heal_status(self, *, local: bool | None = None) -> heal_pb2.HealStatusReply:
         'Calls Healing/HealStatus.'
         return self._call('heal', 'Healing', 'HealStatus', {'local': local}, changing=False)
@@ -635,6 +648,10 @@ class AdminMethods(ABC):
     def list_allowances(self) -> monitor_pb2.ListAllowancesReply:
         'Calls Monitor/ListAllowances.'
         return self._call('monitor', 'Monitor', 'ListAllowances', {}, changing=False)
+
+    def list_approvals(self, *, all: bool | None = None) -> approvals_pb2.ListApprovalsReply:
+        'Lists the requests of all regions, oldest first.\n\nall: If true, also lists closed requests, and operations that did not have to wait.'
+        return self._call('approvals', 'Approvals', 'ListApprovals', {'all': all}, changing=False)
 
     def list_backup_policies(self, *, name: str | None = None) -> backups_pb2.ListBackupPoliciesReply:
         'Lists the backup policies. Works even if a backup target is unreachable. Errors: NotFound.\n\nname: The policy to list. Empty means all.'
@@ -940,9 +957,9 @@ class AdminMethods(ABC):
         'Returns the buckets on which a change would enable object lock, which is irreversible. Changes nothing.'
         return self._call('classes', 'DataClasses', 'PlanClassChange', {'classify': classify, 'retain': retain, 'hold': hold}, changing=False)
 
-    def plan_cluster_file(self, *, content: str | None = None, prune: bool | None = None, force: bool | None = None, plan_hash: str | None = None, compressed_content: bytes | None = None) -> cluster_file_pb2.ClusterFilePlan:
-        'Validates a file and compares it with the cluster. Changes nothing.\n\ncontent: In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one.\n\nprune: If true, removes what the sections of the file omit.\n\nforce: If true, may remove more than half of a section.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.\n\ncompressed_content: Can replace the content, in zlib format.'
-        return self._call('cluster_file', 'ClusterFile', 'PlanClusterFile', {'content': content, 'prune': prune, 'force': force, 'plan_hash': plan_hash, 'compressed_content': compressed_content}, changing=False)
+    def plan_cluster_file(self, *, content: str | None = None, prune: bool | None = None, force: bool | None = None, plan_hash: str | None = None, compressed_content: bytes | None = None, compare: bool | None = None) -> cluster_file_pb2.ClusterFilePlan:
+        'Validates a file and compares it with the cluster. Changes nothing.\n\ncontent: In JSON. A secret is {"$secret": VALUE}, where null keeps the stored one.\n\nprune: If true, removes what the sections of the file omit.\n\nforce: If true, may remove more than half of a section.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.\n\ncompressed_content: Can replace the content, in zlib format.\n\ncompare: If true, a plan lists its changes despite problems, and has notes on what was not compared.'
+        return self._call('cluster_file', 'ClusterFile', 'PlanClusterFile', {'content': content, 'prune': prune, 'force': force, 'plan_hash': plan_hash, 'compressed_content': compressed_content, 'compare': compare}, changing=False)
 
     def plan_framework(self, *, framework: str | None = None, bucket: str | None = None, reason: str | None = None) -> compliance_pb2.FrameworkPlan:
         'Shows what a framework would refuse if it were enabled, and which requirements are not met. Errors: InvalidArgument, NotFound.\n\nframework: One of "hipaa", "pci", "soc2" or "iso27001".\n\nbucket: The bucket. Empty means the cluster and all its buckets.\n\nreason: The reason, which is recorded in the settings history.'
