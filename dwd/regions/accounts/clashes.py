@@ -15,6 +15,7 @@ from dwd.meta.core.control.protections.stored import try_decode
 from dwd.meta.core.control.replication.accounts import AT_REST, DOCUMENT, DOCUMENT_ENCODING, LIVE, MERGED_INTO, OWNER
 from dwd.meta.core.control.replication.commands import Account, MergeBuckets
 from dwd.meta.view import ControlView
+from dwd.objects import setting_history
 
 _HARMLESS = frozenset({LIVE, MERGED_INTO, ITEMISED, DOCUMENT + VERSIONING})
 
@@ -106,7 +107,8 @@ def _find_merge_target(notes: Notes) -> int:
 
 
 def _extract_settings(notes: Notes) -> dict[str, str]:
-    return {note.name: note.value for note in notes.kept if note.name not in _HARMLESS}
+    settings = (note for note in notes.kept if not note.name.startswith(DOCUMENT + setting_history.PREFIX))
+    return {note.name: note.value for note in settings if note.name not in _HARMLESS}
 
 
 def _is_strong(federation: Federation, name: str) -> bool:
