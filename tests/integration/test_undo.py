@@ -1,4 +1,4 @@
-"""Follows docs/how-to/undo.md on two regions with gateway workers, after a leaked key has damaged a bucket."""
+"""Follows docs/how-to/undo.md on two regions with child processes, after a leaked key has damaged a bucket."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import boto3
 import pytest
 
 from dwd.base.units import format_instant
+from tests.support import child_processes
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import clock, until
@@ -25,7 +26,7 @@ EXPIRY = {"Rules": [{"Status": "Enabled", "Filter": {"Prefix": "old"}, "Expirati
 @pytest.fixture(scope="module")
 def world(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("DWD_GATEWAY_WORKERS", "1")
+        patch.setenv(child_processes.SWITCH, "1")
         with federation(tmp_path_factory.mktemp("undo")) as regions:
             yield regions
 

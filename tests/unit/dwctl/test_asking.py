@@ -104,6 +104,7 @@ ADD_OR_TUNE = """
 
 TESTED_ELSEWHERE = {"user disable", "key disable", "migrate minio", "apply"}
 SAMPLES = {
+    ("undo", "since"): "1h",
     ("compliance disable", "framework"): "hipaa",
     ("compliance enable", "framework"): "hipaa",
     ("bucket import", "source"): "s3://there",
@@ -128,7 +129,6 @@ RISKY_OPTIONS = {
     "geo dead-letters retry": ("--force",),
     "object cp": ("-r",),
     "object delete": ("--prefix", "old/"),
-    "undo": ("--since", "1h"),
     "shard split": ("--at", "photos/m"),
     "region seed": ("--serve-now",),
 }
