@@ -28,6 +28,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.context import Context
 from dwd.objects.read_through import open_seeding
 from dwd.regions.membership.ports import Ask, Links
+from dwd.regions.replication.left_copies import read_locks
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.receiver import unknown_bucket_error
 from dwd.regions.replication.shard_config import TOMBSTONE_MS_MIN, find_drop_job, read_replication_states
@@ -56,6 +57,8 @@ class Held:
     Such a tombstone names the new write that holds that content. If the tombstone may be garbage-collected soon, this
     field is False anyway.
     """
+    is_locked: bool | None = None
+    """Whether the version is locked now. None unless locks were requested, and always from release 1.3."""
 
     def has_deleted(self, one: Sighting) -> bool:
         """Returns whether this is a tombstone whose writer had seen the given version and all its edits."""
@@ -104,6 +107,7 @@ class AskAboutCopies(Ask[CopiesAnswer]):
     identity: int
     slots: tuple[Slot, ...]
     leaving: bool = False
+    with_locks: bool = False
 
 
 class CopyCheck:
@@ -131,6 +135,7 @@ class CopyCheck:
             answer = await self._meta.read_group(group, query, deadline=self._new_deadline())
             horizon = max(answer.horizon, view.find_undelete_write_id(ask.bucket, ask.identity))
             states |= dict.fromkeys(slots, Held(horizon=horizon))
+            locks = await read_locks(self._meta, self._clock, ask.bucket, slots) if ask.with_locks else None
             for entry in answer.entries:
                 register = entry.register
                 states[entry.slot] = Held(
@@ -142,6 +147,7 @@ class CopyCheck:
                     horizon=horizon,
                     has_replacement=register.replacement is not None
                     and await self._is_tombstone_retained(ask.bucket, entry),
+                    is_locked=None if locks is None else entry.slot in locks,
                 )
         await self._require_full_copy(asker, ask.bucket, ask.identity)  # the copy must stay complete during the read
         return CopiesAnswer(held=tuple(states[slot] for slot in ask.slots))

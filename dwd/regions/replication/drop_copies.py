@@ -97,7 +97,7 @@ class DropCopiesKind:
             done, key, name = json.loads(job.cursor)
             after = Slot(key=key, name=name)
         elif job.step_name == DROP:
-            await self._record_locks(bucket, 0)
+            await self._forget_locks(bucket)
         first, has_locks = (await self._find_full_replicas(bucket))[0], False
         async for page in self._trees.iter_entry_pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
             if is_gone := await self.is_bucket_gone(bucket):
@@ -106,11 +106,11 @@ class DropCopiesKind:
                 await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
                 raise _make_copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
             if job.step_name == DROP:
-                locked = await self._find_locked(bucket, page, None if is_gone else first)
+                locked = await self._find_locked(bucket, page, is_gone=is_gone)
                 if locked and not has_locks:
-                    await self._record_locks(bucket, self._clock.unix_ms())
+                    await self._record_locks(bucket, is_gone=is_gone)
                     has_locks = True
-                copies = (Copy(slot=entry.slot, changed=entry.changed) for entry in page if entry not in locked)
+                copies = (Copy(slot=entry.slot, changed=entry.changed) for entry in page if entry.slot not in locked)
                 await self._drop(job, bucket, copies)
             done += sum(not entry.deleted for entry in page)
             last = page[-1].slot
@@ -120,6 +120,9 @@ class DropCopiesKind:
         bucket = job.arguments["bucket"]
         if remaining := await self.count_copies(bucket):
             if (record := await self._left.find(bucket)) and record.value.locked_unix_ms:
+                await self._left.put(
+                    bucket, replace(record.value, locked_unix_ms=self._clock.unix_ms(), kept=remaining)
+                )
                 job.conclude(f"this region keeps {counted(remaining, 'locked version')} of bucket {bucket}")
                 return
             copies = counted(remaining, "new copy", "new copies")
@@ -152,19 +155,32 @@ class DropCopiesKind:
                 return False
         return True
 
-    async def _find_locked(self, bucket: str, page: Sequence[Sighting], holder: Region | None) -> set[Sighting]:
-        """Returns the versions that must stay. Changes no longer arrive, so only a deletion shows a lifted lock."""
-        locks = await read_locks(self._meta, self._clock, bucket, page)
-        if holder and (liftable := [entry for entry, can_be_lifted in locks.items() if can_be_lifted]):
-            trusts_horizon = await self._unknown.find(bucket) is None
-            for entry, remote in zip(liftable, await self._fetch_version_states(holder, bucket, liftable), strict=True):
-                if remote.has_deleted(entry) or (trusts_horizon and remote.may_have_deleted(entry)):
-                    del locks[entry]
-        return set(locks)
+    async def _find_locked(self, bucket: str, page: Sequence[Sighting], *, is_gone: bool) -> set[Slot]:
+        """Returns the versions that must stay. Changes to locks no longer arrive, so it asks the bucket's regions."""
+        if (row := self._meta.view.bucket(bucket)) is None or not row.object_lock:
+            return set()
+        versions = [entry for entry in page if not entry.deleted]
+        locks = await read_locks(self._meta, self._clock, bucket, (entry.slot for entry in versions))
+        locked = {slot for slot, can_be_lifted in locks.items() if not can_be_lifted}
+        trusts_horizon = await self._unknown.find(bucket) is None
+        if is_gone:
+            return locked if trusts_horizon else set(locks)
+        doubted = [entry for entry in versions if entry.slot not in locked]
+        for holder in await self._find_full_replicas(bucket) if doubted else ():
+            remotes = await self._fetch_version_states(holder, bucket, doubted, with_locks=True)
+            for entry, remote in zip(doubted, remotes, strict=True):
+                is_deleted = remote.has_deleted(entry) or (trusts_horizon and remote.may_have_deleted(entry))
+                if not is_deleted and _may_be_locked(remote, entry, is_locked_here=entry.slot in locks):
+                    locked.add(entry.slot)
+        return locked
 
-    async def _record_locks(self, bucket: str, unix_ms: int) -> None:
+    async def _record_locks(self, bucket: str, *, is_gone: bool) -> None:
+        now = self._clock.unix_ms()
+        await self._left.put(bucket, LeftCopies(since_unix_ms=now, locked_unix_ms=now, outlives_bucket=is_gone))
+
+    async def _forget_locks(self, bucket: str) -> None:
         new = LeftCopies(since_unix_ms=self._clock.unix_ms())
-        await self._left.update(bucket, lambda old: replace(old or new, locked_unix_ms=unix_ms))
+        await self._left.update(bucket, lambda old: old if old and not old.locked_unix_ms else new)
 
     async def _find_full_replicas(self, bucket: str) -> list[Region]:
         await self._meta.refresh_view(deadline=self._new_deadline())
@@ -219,9 +235,11 @@ class DropCopiesKind:
                     raise _make_copies_needed_error(f"region {holder.name} lacks {entry.slot.key!r}")
         return losers
 
-    async def _fetch_version_states(self, holder: Region, bucket: str, versions: Sequence[Sighting]) -> list[Held]:
+    async def _fetch_version_states(
+        self, holder: Region, bucket: str, versions: Sequence[Sighting], *, with_locks: bool = False
+    ) -> list[Held]:
         identity, slots = self._meta.view.shared_bucket_id(bucket), tuple(entry.slot for entry in versions)
-        request = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True)
+        request = AskAboutCopies(bucket=bucket, identity=identity, slots=slots, leaving=True, with_locks=with_locks)
         try:
             answer = await self._links.ask(holder, request, deadline=self._clock.monotonic() + ASK_SECONDS)
         except Conflict as error:
@@ -278,7 +296,7 @@ class LeftBuckets:
     async def _start_job_if_due(self, bucket: str, left: LeftCopies | None) -> bool:
         """Starts the grace period or the job. Returns False while the copies wait. A deleted bucket has no grace."""
         if left and self._clock.unix_ms() < left.compute_due_unix_ms(self._meta.view):
-            is_cut_short = not left.locked_unix_ms and await self._kind.is_bucket_gone(bucket)
+            is_cut_short = not left.outlives_bucket and await self._kind.is_bucket_gone(bucket)
             if not is_cut_short:
                 return False
         if not await self._kind.count_copies(bucket):
@@ -299,6 +317,14 @@ def _require_delivered(page: Sequence[Sighting], holder: Region) -> None:
     for entry in page:
         if entry.delivery is not Delivery.ACKNOWLEDGED or entry.left_out:
             raise _make_copies_needed_error(f"{entry.slot.key!r} has not reached region {holder.name}")
+
+
+def _may_be_locked(remote: Held, local: Sighting, *, is_locked_here: bool) -> bool:
+    if remote.dot != local.dot or not _is_same_or_newer(remote, local):
+        return is_locked_here
+    if remote.is_locked is None:  # release 1.3 does not say whether a later edit was a lock
+        return is_locked_here or not all(covers(local.edits, dot) for dot in remote.edits)
+    return remote.is_locked
 
 
 def _is_same_or_newer(remote: Held, local: Sighting) -> bool:

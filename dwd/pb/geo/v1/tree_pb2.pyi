@@ -165,11 +165,13 @@ class Held(_message.Message):
     HORIZON_FIELD_NUMBER: _builtins.int
     LIVES_FIELD_NUMBER: _builtins.int
     HAS_REPLACEMENT_FIELD_NUMBER: _builtins.int
+    IS_LOCKED_FIELD_NUMBER: _builtins.int
     dot: _builtins.int
     dated: _builtins.int
     horizon: _builtins.int
     lives: _builtins.bool
     has_replacement: _builtins.bool
+    is_locked: _builtins.bool
     @_builtins.property
     def vector(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
@@ -184,12 +186,15 @@ class Held(_message.Message):
         horizon: _builtins.int = ...,
         lives: _builtins.bool = ...,
         has_replacement: _builtins.bool = ...,
+        is_locked: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_is_locked", b"_is_locked", "is_locked", b"is_locked"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["dated", b"dated", "dot", b"dot", "edits", b"edits", "has_replacement", b"has_replacement", "horizon", b"horizon", "lives", b"lives", "vector", b"vector"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_is_locked", b"_is_locked", "dated", b"dated", "dot", b"dot", "edits", b"edits", "has_replacement", b"has_replacement", "horizon", b"horizon", "is_locked", b"is_locked", "lives", b"lives", "vector", b"vector"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__is_locked: _TypeAlias = _typing.Literal["is_locked"]  # noqa: Y015
+    _WhichOneofArgType__is_locked: _TypeAlias = _typing.Literal["_is_locked", b"_is_locked"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__is_locked) -> _WhichOneofReturnType__is_locked | None: ...
 
 Global___Held: _TypeAlias = Held  # noqa: Y015
 
@@ -221,9 +226,11 @@ class AskAboutCopies(_message.Message):
     IDENTITY_FIELD_NUMBER: _builtins.int
     SLOTS_FIELD_NUMBER: _builtins.int
     LEAVING_FIELD_NUMBER: _builtins.int
+    WITH_LOCKS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     identity: _builtins.int
     leaving: _builtins.bool
+    with_locks: _builtins.bool
     @_builtins.property
     def slots(self) -> _containers.RepeatedCompositeFieldContainer[_shared_pb2.Slot]: ...
     def __init__(
@@ -233,10 +240,11 @@ class AskAboutCopies(_message.Message):
         identity: _builtins.int = ...,
         slots: _abc.Iterable[_shared_pb2.Slot] | None = ...,
         leaving: _builtins.bool = ...,
+        with_locks: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "identity", b"identity", "leaving", b"leaving", "slots", b"slots"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "identity", b"identity", "leaving", b"leaving", "slots", b"slots", "with_locks", b"with_locks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

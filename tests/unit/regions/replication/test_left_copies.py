@@ -2,18 +2,32 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from unittest.mock import AsyncMock, patch
+
 import pytest
 
+from dwd.base.errors import Conflict, DwError
 from dwd.base.formats import classification as classes
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Lock, LockMode
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.shard.replication.commands import CollectTombstones
+from dwd.meta.core.control.replication.federation_config import encode_charter
+from dwd.meta.core.shard.replication.commands import CollectTombstones, Copy, DropCopies
+from dwd.meta.core.shard.replication.rows import Slot
 from dwd.objects import replication
+from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.documents import store_document
+from dwd.regions.failover.core import transitions
+from dwd.regions.replication import left_copies
+from dwd.regions.replication.copies import BUCKET_GONE, AskAboutCopies
+from dwd.regions.replication.drop_copies import LeftBuckets
+from dwd.regions.replication.rollback.purge import Purge
+from dwd.regions.replication.rollback.watermarks import Watermark
 from dwd.regions.replication.shard_config import is_step_postponed
 from tests.support.fakes.meta_nodes import CLOCK, soon
-from tests.support.fakes.regions import BUCKET, USER, federation
+from tests.support.fakes.regions import BUCKET, SHARD, USER, federation
+from tests.support.fakes.waiting import until
 from tests.support.regions.copies import drop, lock
 from tests.support.regions.replication import move
 
@@ -68,3 +82,124 @@ async def test_region_returns_to_an_old_bucket_with_its_copies_and_learns_of_del
         await move(world, "eu", "us")
         await world.converge()
         assert us.rows(SIZES) == [(1,)]
+
+
+@pytest.fixture
+async def world(tmp_path):
+    async with federation(tmp_path, "eu", "us") as made:
+        for kind, body in ((VERSIONING, ENABLED), (OBJECT_LOCK, encode_rule(LockRule()))):
+            await store_document(made.sites[0].parts.objects, BUCKET, kind, body, deadline=soon())
+        yield made
+
+
+def comply():
+    return Lock(mode=LockMode.COMPLIANCE, until_unix_ms=CLOCK.unix_ms() + DAY_MS)
+
+
+async def leave(world):
+    await world.converge()
+    await move(world, "eu")
+    await world.converge()
+
+
+async def lock_one_of_two(world):
+    eu = world.sites[0]
+    await lock(eu, (await eu.put("k", b"1")).version, retention=comply())
+    await eu.put("k", b"22")
+    await world.converge()
+
+
+async def lose_all_and_delete_bucket(eu):
+    """Only a region that has lost its locked versions can delete their bucket."""
+    with pytest.raises(Conflict):
+        await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
+    rows = eu.rows("SELECT slot, changed FROM entries")
+    copies = tuple(Copy(slot=Slot(key="k", name=name), changed=changed) for name, changed in rows)
+    await eu.meta.shard(SHARD, DropCopies(bucket=BUCKET, copies=copies), deadline=soon())
+    await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
+
+
+async def is_job_started(site):
+    jobs = AsyncMock()
+    await LeftBuckets(meta=site.meta, kind=site.parts.leaving, jobs=jobs, clock=CLOCK).work()
+    return jobs.start.called
+
+
+async def test_locks_that_change_after_the_removal_apply(world):
+    def answer_like_release_1_3(_from, _to, request):
+        return replace(request, with_locks=False) if isinstance(request, AskAboutCopies) else request
+
+    eu, us = world.sites
+    held, retained, lifted, _ = [(await eu.put("k", bytes(size))).version for size in (1, 2, 3, 4)]
+    await lock(eu, lifted, hold=True)
+    await leave(world)
+    await lock(eu, held, hold=True)
+    await lock(eu, retained, retention=comply())
+    await lock(eu, lifted, hold=False)
+    with patch.object(world.wires, "meddle", answer_like_release_1_3):
+        await drop(us)
+    assert us.rows(SIZES) == [(1,), (2,), (3,)]
+    await drop(us, force=True)
+    assert us.rows(SIZES) == [(1,), (2,)]
+
+
+async def test_more_locked_copies_are_checked_less_often(world, monkeypatch):
+    us = world.sites[1]
+    await lock_one_of_two(world)
+    await leave(world)
+    await drop(us)
+    monkeypatch.setattr(left_copies, "LOCKED_AGAIN_MS", 0)
+    for ms, is_due in ((DAY_MS, False), (0, True)):
+        monkeypatch.setattr(left_copies, "LOCKED_AGAIN_MS_PER_COPY", ms)
+        assert await is_job_started(us) == is_due
+
+
+async def test_a_lock_that_has_ended_revives_no_deleted_bucket(world):
+    eu, us = world.sites
+    version = (await eu.put("k", b"1")).version
+    await lock(eu, version, hold=True)
+    await leave(world)
+    await drop(us)
+    await lock(eu, version, hold=False)
+    await eu.objects.delete_version(USER, BUCKET, "k", version, deadline=soon())
+    await eu.objects.delete_bucket(USER, BUCKET, deadline=soon())
+    await world.eventually(lambda: is_job_started(us))
+    await drop(us)
+    await until(lambda: not us.meta.view.buckets())
+    assert not eu.meta.view.buckets()
+
+
+async def test_compliance_lock_outlives_the_bucket_in_the_remaining_region(world):
+    eu, us = world.sites
+    await lock_one_of_two(world)
+    await leave(world)
+    await lose_all_and_delete_bucket(eu)
+    await world.eventually(lambda: is_job_started(us))
+    await drop(us, force=True)
+    await until(eu.meta.view.buckets)
+    assert us.rows(SIZES) == [(1,)]
+
+
+@pytest.mark.parametrize("removed", [1, 2])
+async def test_copies_stay_when_either_region_is_removed_from_the_federation(world, removed):
+    us = world.sites[1]
+    await lock_one_of_two(world)
+    await leave(world)
+    remaining = world.sites[2 - removed]
+    charter = await remaining.parts.failover.change_config(lambda known: transitions.remove(known, removed))
+    await us.parts.paxos.learn(encode_charter(charter), deadline=soon())
+    with pytest.raises(DwError, match="removed"):
+        await drop(us, force=True)
+    assert us.rows(SIZES) == [(1,), (2,)]
+
+
+async def test_purge_of_outdated_disks_spares_a_compliance_lock(world):
+    eu, us = world.sites
+    await lock_one_of_two(world)
+    links, view = AsyncMock(), us.meta.view
+    links.ask.side_effect = Conflict(BUCKET_GONE, "the bucket was deleted")
+    bucket = {"row": view.bucket(BUCKET), "identity": view.shared_bucket_id(BUCKET)}
+    await Purge(
+        meta=us.meta, links=links, clock=CLOCK, own=us.region, peer=eu.region, heard=Watermark(), **bucket
+    ).run()
+    assert us.rows(SIZES) == [(1,)]
