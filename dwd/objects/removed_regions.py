@@ -10,6 +10,7 @@ from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import RETURN_MS, Replication
 from dwd.meta.records import Records
+from dwd.meta.view import ControlView
 from dwd.objects.context import Context
 
 
@@ -37,6 +38,12 @@ async def was_removed_recently(context: Context, bucket: str, region: Region) ->
     """Returns whether this region removed `region` from the bucket within RETURN_MS."""
     record = await _removals(context).find(f"{bucket}/{region.number}")
     return record is not None and context.clock.unix_ms() < record.value.unix_ms + RETURN_MS
+
+
+def list_regions_without(view: ControlView, bucket: str) -> list[str]:
+    """Returns the other regions that receive no changes to the bucket. They may have copies from earlier."""
+    peers = federation.peers() if (federation := view.federation()) else ()
+    return [peer.name for peer in peers if not view.replication(bucket).is_stored_in(peer)]
 
 
 def _removals(context: Context) -> Records[RegionRemoval]:

@@ -82,6 +82,11 @@ def bucket(
     sink.print_result(as_document(info), _describe_settings(info))
     if set(info.regions) != before:
         sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
+    if removed := ", ".join(sorted(before - set(info.regions))):
+        sink.note(
+            f"copies stay in {removed} for regions.leave_grace, or until their locks end; "
+            f"to delete the unlocked ones now, run `dwctl geo drop-copies {name}` there"
+        )
     if info.consistency == Consistency.QUORUM and info.quorum == len(info.regions) > 1:
         sink.note("a quorum requires both regions: reads and writes fail while either is unavailable")
 

@@ -22,3 +22,9 @@ def test_only_what_is_given_and_confirmed_is_changed(dwctl: Callable[..., Ran], 
     assert node.asked[-1][1] == pb.SetBucketRegionsRequest(bucket="b", everywhere=True, rpo_seconds=0)
     assert dwctl("geo", "consistency", "b", "quorum").code == 0
     assert node.asked[-1][1] == pb.SetBucketRegionsRequest(bucket="b", consistency="quorum")
+
+
+def test_removal_without_a_question_says_that_copies_stay(dwctl: Callable[..., Ran], node: Node) -> None:
+    before, after = (pb.BucketRegionsInfo(bucket="b", regions=names) for names in (["eu", "us"], ["eu"]))
+    node.answers.update(GetBucketRegions=before, SetBucketRegions=after)
+    assert "copies stay in us" in dwctl("geo", "bucket", "b", "--regions", "eu", "--yes").err

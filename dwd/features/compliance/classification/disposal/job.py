@@ -46,6 +46,7 @@ from dwd.objects.bulk_delete.walk import Walk, read_latest_shard_time, wait_for_
 from dwd.objects.class_retention import classification_of
 from dwd.objects.context import Context, collect_yielding
 from dwd.objects.documents import require_control_version
+from dwd.objects.removed_regions import list_regions_without
 from dwd.runtime.concurrency import for_each_concurrent
 
 STEPS = ("take stock", "delete", "rewrite and collect blocks", "compact and certify")
@@ -92,7 +93,7 @@ class DisposalKind:
                 "if the data was stored in blocks, wait three minutes so that no running repair can rewrite it",
                 "scan all volumes on every device, compact those that contain deleted data, then sign a certificate",
             ),
-            warnings=("the data is also deleted in the bucket's other regions",)
+            warnings=("the data is also deleted in the bucket's other regions", *self._warn_of_left_copies(bucket.name))
             if listing.meta.view.federation()
             else (),
             unit="versions",
@@ -249,7 +250,11 @@ class DisposalKind:
         traces, place = await self._purge(job, stock, inventory), disposal.place
         backups = await self.backups(Scope(bucket=place.bucket, prefix=place.prefix), inventory.oldest or Stamp(0))
         remains = proof.describe_remaining(
-            inventory, traces, backups=backups, regions=self._list_other_regions(place.bucket)
+            inventory,
+            traces,
+            backups=backups,
+            regions=self._list_other_regions(place.bucket),
+            left_out=list_regions_without(listing.meta.view, place.bucket),
         )
         restores = [name async for name in find_concurrent_restores(listing, job.id, inventory.until)]
         row, now = (await listing.meta.read(GetJob(job=job.id), deadline=listing.soon())).job, listing.clock.unix_ms()
@@ -293,6 +298,9 @@ class DisposalKind:
 
     async def _require_bucket(self, job: RunningJob, listing: Listing) -> BucketRow:
         return await listing.require_same_bucket(int(job.plan.details))
+
+    def _warn_of_left_copies(self, bucket: str) -> list[str]:
+        return proof.describe_left_copies(list_regions_without(self.objects.meta.view, bucket))
 
     def _list_other_regions(self, bucket: str) -> list[str]:
         view = self.objects.meta.view

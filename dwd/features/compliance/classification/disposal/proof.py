@@ -84,8 +84,22 @@ def describe_erased(inventory: Inventory, traces: Traces) -> Iterator[str]:
         )
 
 
+def describe_left_copies(regions: Sequence[str]) -> list[str]:
+    """Returns a warning about these regions, which do not store the bucket now, if there are any."""
+    warning = (
+        f"The deletion does not reach {join_first_few(regions)}. A region that was removed from the bucket may still "
+        "have copies: run `dwctl geo drop-copies BUCKET` there."
+    )
+    return [warning] if regions else []
+
+
 def describe_remaining(
-    inventory: Inventory, traces: Traces, *, backups: Sequence[str], regions: Sequence[str]
+    inventory: Inventory,
+    traces: Traces,
+    *,
+    backups: Sequence[str],
+    regions: Sequence[str],
+    left_out: Sequence[str] = (),
 ) -> Iterator[str]:
     yield from _describe_versions_left(inventory)
     yield from _describe_bytes_left(inventory, traces)
@@ -101,6 +115,7 @@ def describe_remaining(
             f"These regions may have copies until they apply the deletion: {join_first_few(regions)}. They were "
             "not checked, and their volumes keep the data until compaction, which has no fixed date."
         )
+    yield from describe_left_copies(left_out)
     if inventory.inline:
         yield (
             f"The data of {counted(inventory.inline, 'small version')} was stored in the metadata. The "
