@@ -23,6 +23,7 @@ from dwd.meta.records import Kept, Records
 PRUNED_DAYS = 30
 PAGES = 32
 """The number of records over which the names of the managed entries are spread."""
+_DISABLED_PREFIX = "disabled/"
 
 
 @frozen
@@ -33,6 +34,7 @@ class _Page:
 @frozen
 class _Pruned:
     unix_ms: int
+    revocations: int = 0
 
 
 class Memory:
@@ -46,12 +48,16 @@ class Memory:
         self.managed: set[str] = set()
         self.expired: set[str] = set()
         """The pruned entries that are due for deletion."""
+        self.disabling: set[str] = set()
+        """The disabled entries that an unfinished apply was creating again. Each is enabled until its last step."""
 
     async def load(self) -> None:
         self.managed = {label async for page in self._pages.each() for label in page.value.labels}
         self._pruned = {record.name: record async for record in self._entries.each()}
         oldest = self._clock.unix_ms() - PRUNED_DAYS * DAY_MS
         self.expired = {label for label, record in self._pruned.items() if record.value.unix_ms < oldest}
+        names = self._pruned.keys() - self.expired
+        self.disabling = {name.removeprefix(_DISABLED_PREFIX) for name in names if name.startswith(_DISABLED_PREFIX)}
 
     def find_pruned(self, label: str, model: Any) -> Any:
         """Returns the entry as it was before a recent prune, with its secrets, or None."""
@@ -59,16 +65,30 @@ class Memory:
             return None
         return model.model_validate_json(zlib.decompress(self._entries.decrypt_secret(self._pruned[label])))
 
-    async def save_pruned(self, label: str, entry: Entry) -> None:
+    def get_revocations(self, label: str) -> int:
+        """Returns what `Handler.count_revocations` returned when the entry was pruned."""
+        return self._pruned[label].value.revocations
+
+    async def save_pruned(self, label: str, entry: Entry, revocations: int = 0) -> None:
         secrets = {key: reveal_secret(getattr(entry, key)) or None for key in find_format(type(entry)).secrets}
         text = json.dumps(entry.model_dump(mode="json", exclude_defaults=True) | secrets)
-        await self._entries.put(label, _Pruned(unix_ms=self._clock.unix_ms()), secret=zlib.compress(text.encode()))
+        record = _Pruned(unix_ms=self._clock.unix_ms(), revocations=revocations)
+        await self._entries.put(label, record, secret=zlib.compress(text.encode()))
         self._pruned.pop(label, None)
 
     async def forget_pruned(self, labels: Iterable[str]) -> None:
         """Deletes these pruned entries and the expired ones, except those that this request has saved."""
         for label in self._pruned.keys() & {*labels, *self.expired}:
             await self._entries.remove(label)
+
+    async def start_disabling(self, labels: set[str]) -> None:
+        for label in labels - self.disabling:
+            await self._entries.put(_DISABLED_PREFIX + label, _Pruned(unix_ms=self._clock.unix_ms()))
+        self.disabling |= labels
+
+    async def finish_disabling(self, labels: set[str]) -> None:
+        for label in labels & self.disabling:
+            await self._entries.remove(_DISABLED_PREFIX + label)
 
     async def set_managed(self, labels: set[str], *, is_managed: bool) -> None:
         by_page = defaultdict[str, set[str]](set)

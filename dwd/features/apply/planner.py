@@ -59,9 +59,11 @@ class Plan:
     """The file's entries, each labelled SECTION/NAME."""
     gone: set[str] = field(default_factory=set)
     """The entries of earlier files that the cluster will not have after this plan."""
-    pruned: dict[str, Any] = field(default_factory=dict)
-    """The pruned entries that no file could bring back as they are."""
+    pruned: dict[str, tuple[Any, int]] = field(default_factory=dict)
+    """The pruned entries that no file could bring back as they are, each with its number of revocations."""
     restored: set[str] = field(default_factory=set)
+    disabling: set[str] = field(default_factory=set)
+    """The disabled entries that are created or rotated, which enables them for a moment."""
 
 
 class Planner:
@@ -137,6 +139,9 @@ class Planner:
                     self._plan.unchanged += 0 if is_kept else 1
                     continue
                 self._wanted.setdefault(section, {})[name] = wanted
+                is_new = current is None or any(getattr(wanted, k) != getattr(current, k) for k in entry_format.secrets)
+                if is_new and not getattr(wanted, "enabled", True):
+                    self._plan.disabling.add(f"{section}/{name}")
                 action = "create" if current is None else "update"
                 self._plan.changes.append(Change(action, section, name, *entry_format.compare(current, wanted)))
         await self._add_calls(section, calls)
@@ -146,6 +151,8 @@ class Planner:
         handler, label = self._handlers[section], f"{section}/{name}"
         entry_format = find_format(handler.model)
         wanted = self._restore_pruned(section, name, given, current)
+        if self._memory and label in self._memory.disabling:
+            wanted = handler.keep_disabled(name, wanted, wanted.model_copy(update={"enabled": False}))
         if (permitted := handler.drop_revoked(name, wanted, current)) != wanted:
             self._plan.kept.append(Change("keep", section, name, *entry_format.compare(current, wanted)))
         if (wanted := permitted) is None:
@@ -162,7 +169,7 @@ class Planner:
             implied = wanted.model_copy(update={key: getattr(given, key) for key in kept})
             self._plan.kept.append(Change("keep", section, name, *entry_format.compare(wanted, implied)))
         if self._prune and not all(getattr(wanted, key) for key in stored_secrets):
-            self._plan.pruned[label] = current
+            self._plan.pruned[label] = current, handler.count_revocations(name)
         return wanted
 
     def _restore_pruned(self, section: str, name: str, given: Any, current: Any) -> Any:
@@ -173,8 +180,13 @@ class Planner:
         if not (keys and self._memory and (former := self._memory.find_pruned(label, handler.model))):
             return given
         self._plan.restored.add(label)
+        if self._memory.get_revocations(label) != handler.count_revocations(name):
+            return given
         entry = handler.normalize(name, given, former)  # it gives no stored secret to another server or user
-        return given.model_copy(update={key: value for key, value in entry if key in keys and value is not None})
+        restored = {key: value for key, value in entry if key in keys and value is not None}
+        if any(key in restored and getattr(given, key) is None for key in entry_format.secrets):
+            self._plan.notes.append(f"{label} gets back the secret that it had before it was pruned")
+        return given.model_copy(update=restored)
 
     async def _note_abandoned(self, document: Mapping[str, Mapping[str, Any]]) -> None:
         """Names the entries that earlier files had, and that stay in the cluster although these files lack them."""
@@ -245,7 +257,7 @@ class Planner:
                     self._plan.gone.add(label := f"{section}/{name}")
                     has_secrets = any(getattr(stored[name], key) for key in find_format(handler.model).secrets)
                     if has_secrets or not getattr(stored[name], "enabled", True):
-                        self._plan.pruned[label] = stored[name]
+                        self._plan.pruned[label] = stored[name], handler.count_revocations(name)
                 else:
                     self._plan.notes.append(f"{section}/{name} is never pruned")
                     if handler.reports_unpruned:

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import structlog
 
-from dwd.api.admin import iam, users
+from dwd.api.admin import deleted_keys, iam, users
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import AlreadyExists, Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.exits import Exit, exit_code
 from dwd.net.keys.access_keys import AccessKey
-from dwd.node.config.quickstart_variables import APPLY, KEY_ID
+from dwd.node.config.quickstart_variables import APPLY, KEY_ID, KEY_SECRET
 from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
@@ -47,7 +47,10 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
         try:
             if desired.file is not None:
                 await _apply_file(context, settings, desired.file, folder / ".apply")
-            if desired.key is not None:
+            if desired.key is not None and await _is_revoked(context, desired.key):
+                hint = f"put a new secret in {KEY_SECRET}"
+                _log.warning("the key was not set up, because its secret was revoked", key=desired.key.id, hint=hint)
+            elif desired.key is not None:
                 await _set_key(context, folder, desired.key)
                 await asyncio.to_thread(write_key_files, folder, settings, desired.key)
             await _create_buckets(context, desired.buckets)
@@ -93,6 +96,15 @@ async def _run_dwctl(*arguments: str) -> int:
         await child.wait()
 
 
+async def _is_revoked(context: AdminContext, key: AccessKey) -> bool:
+    """Returns whether an operator has deleted this key, and has not created it again."""
+    with suppress(NotFound, AlreadyExists):
+        if await users.matches_key_secret(context, key.id, key.secret):
+            return False
+    await context.meta.refresh_view(deadline=context.deadline())
+    return deleted_keys.is_revoked(context.meta.view, key.id, key.secret)
+
+
 async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
     """Creates the requested access key, and deletes the key that the environment specified at an earlier start.
 
@@ -110,7 +122,7 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
         await users.require_unused_key_id(context, key.id)
         stale_ids.add(key.id)
     for stale_id in stale_ids & own_ids:
-        await users.delete_access_key(context, stale_id)
+        await users.delete_access_key(context, stale_id, revoke=False)  # the variables may be changed back
     await asyncio.to_thread(record_env_key_id, folder, key.id)
     if not is_current:
         await users.create_access_key(context, FIRST_USER, given=key)

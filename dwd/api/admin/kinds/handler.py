@@ -141,6 +141,10 @@ class Handler(ABC, Generic[E]):
         self.warnings.append(f"{name} stays disabled, unless the file says `enabled: true`")
         return wanted.model_copy(update={"enabled": False})
 
+    def count_revocations(self, _name: str, /) -> int:
+        """Counts the entry's revoked secrets. A pruned secret is restored only while this number is unchanged."""
+        return 0
+
     def drop_revoked(self, _name: str, wanted: E, _current: E | None, /) -> E | None:
         """Returns the entry without a secret that must not work again, or None if the entry must not be created."""
         return wanted

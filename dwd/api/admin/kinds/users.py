@@ -10,8 +10,7 @@ from typing import Annotated
 
 from pydantic import Field
 
-from dwd.api.admin import iam, users
-from dwd.api.admin.deleted_keys import DeletedKeys
+from dwd.api.admin import deleted_keys, iam, users
 from dwd.api.admin.kinds.fields import (
     Bytes,
     Instant,
@@ -198,17 +197,21 @@ class KeyHandler(Handler[KeyEntry]):
             wanted = wanted.model_copy(update={"expires": _decode_time((wanted.expires - _EPOCH) // _MILLISECOND)})
         return super().normalize(name, wanted, current if current and current.user == wanted.user else None)
 
+    def count_revocations(self, name: str) -> int:
+        """Counts how often a key with this ID was deleted or rotated, in any region."""
+        return deleted_keys.count_revocations(self.view, name)
+
     def drop_revoked(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry | None:
         """Keeps a deleted key deleted, and a rotated key rotated, until the file has a new secret."""
-        deleted, secret = DeletedKeys(self.context), reveal_secret(wanted.secret)
+        secret = reveal_secret(wanted.secret)
         if current and wanted.secret in {None, current.secret}:
             return wanted
-        if not (current or deleted.was_deleted(name)) and self.view.was_access_key_replicated(name):
+        if not (current or deleted_keys.was_deleted(self.view, name)) and self.view.was_access_key_replicated(name):
             hint = "an earlier release deleted it, so only `dwctl key create --id` can use its id again"
             self.warnings.append(f"keys/{name} stays deleted: {hint}")
             return None
         may_compare = not secret or self.may_call("Admin/CreateAccessKey")
-        if not (may_compare and deleted.is_revoked(name, secret)):
+        if not (may_compare and deleted_keys.is_revoked(self.view, name, secret)):
             return wanted
         if current is None:
             self.warnings.append(f"keys/{name} stays deleted: give it a new secret, or remove it from the file")

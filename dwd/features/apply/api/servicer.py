@@ -45,7 +45,7 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
         if request.compare:
             plan.notes += plan.not_compared
         reply = describe_plan(plan, despite_problems=request.compare)
-        is_outdated = bool(plan.managed - memory.managed or plan.gone or memory.expired)
+        is_outdated = any((plan.managed - memory.managed, plan.gone, memory.expired, plan.managed & memory.disabling))
         reply.needs_recording = is_outdated and self._context.role_of(peer_of(context)) in OPERATE.roles
         return reply
 
@@ -66,9 +66,11 @@ class ClusterFileServicer(cluster_file_pb2_grpc.ClusterFileServicer):
             await memory.set_managed(plan.managed, is_managed=True)
         except (Busy, InvalidArgument) as error:
             plan.notes.append(f"the entries of these files are not all remembered: {error.message}")
-        for label, entry in plan.pruned.items():
-            await memory.save_pruned(label, entry)
+        for label, (entry, revocations) in plan.pruned.items():
+            await memory.save_pruned(label, entry, revocations)
+        await memory.start_disabling(plan.disabling)
         await executor.run(plan)
+        await memory.finish_disabling(plan.managed | plan.gone)
         await memory.set_managed(plan.gone, is_managed=False)
         await memory.forget_pruned(plan.restored)
         return describe_plan(plan)

@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from dwd.api.admin.deleted_keys import is_revoked
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
 from dwd.base.ids import CONTROL_GROUP
@@ -270,7 +271,7 @@ class Settings:
         yield from build_setting_commands(change, self._dr.meta.version(CONTROL_GROUP)) if edits else ()
 
     def _restore_user(self, user: SavedUser) -> Iterator[ControlCommand]:
-        row, ring = self._view.user(user.name), self._dr.ring.for_purpose(access_keys.PURPOSE)
+        row = self._view.user(user.name)
         if self._exists_with_different_permissions(user):
             self.notes.append(
                 f"user {user.name} has different permissions in this cluster, so its access keys are not restored"
@@ -288,13 +289,20 @@ class Settings:
             return
         if user.iam and self.may_configure(row):
             yield ChangeIam(edits=(build_edit(Entity.USER, user.name, dict(user.iam)),))
+        yield from self._restore_keys(user)
+
+    def _restore_keys(self, user: SavedUser) -> Iterator[ControlCommand]:
+        ring = self._dr.ring.for_purpose(access_keys.PURPOSE)
         for key in user.keys:
             if self.may_configure(self._view.access_key(key.access_key).key):
                 sealed = ring.seal(key.secret, context=access_keys.secret_context(key.access_key))
                 create = CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
                 limits = build_edit(Entity.KEY, key.access_key, dict(key.iam))
                 yield ChangeIam(edits=(limits,), key=create) if key.iam else create
-                if key.standing is not Standing.ENABLED:
+                if is_revoked(self._view, key.access_key, key.secret.decode()):
+                    self.notes.append(f"access key {key.access_key} is restored disabled, because it was revoked")
+                    yield SetAccessKeyState(access_key=key.access_key, standing=Standing.DISABLED)
+                elif key.standing is not Standing.ENABLED:
                     yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
 
     def _restore_tokens(self, control: SavedControl) -> Iterator[ControlCommand]:

@@ -5,11 +5,13 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import AsyncMock
 
 import pytest
 
+from dwd.api.admin import users
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
@@ -23,6 +25,7 @@ from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.sources import Sources
 from dwd.meta.core.control.commands import CreateAccessKey, CreateNamedKey, CreateUser, SetBucketPolicy
+from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.jobs.leased import LeasedJob
 from dwd.net.keys.access_keys import encrypt_secret, new_access_key
@@ -105,6 +108,20 @@ async def test_accounts_come_back_and_what_acts_by_itself_waits(
     assert (new.users, new.buckets[0].documents) == (old.users, old.buckets[0].documents)
     assert new.buckets[0].policy.profile == "auto"
     assert [user.keys for user in (await snapshot_control(site.parts, Scope(bucket="photos"))).users] == [()]
+
+
+async def test_key_that_was_revoked_after_the_backup_is_restored_disabled(site: Site) -> None:
+    context = SimpleNamespace(meta=site.meta, clock=site.parts.clock, keyring=lambda: site.parts.ring, deadline=soon)
+    await users.create_user(context, "ann", admin=False)
+    leaked, pruned = [(await users.create_access_key(context, "ann")).id for _ in range(2)]
+    await site.back_up()
+    await users.delete_access_key(context, leaked)
+    await users.delete_access_key(context, pruned, revoke=False)
+    plan = await site.plan(accounts="true", versions="none")
+    await site.restore(accounts="true", versions="none")
+    states = [site.meta.view.access_key(key).key.standing for key in (leaked, pruned)]
+    assert states == [Standing.DISABLED, Standing.ENABLED]
+    assert f"{leaked} is restored disabled" in plan
 
 
 async def test_restored_objects_lie_beside_the_originals_and_reach_the_next_backup(site: Site, fresh: Site) -> None:

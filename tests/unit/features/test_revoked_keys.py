@@ -1,0 +1,106 @@
+"""A key that was revoked or disabled does not work again after an apply, a crash or a restart."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import AsyncIterator
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+from structlog.testing import capture_logs
+
+from dwd.api.admin.kinds.users import KeyHandler, UserHandler
+from dwd.base.cluster_file.problems import SECRET
+from dwd.features.apply.api import servicer
+from dwd.features.apply.planner import Plan
+from dwd.meta.core.control.rows import Role
+from dwd.net.keys.access_keys import AccessKey
+from dwd.node.setup.desired_state import DesiredState
+from dwd.node.setup.initialise import FIRST_USER
+from dwd.node.setup.provisioning import provision
+from dwd.pb.admin.v1.cluster_file_pb2 import ClusterFileRequest
+from tests.support.fakes.iam import World, serving
+from tests.support.fakes.object_node import object_node
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    async with object_node(tmp_path) as node, serving(node) as world:
+        await world.admin("CreateUser", name=FIRST_USER)
+        await world.key(FIRST_USER, id="APP", secret="first secret")
+        world.context.role_of = lambda _: Role.ADMIN
+        yield world
+
+
+def build_keys(secret: str | None) -> dict[str, object]:
+    return {"APP": {"user": FIRST_USER, "secret": {SECRET: secret}}}
+
+
+async def apply(world: World, keys: dict[str, object], *, crash_before: str = "") -> str:
+    """Applies the keys with pruning, and returns the notes."""
+
+    async def run(plan: Plan) -> None:
+        for _, call in plan.calls:
+            if (method := call.method.removeprefix("Admin/")) == crash_before:
+                raise ConnectionError
+            await world.admin(method, **call.fields)
+
+    handlers = {"users": UserHandler(world.context), "keys": KeyHandler(world.context)}
+    request = ClusterFileRequest(content=json.dumps({"keys": keys}), prune=True, force=True)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("dwd.api.admin.kinds.users.SYSTEM_BUCKETS", Mock(load_active=AsyncMock(return_value=[])))
+        patch.setattr(servicer, "load_handlers", AsyncMock(return_value=handlers))
+        patch.setattr(servicer, "peer_of", Mock())
+        patch.setattr(servicer, "Executor", lambda *_: AsyncMock(run=run))
+        reply = await servicer.ClusterFileServicer(world.context).ApplyClusterFile(request, None)
+    assert not reply.problems
+    return " ".join(reply.notes)
+
+
+async def read_key(world: World) -> tuple[str, bool] | None:
+    key = (await KeyHandler(world.context).read()).get("APP")
+    return key and (key.secret.get_secret_value(), key.enabled)
+
+
+async def test_pruned_secret_is_not_restored_after_a_later_revocation(world: World) -> None:
+    await apply(world, build_keys("second secret"))
+    await apply(world, {})
+    notes = await apply(world, build_keys(None))
+    assert await read_key(world) == ("second secret", True)
+    await apply(world, {})
+    await world.key(FIRST_USER, id="APP", secret="third secret")
+    await world.admin("DeleteAccessKey", id="APP")
+    await apply(world, build_keys(None))
+    assert await read_key(world) is None
+    assert "keys/APP gets back" in notes
+
+
+@pytest.mark.parametrize("step", ["CreateAccessKey", "SetAccessKey"])
+@pytest.mark.parametrize("secret", ["first secret", "rotated secret"])
+async def test_disabled_key_stays_disabled_when_apply_is_interrupted(world: World, secret: str, step: str) -> None:
+    await world.admin("SetAccessKey", id="APP", enabled=False)
+    if secret == "first secret":
+        await apply(world, {})
+    with pytest.raises(ConnectionError):
+        await apply(world, build_keys(secret), crash_before=step)
+    await apply(world, build_keys(secret))
+    assert await read_key(world) == (secret, False)
+    await world.admin("SetAccessKey", id="APP", enabled=True)
+    await apply(world, build_keys(secret))
+    assert await read_key(world) == (secret, True)
+
+
+async def test_quickstart_leaves_a_deleted_key_deleted_until_it_has_a_new_secret(world: World, tmp_path: Path) -> None:
+    async def start(secret: str) -> tuple[str, bool] | None:
+        await provision(tmp_path, None, DesiredState(key=AccessKey(id="APP", secret=secret)), world.context)
+        return await read_key(world)
+
+    for secret in ("mistyped secret", "first secret"):
+        assert await start(secret) == (secret, True)
+    await world.admin("DeleteAccessKey", id="APP")
+    with capture_logs() as logs:
+        assert await start("first secret") is None
+    assert "revoked" in str(logs)
+    assert "first secret" not in str(logs)
+    assert await start("new secret") == await start("first secret") == ("new secret", True)
