@@ -146,10 +146,8 @@ def check_changed_fields(cluster: Cluster, document: Any, exported: Any, changes
     for section, name, key in list_fields(fixed):
         entry = exported[section][name] | {key: fixed[section][name][key]}
         assert f"{section}.{name}" in run(cluster, "diff", {section: {name: entry}}).err
-    refused = run(cluster, "apply", merge(document, changes))
-    assert "Delete the copies of photos in us?" in refused.err, refused.err
     run(cluster, "diff --prune", exported).good()
-    run(cluster, "apply --yes", merge(document, changes)).good()
+    assert run(cluster, "apply", merge(document, changes)).good().json["losses"] == ["the copies of photos in us"]
     run(cluster, "diff", merge(document, changes)).good()
     for section, name, _ in list_fields(document):
         for variable in re.findall(r'"from_env": "(\w+)"', json.dumps(exported[section][name])):

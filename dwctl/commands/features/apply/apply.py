@@ -76,7 +76,7 @@ def _record_entries(client: Client, sink: Output, request: ClusterFileRequest) -
 
 def _confirm_losses(plan: ClusterFilePlan, *, prune: bool, yes: bool) -> None:
     if plan.losses:
-        confirm(f"Delete {join_first_few(plan.losses)}?", yes=yes, scripts_pass=prune)
+        confirm(f"Delete {join_first_few(plan.losses)}?", yes=yes, scripts_pass=True)
     losing = [
         f"{change.section}/{change.name}"
         for change in plan.changes
