@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import re
 from contextlib import ExitStack, suppress
 
+import boto3
 import pytest
 from botocore.exceptions import ClientError
 
@@ -97,11 +99,40 @@ async def check_locks_and_damage(s3, identity, scratch):
             await target.overwrite(path, b"junk")
 
 
+def check_policy_against_hidden_folders(far):
+    """The policy in the how-to allows every file that was written, and no object with the name of a folder."""
+    place = {"endpoint_url": far.endpoint, "region_name": "us-east-1"}
+    paths = {version["Key"] for version in far.client().list_object_versions(Bucket="far")["Versions"]}
+    paths.discard("repo/reserve")
+    assert not [path for path in paths if path.count("/") < 2]
+    folders = {path.split("/")[1].replace("archive", "archive/*/*/*") for path in paths}
+    resources = [f"arn:aws:s3:::guarded/repo/{folder}/*" for folder in folders]
+    policy = {
+        "Version": "2012-10-17",
+        "Statement": [{"Effect": "Allow", "Action": "s3:PutObject", "Resource": resources}],
+    }
+    role = {"RoleArn": "arn:aws:iam::0:role/unused", "RoleSessionName": "backups", "Policy": json.dumps(policy)}
+    keys = boto3.Session(far.access_key, far.secret_key).client("sts", **place).assume_role(**role)["Credentials"]
+    s3 = boto3.Session(keys["AccessKeyId"], keys["SecretAccessKey"], keys["SessionToken"]).client("s3", **place)
+    far.client().create_bucket(Bucket="guarded", ObjectLockEnabledForBucket=True)
+    for path in paths:
+        s3.put_object(Bucket="guarded", Key=path)
+    for path in (path for path in paths if not path.startswith(("repo/partial/", "repo/reached/", "repo/index/"))):
+        folder = path.rpartition("/")[0]
+        for key in ("repo", folder, f"{folder}/", f"{folder}//", f"{path}/below"):
+            with suppress(ClientError):
+                s3.put_object(Bucket="guarded", Key=key)
+        listed = far.client().list_object_versions(Bucket="guarded", Prefix=f"{folder}/")["Versions"]
+        assert path in [version["Key"] for version in listed]
+
+
 def test_every_reader_offers_a_time_that_works_and_backups_continue(far, start, tmp_path):
     old, identity, key = start("old"), new_identity(), f"--identity={tmp_path}/key"
     (tmp_path / "key").write_text(identity.text())
     back_up(old, far, identity, tmp_path)
     assert "as-of" not in old.dwctl("backup", "open", PLACE, key).good().err
+    if far.name == "minio":
+        check_policy_against_hidden_folders(far)
     asyncio.run(check_locks_and_damage(far.client(), identity, tmp_path))
     if far.name == "minio":
         assert "'config' may hide the folder" in old.dwctl("backup", "open", PLACE, key).err
