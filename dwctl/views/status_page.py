@@ -78,8 +78,9 @@ def _describe_snapshot(snapshot: admin_pb2.IncomingSnapshot) -> str:
 def alerts_line(found: admin_pb2.ClusterStatusReply) -> str:
     """Formats the alert counts. Returns an empty string if there are no alerts and no undelivered notifications."""
     alerts, headings = found.alerts, ("critical", "warning", "info", "acknowledged", "muted")
-    counts = ", ".join(f"{count:,} {heading}" for heading in headings if (count := getattr(alerts, heading)))
-    parts = [f"{counts} (dwctl alert list)"] if counts else []
+    counts = [f"{count:,} {heading}" for heading in headings if (count := getattr(alerts, heading))]
+    counts += [f"{alerts.destructive:,} about destructive operations"] if alerts.destructive else []
+    parts = [f"{', '.join(counts)} (dwctl alert list)"] if counts else []
     parts += ["no notification channel is configured"] if counts and not alerts.channels else []
     parts += [f"{alerts.dead_letters:,} not delivered (dwctl alert outbox list)"] if alerts.dead_letters else []
     return f"alerts: {'; '.join(parts)}" if parts else ""

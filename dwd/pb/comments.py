@@ -82,6 +82,7 @@ COMMENTS = {
     'dwd.admin.v1.AlertCounts': 'Counts of alerts that have fired and are not resolved. Each alert is counted once.',
     'dwd.admin.v1.AlertCounts.channels': 'The number of alert channels. 0 means that no notifications are sent.',
     'dwd.admin.v1.AlertCounts.critical': 'The number of firing critical alerts. Like `warning` and `info`, it excludes acknowledged and muted alerts.',
+    'dwd.admin.v1.AlertCounts.destructive': 'The number of firing alerts about destructive operations. They are no faults, so the severities exclude them.',
     'dwd.admin.v1.AlertInfo': 'An alert: the condition of one rule is true for one set of labels.',
     'dwd.admin.v1.AlertInfo.command': 'A suggested command to run.',
     'dwd.admin.v1.AlertInfo.dedup_key': "The deduplication key of the alert's incident. Empty while no one is notified.",

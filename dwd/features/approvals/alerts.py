@@ -19,6 +19,7 @@ REMOVED = Rule(
     mitigation="If it was not intended, revoke the credential, cancel its jobs, and restore what it removed.",
     runbook="docs/how-to/approvals.md#respond-to-an-alert",
     group_by=("request",),
+    reports_destruction=True,
 )
 REQUESTED = Rule(
     name="DestructionRequested",
@@ -34,6 +35,7 @@ REQUESTED = Rule(
     mitigation="Approve or cancel the request. If nobody intended it, also revoke the credential.",
     runbook="docs/how-to/approvals.md#respond-to-an-alert",
     group_by=("request",),
+    reports_destruction=True,
 )
 RULES = (REMOVED, REQUESTED)
 SECTIONS = {"Destructive operations": RULES}

@@ -65,7 +65,10 @@ async def count_alerts(service: AlertService) -> admin_pb2.AlertCounts:
     def classify(alert: Alert) -> str:
         if alert.state is State.ACKNOWLEDGED:
             return "acknowledged"
-        return "muted" if snapshot.muting.find_mute_reason(alert) else alert.severity.name.lower()
+        if snapshot.muting.find_mute_reason(alert):
+            return "muted"
+        rule = snapshot.config.rules.get(alert.rule)
+        return "destructive" if rule and rule.reports_destruction else alert.severity.name.lower()
 
     categories = await run_in_steps(
         collect((classify(alert) for alert in snapshot.alerts if alert.state is not State.PENDING), PIECE)

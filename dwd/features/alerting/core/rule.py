@@ -60,6 +60,8 @@ class Rule:
     """The page that says step by step what to do."""
     inhibits: tuple[Inhibition, ...] = ()
     group_by: tuple[str, ...] = ()
+    reports_destruction: bool = False
+    """Whether the rule reports an operation instead of a fault. The cluster's status counts such alerts separately."""
 
     @property
     def threshold(self) -> float | None:

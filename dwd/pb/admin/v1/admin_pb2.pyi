@@ -447,6 +447,7 @@ class AlertCounts(_message.Message):
     MUTED_FIELD_NUMBER: _builtins.int
     CHANNELS_FIELD_NUMBER: _builtins.int
     DEAD_LETTERS_FIELD_NUMBER: _builtins.int
+    DESTRUCTIVE_FIELD_NUMBER: _builtins.int
     critical: _builtins.int
     """The number of firing critical alerts. Like `warning` and `info`, it excludes acknowledged and muted alerts."""
     warning: _builtins.int
@@ -456,6 +457,8 @@ class AlertCounts(_message.Message):
     channels: _builtins.int
     """The number of alert channels. 0 means that no notifications are sent."""
     dead_letters: _builtins.int
+    destructive: _builtins.int
+    """The number of firing alerts about destructive operations. They are no faults, so the severities exclude them."""
     def __init__(
         self,
         *,
@@ -466,10 +469,11 @@ class AlertCounts(_message.Message):
         muted: _builtins.int = ...,
         channels: _builtins.int = ...,
         dead_letters: _builtins.int = ...,
+        destructive: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "channels", b"channels", "critical", b"critical", "dead_letters", b"dead_letters", "info", b"info", "muted", b"muted", "warning", b"warning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acknowledged", b"acknowledged", "channels", b"channels", "critical", b"critical", "dead_letters", b"dead_letters", "destructive", b"destructive", "info", b"info", "muted", b"muted", "warning", b"warning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
