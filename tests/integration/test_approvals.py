@@ -79,6 +79,7 @@ def test_destruction_alerts_both_regions(world: Federation, tmp_path: Path) -> N
         eu.run("backup run nightly")
         eu.run("bucket empty shop --dry-run")
         eu.run("backup prune vault --dry-run")
+        eu.run("backup prune vault --yes")
         eu.run("alert silence add node=n1 --for 1h --comment repairs")
         assert eu.run("approval list --all")["approvals"] == []
 
@@ -105,6 +106,7 @@ def test_destruction_alerts_both_regions(world: Federation, tmp_path: Path) -> N
         }
         until("eu alerts", lambda: eu.list_alerts("ProtectionRemoved") == expected)
         until("us alerts", lambda: us.list_alerts("ProtectionRemoved") == expected)
+        assert eu.run("status")["alerts"]["destructive"] == len(expected)
         until("the removed channel hears", lambda: "remove alert channel near" in str(near.taken))
         until("the removed region's channel hears", lambda: "remove region us" in str(far.taken))
 
@@ -156,6 +158,7 @@ def check_entrances(eu: Admin, us: Admin, token: str, folder: Path) -> None:
     with eu.world.apart("eu", "us"):
         us.request("bucket empty logs --yes")
     eu.request("alert silence add severity=critical --for 1h --comment quiet")
+    eu.request("node join-token")
     eu.request("alert rules disable ProtectionRemoved")
     eu.request("worker set alerting.outbox --pause")
     console, page = Visitor.by_link(eu.run("console")["url"]), "/ui/jobs/plan?kind=bucket.empty&bucket=logs"

@@ -9,6 +9,7 @@ Settings and replication are judged where they are committed, because many calls
 from __future__ import annotations
 
 import inspect
+import re
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
@@ -30,6 +31,7 @@ from dwd.features.approvals.alerts import REMOVED, RULES
 from dwd.features.approvals.core.operation import Threat, Treatment
 from dwd.features.approvals.signals import LABELS
 from dwd.features.context import FeatureContext
+from dwd.net.keys import vault
 from dwd.net.middleware.guard import ReplicationChange
 from dwd.net.middleware.request import Request
 from dwd.regions.approval_delay import DELAY, read_delay_seconds
@@ -83,7 +85,7 @@ async def predict(context: FeatureContext, request: Request) -> Threat | None:
 
 def assess_job(kind: str, arguments: Mapping[str, str], *, force: bool) -> Threat | None:
     arguments = {name: value for name, value in normalize_choices(kind, arguments).items() if value}
-    threat = JOBS[kind](defaultdict(str, arguments))
+    threat = JOBS[kind](defaultdict(str, arguments, force="true" if force else ""))
     details = [f"{name}={value!r}" for name, value in sorted(arguments.items()) if name not in {"at", "pace", "rate"}]
     return threat and replace(threat, details=" ".join([*details, "force"] if force else details))
 
@@ -179,6 +181,30 @@ def _assess_join(context: FeatureContext, _call: Any) -> None:
         raise SafetyRefused("approval.unsupported", message, hint="turn it off, join, and then set it again")
 
 
+def _assess_vault_key(context: FeatureContext, call: Any) -> Threat:
+    """Whoever runs a key's Vault can destroy the key. New credentials for the same Vault must never wait."""
+    row, place = context.meta.view.named_key(call.name), (call.endpoint.removesuffix("/"), call.key)
+    moves = row is not None
+    if row is not None and vault.is_in_vault(row.sealed_key):
+        old = vault.open_vault_key(context.keyring(), call.name, row.sealed_key).transit
+        moves = place != (old.address, f"{old.mount}/{old.key}") or call.namespace.strip("/") != old.namespace
+    if not moves:
+        return Threat(f"set the Vault of encryption key {call.name}", treatment=URGENT)
+    details = f"{_name_host(call.endpoint)} key={call.key!r} namespace={call.namespace!r}"
+    return Threat(f"move encryption key {call.name} to a new place in Vault", details)
+
+
+def _assess_sink(_context: FeatureContext, call: Any) -> Threat | None:
+    fields = (f"{name}={getattr(call, name)!r}" for name in ("kind", "index", "security_only", "message_bytes_max"))
+    details = " ".join([_name_host(call.endpoint), *fields])
+    return _threat_if(call.replace, Threat(f"replace SIEM sink {call.name}", details, BYPASS))
+
+
+def _name_host(endpoint: str) -> str:
+    """Returns the host and port of an address that is not validated yet. Its other parts could hold a secret."""
+    return re.split(r"[/?#]", endpoint.split("://", 1)[-1])[0].rpartition("@")[2]
+
+
 def _format_fields(call: Any) -> str:
     """Formats a message that holds no secret on one line."""
     return " ".join(str(call).split())
@@ -189,7 +215,7 @@ def _threat_if(condition: object, threat: Threat) -> Threat | None:
 
 
 METHODS: Mapping[str, Assessor] = {
-    "Admin/CreateJoinToken": lambda *_: Threat("let a node join, and give it the cluster's keys", treatment=URGENT),
+    "Admin/CreateJoinToken": lambda *_: Threat("let a node join, and give it the cluster's keys", treatment=BYPASS),
     "Admin/SetWorker": _assess_worker,
     "AlertChannels/AddAlertChannel": _assess_channel,
     "AlertChannels/RemoveAlertChannel": lambda _, call: Threat(
@@ -219,7 +245,7 @@ METHODS: Mapping[str, Assessor] = {
         ),
     ),
     "Iam/SetSignOn": lambda _, call: Threat(f"change single sign-on through {call.name}", treatment=URGENT),
-    "Keys/PutVaultKey": lambda _, call: Threat(f"set the Vault of encryption key {call.name}", treatment=URGENT),
+    "Keys/PutVaultKey": _assess_vault_key,
     "Keys/SetNamedKey": lambda _, call: _threat_if(not call.enabled, Threat(f"disable encryption key {call.name}")),
     "Operators/AddOperator": _assess_operator,
     "Operators/RevokeOperator": lambda _, call: Threat(f"revoke operator {call.name}", treatment=URGENT),
@@ -242,9 +268,11 @@ METHODS: Mapping[str, Assessor] = {
         call.release, Threat(f"release the hold on backup {call.backup} of repository {call.name}")
     ),
     "Repositories/RemoveRepository": lambda _, call: Threat(f"remove backup repository {call.name}"),
-    "Siem/AddSink": lambda _, call: _threat_if(
-        call.replace, Threat(f"replace SIEM sink {call.name}", treatment=BYPASS)
+    "Repositories/ScheduleUpkeep": lambda _, call: _threat_if(
+        call.work == "prune" and call.cron != "off",
+        Threat(f"schedule pruning of repository {call.name}", _format_fields(call), BYPASS),
     ),
+    "Siem/AddSink": _assess_sink,
     "Siem/RemoveSink": lambda _, call: Threat(f"remove SIEM sink {call.name}"),
 }
 
@@ -252,6 +280,11 @@ METHODS: Mapping[str, Assessor] = {
 def _name_recipient(recipient: str) -> str:
     """Hides a private key that was given by mistake."""
     return "(a private key)" if "SECRET" in recipient.upper() else recipient
+
+
+def _assess_prune(job: Mapping[str, str]) -> Threat:
+    what = f"prune {job['forget'] or 'the backups'} of repository {job['repo']}"
+    return Threat(what) if job["forget"] or job["force"] else Threat(what, treatment=BYPASS)
 
 
 def _assess_restore(job: Mapping[str, str]) -> Threat | None:
@@ -274,7 +307,7 @@ def _assess_deletion(job: Mapping[str, str]) -> Threat:
 
 
 JOBS: Mapping[str, Callable[[Mapping[str, str]], Threat | None]] = {
-    "backup.prune": lambda job: Threat(f"prune {job['forget'] or 'the backups'} of repository {job['repo']}"),
+    "backup.prune": _assess_prune,
     "backup.restore": _assess_restore,
     "backup.take_over": lambda job: _threat_if(
         job["discard"] == "true", Threat("discard the restored backup policies")
@@ -290,4 +323,4 @@ JOBS: Mapping[str, Callable[[Mapping[str, str]], Threat | None]] = {
     "object.delete": _assess_deletion,
     "region.remove": lambda job: Threat(f"remove region {job['region']}", isolates=True),
 }
-"""The assessors of jobs. Each takes the job's arguments, of which a missing one is empty."""
+"""The assessors of jobs. Each takes the job's arguments and `force`, of which a missing one is empty."""

@@ -15,6 +15,7 @@ from dwd.features.approvals import threats
 from dwd.features.approvals.core.approvers import Identities, Identity
 from dwd.features.approvals.core.operation import Operation, Treatment
 from dwd.features.backup.api.backups import compare_protection
+from dwd.net.keys import vault
 from dwd.net.middleware.request import CHANGES
 from dwd.node.built_in import BUILT_IN
 from dwd.node.features import FEATURES
@@ -46,7 +47,7 @@ Keys/SetBucketAtRest Keys/SetDefaults Layouts/ApplyLayout Layouts/DropStagedLayo
 Layouts/SetLayoutAutomatic Lifecycle/SetQuota Lifecycle/SetStorageClass Monitor/AddAllowance Monitor/RemoveAllowance
 Monitor/Unlock Operators/RenewOperator Profiles/SetTier RegionUpgrades/AllowRegionUpgrade
 RegionUpgrades/ApproveRegionWeight RegionUpgrades/WithdrawFromRegionUpgrade Regions/BelieveRoster Regions/InitRegion
-Regions/MergeBucket Regions/SecedeRegion Remotes/RemoveRemote Repositories/AddRepository Repositories/ScheduleUpkeep
+Regions/MergeBucket Regions/SecedeRegion Remotes/RemoveRemote Repositories/AddRepository
 Repositories/UnlockRepository Runbooks/AbandonRunbookScript Runbooks/AnswerRunbookStep Runbooks/ApproveRunbookStep
 Runbooks/ClaimRunbookScript Runbooks/PutRunbook Runbooks/RemoveRunbook Runbooks/ReportRunbookScript Siem/TestSink
 Slos/ApplyObjectives Sql/CancelQuery SqlViews/CreateView SqlViews/DropView Tokens/CreateToken Tokens/RevokeToken
@@ -87,6 +88,8 @@ def test_assessors_read_only_fields_that_exist() -> None:
         ("object.delete", {}, Treatment.BYPASS),
         ("bucket.mirror", {"delete": "true"}, Treatment.BYPASS),
         ("bucket.mirror", {"delete": "no"}, None),
+        ("backup.prune", {"repo": "vault"}, Treatment.BYPASS),
+        ("backup.prune", {"repo": "vault", "forget": "b1"}, Treatment.DESTRUCTIVE),
         ("backup.restore", {}, None),
         ("backup.restore", {"overwrite": "yes"}, Treatment.URGENT),
         ("backup.take_over", {"repo": "vault"}, None),
@@ -95,6 +98,40 @@ def test_assessors_read_only_fields_that_exist() -> None:
 def test_job_is_judged_by_its_arguments_in_any_spelling(kind, arguments, treatment) -> None:
     threat = threats.assess_job(kind, arguments, force=False)
     assert (threat and threat.treatment) is treatment
+
+
+def assess(method: str, context=None, **fields):
+    return threats.METHODS[method](context, GetMessageClass(method_descriptor(method).input_type)(**fields))
+
+
+def test_forced_prune_alerts_and_a_schedule_avoids_no_delay() -> None:
+    assert threats.assess_job("backup.prune", {"repo": "vault"}, force=True).treatment is Treatment.DESTRUCTIVE
+    assert assess("Repositories/ScheduleUpkeep", work="prune", cron="* * * * *").treatment is Treatment.BYPASS
+    assert assess("Repositories/ScheduleUpkeep", work="prune", cron="off") is None
+
+
+def test_approval_for_a_sink_covers_one_endpoint_and_holds_no_secret() -> None:
+    first, second = (
+        assess("Siem/AddSink", replace=True, endpoint=f"https://u:hush@{host}/hush?hush", secret="hush")
+        for host in "ab"
+    )
+    assert first != second
+    assert "hush" not in str(first)
+
+
+def test_moving_a_key_to_another_vault_is_destructive(monkeypatch) -> None:
+    rows = {"local": SimpleNamespace(sealed_key=b""), "wrapped": SimpleNamespace(sealed_key=b"v")}
+    meta = SimpleNamespace(view=SimpleNamespace(named_key=rows.get))
+    transit = vault.Transit(address="https://a", mount="transit", key="k", secret="old")
+    monkeypatch.setattr(vault, "is_in_vault", bool)
+    monkeypatch.setattr(vault, "open_vault_key", lambda *_: SimpleNamespace(transit=transit))
+
+    def treat(name: str, endpoint: str = "https://a/", key: str = "transit/k") -> Treatment:
+        context = SimpleNamespace(meta=meta, keyring=lambda: None)
+        return assess("Keys/PutVaultKey", context, name=name, endpoint=endpoint, key=key, secret="new").treatment
+
+    assert {treat("new"), treat("wrapped")} == {Treatment.URGENT}
+    assert {treat("local"), treat("wrapped", "https://b"), treat("wrapped", key="transit/j")} == {Treatment.DESTRUCTIVE}
 
 
 def limit_to(prefix: str, **more) -> Replication:
