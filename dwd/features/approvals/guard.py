@@ -8,9 +8,10 @@ Invariants: a request is used once. Without a delay, a failure to record an oper
 
 from __future__ import annotations
 
+import asyncio
 import secrets
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 
 import structlog
@@ -20,6 +21,7 @@ from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, VersionRefu
 from dwd.base.escaping import escape_invisible
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
+from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_time
 from dwd.features.approvals import threats
@@ -28,7 +30,7 @@ from dwd.features.approvals.identities import name_caller, read_identities
 from dwd.features.approvals.messages import ShareApprovalDelay, ShareOperation
 from dwd.features.approvals.notices import DirectNotice
 from dwd.features.approvals.sharing import Sharing
-from dwd.features.approvals.store import RECORDS_MAX, OperationStore, fit_text
+from dwd.features.approvals.store import LOCAL, RECORDS_MAX, OperationStore, fit_text
 from dwd.features.context import FeatureContext
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.net.middleware.guard import APPROVAL_REQUIRED, ReplicationChange
@@ -38,6 +40,10 @@ from dwd.regions.failover.lag_limit import list_older_regions
 
 OPEN_MAX = RECORDS_MAX * 3 // 4
 OPEN_PER_CALLER_MAX = 50
+"""All credentials of one person share this limit. So do all that cannot be traced to a person."""
+RECORD_SECONDS = 0.5
+RECORD_PAUSES_SECONDS = (0, 2, 10, *[60] * 60)
+RECORDINGS_MAX = 32
 _REFUSALS = (
     errors.AlreadyExists,
     errors.Busy,
@@ -59,6 +65,7 @@ class ApprovalGuard:
     def __init__(self, context: FeatureContext, sharing: Sharing) -> None:
         self._context, self._view, self._sharing = context, context.meta.view, sharing
         self._store = OperationStore(context)
+        self._recordings: set[asyncio.Task[None]] = set()
 
     @asynccontextmanager
     async def wrap(self, request: Request, change: Proposal | ReplicationChange | None = None) -> AsyncIterator[None]:
@@ -105,13 +112,36 @@ class ApprovalGuard:
             await self._record(operation, outcome)
 
     async def _record(self, operation: Operation, state: State) -> Operation:
+        """Stores the state in the background, and waits for the first attempt. Without a delay, it waits briefly."""
+        operation, attempted = self._store.advance(replace(operation, state=state)), asyncio.Event()
+        if len(self._recordings) >= RECORDINGS_MAX:
+            await self._try_store(operation)
+            return operation
+        with suppress(TimeoutError, errors.Busy, errors.Unavailable):
+            task = self._context.tasks.spawn(self._store_with_retries(operation, attempted), name="approvals.record")
+            self._recordings.add(task)
+            task.add_done_callback(self._recordings.discard)
+            async with asyncio.timeout(CALL_SECONDS if read_delay_seconds(self._view) else RECORD_SECONDS):
+                await attempted.wait()
+        return operation
+
+    async def _store_with_retries(self, operation: Operation, attempted: asyncio.Event) -> None:
+        for pause in RECORD_PAUSES_SECONDS:
+            await asyncio.sleep(pause)
+            is_stored = await self._try_store(operation)
+            attempted.set()
+            if is_stored:
+                return
+
+    async def _try_store(self, operation: Operation) -> bool:
         try:
-            return await self._store.save(replace(operation, state=state))
+            await self._store.put_if_newer(LOCAL, operation)
         except DwError as error:
             _log.warning(
                 "cannot record a destructive operation", who=operation.who, what=operation.what, error=str(error)
             )
-            return replace(operation, state=state, sequence=operation.sequence + 1)
+            return False
+        return True
 
     async def _find_or_request(self, request: Request, threat: Threat) -> Operation:
         await self._store.refresh()
@@ -121,12 +151,12 @@ class ApprovalGuard:
             raise InvalidArgument("approval.too_long", message, hint="split it into smaller operations")
         if existing := self._find(wanted):
             return existing
-        requesters = [operation.who for operation in self._list_open()]
-        if len(requesters) >= OPEN_MAX or requesters.count(wanted.who) >= OPEN_PER_CALLER_MAX:
+        person = read_identities(self._view).find_person(wanted.who)
+        requesters = [operation.person for operation in self._list_open()]
+        if len(requesters) >= OPEN_MAX or requesters.count(person) >= OPEN_PER_CALLER_MAX:
             hint = "carry out or cancel some of those in `dwctl approval list`"
             raise SafetyRefused("approval.too_many", "too many requests for approval are open", hint=hint)
         ready_unix_ms = wanted.requested_unix_ms + read_delay_seconds(self._view) * 1000
-        person = read_identities(self._view).find_person(wanted.who)
         return await self._store.save(replace(wanted, ready_unix_ms=ready_unix_ms, person=person))
 
     def _list_open(self) -> list[Operation]:

@@ -59,12 +59,16 @@ class OperationStore:
         message = f"request {operation_id[:40]!r} not found"
         raise NotFound("approval.not_found", message, hint="see `dwctl approval list --all`")
 
-    async def save(self, operation: Operation) -> Operation:
-        """Stores a new state of a local operation. Raises Conflict if its state has changed since it was read."""
+    def advance(self, operation: Operation) -> Operation:
+        """Returns the record that `save` would store."""
         federation = self._view.federation()
         members = (region.number for region in (federation.other_regions() if federation else ()))
         recipients = tuple(sorted({*operation.recipients, *members}))
-        changed = replace(operation, sequence=operation.sequence + 1, recipients=recipients, unsent=recipients)
+        return replace(operation, sequence=operation.sequence + 1, recipients=recipients, unsent=recipients)
+
+    async def save(self, operation: Operation) -> Operation:
+        """Stores a new state of a local operation. Raises Conflict if its state has changed since it was read."""
+        changed = self.advance(operation)
         if not await self.put_if_newer(LOCAL, changed):
             message = f"request {operation.id} was changed concurrently"
             raise Conflict("approval.changed", message, hint=f"see `dwctl approval show {operation.id}`")
@@ -108,9 +112,11 @@ class OperationStore:
     async def _make_room(self, source: str) -> None:
         now = self._context.clock.unix_ms()
 
-        def rank(kept: Kept[Operation]) -> tuple[bool, bool, int]:
-            took_effect = kept.value.state in {State.RUNNING, State.DONE}
-            return kept.value.is_open(now), took_effect, kept.value.changed_unix_ms
+        def rank(kept: Kept[Operation]) -> tuple[bool, bool, bool, int]:
+            """A running call may yet be refused, so it must not displace an alert."""
+            operation, took_effect = kept.value, kept.value.state in {State.RUNNING, State.DONE}
+            is_due = operation.is_recently_done(now) or (operation.state is State.DONE and bool(operation.unsent))
+            return operation.is_open(now), is_due, took_effect, operation.changed_unix_ms
 
         for kept in sorted(self.list_from(source), key=rank, reverse=True)[RECORDS_MAX - 1 :]:
             await self.records.remove(kept.name)

@@ -12,24 +12,30 @@ from unittest.mock import AsyncMock
 import pytest
 
 import dwd.node.features  # noqa: F401 - registers the settings
+from dwctl.views.status_page import alerts_line, title
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import DwError, InvalidArgument, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.settings.proposal import Proposal
+from dwd.features.alerting.api.queries import count_alerts
+from dwd.features.alerting.engine.core.values import Alert, State
 from dwd.features.approvals import guard, store
 from dwd.features.approvals.core.operation import ALERT_MS, RUNNING_MS_MAX, USABLE_MS
 from dwd.features.approvals.identities import read_identities
 from dwd.features.approvals.sharing import Sharing
 from dwd.features.approvals.signals import export_gauges
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
-from dwd.meta.core.control.commands import SetSetting
+from dwd.meta.core.control.commands import AddOperator, SetSetting
 from dwd.meta.core.control.records.commands import SetRecord
+from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Interface, Request
 from dwd.node.setup import provisioning
+from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, CreateJoinTokenRequest
 from dwd.pb.admin.v1.backups_pb2 import RemoveBackupPolicyRequest
 from dwd.regions.membership.ports import UNKNOWN_METHOD
-from tests.support.fakes.alert_bench import Bench
+from dwd.runtime.tasks import Tasks
+from tests.support.fakes.alert_bench import RULE, Bench
 from tests.support.fakes.audit_nodes import audit_nodes, raise_control
 from tests.support.fakes.proofs import proves
 from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
@@ -45,9 +51,11 @@ class Node:
             clock=self.clock,
             cluster="c",
             stack=stack,
+            tasks=Tasks("test", lambda _, error: pytest.fail(str(error))),
             keyring=lambda: None,
             deadline=lambda seconds=20: self.clock.monotonic() + seconds,
         )
+        stack.push_async_callback(self.context.tasks.close)
         self.guard, self.store = (
             guard.ApprovalGuard(self.context, Sharing(self.context)),
             store.OperationStore(self.context),
@@ -75,12 +83,21 @@ class Node:
             return raised.code
         return ""
 
+    async def call(self, action: str, message: object) -> None:
+        async with self.guard.wrap(Request(door=Interface.GRPC, who="operator/ann", action=action, message=message)):
+            pass
+
+    async def add_admin(self, name: str, by: str = "") -> None:
+        key, expires = name.encode().ljust(32), self.clock.unix_ms() + DELAY_MS
+        await self.commit(AddOperator(name=name, role=Role.ADMIN, key=key, expires_unix_ms=expires, added_by=by))
+
     def list_states(self) -> list[str]:
         return sorted(kept.value.state_at(self.clock.unix_ms()) for kept in self.store.list_all())
 
 
 @pytest.fixture
-async def node(tmp_path: Path) -> AsyncIterator[Node]:
+async def node(tmp_path: Path, monkeypatch) -> AsyncIterator[Node]:
+    monkeypatch.setattr(guard, "RECORD_SECONDS", 20)
     async with audit_nodes(tmp_path, 1, founded=False) as nodes, AsyncExitStack() as stack:
         await raise_control(nodes)
         yield Node(nodes[0], stack)
@@ -128,7 +145,7 @@ async def test_failure_to_record_stops_an_operation_only_under_a_delay(node: Nod
     async def fail(*_) -> None:
         raise Unavailable("down", "")
 
-    monkeypatch.setattr(store.OperationStore, "save", fail)
+    monkeypatch.setattr(store.OperationStore, "put_if_newer", fail)
     assert await node.remove() == ""
     await node.set_delay()
     assert await node.remove() == "down"
@@ -181,3 +198,83 @@ async def test_quickstart_store_starts_when_its_file_must_wait(node: Node, tmp_p
         await provisioning.provision(tmp_path, None, desired, node.context)
     await node.set_delay()
     await provisioning.provision(tmp_path, None, desired, node.context)
+
+
+async def test_cluster_stays_healthy_after_a_destructive_operation() -> None:
+    firing = [
+        Alert(rule=name, labels=(), severity=RULE[name].severity, since_unix_ms=0, state=State.FIRING)
+        for name in ("ProtectionRemoved", "DestructionRequested")
+    ]
+    snapshot = SimpleNamespace(
+        alerts=firing,
+        muting=SimpleNamespace(find_mute_reason=lambda _: ""),
+        stored=SimpleNamespace(deliveries={}),
+        config=SimpleNamespace(rules=RULE, channels=["pager"]),
+    )
+    counts = await count_alerts(SimpleNamespace(snapshot=AsyncMock(return_value=snapshot)))
+    status = ClusterStatusReply(cluster_name="c", health="healthy", alerts=counts)
+    assert (title(status), counts.critical) == ("cluster c is healthy", 0)
+    assert alerts_line(status) == "alerts: 2 about destructive operations (dwctl alert list)"
+
+
+async def test_outage_neither_holds_up_an_operation_nor_loses_its_alert(node: Node, monkeypatch) -> None:
+    recovered, stored, put = asyncio.Event(), asyncio.Semaphore(0), store.OperationStore.put_if_newer
+
+    async def stall(*arguments) -> bool:
+        if not recovered.is_set():
+            await recovered.wait()
+            raise Unavailable("down", "")
+        is_newer = await put(*arguments)
+        stored.release()
+        return is_newer
+
+    monkeypatch.setattr(store.OperationStore, "put_if_newer", stall)
+    monkeypatch.setattr(guard, "RECORD_SECONDS", 0.01)
+    monkeypatch.setattr(guard, "RECORD_PAUSES_SECONDS", (0, 0))
+    async with asyncio.timeout(10):
+        assert await node.remove() == ""
+        recovered.set()
+        await stored.acquire()
+        await stored.acquire()
+    assert node.list_states() == ["done"]
+
+
+async def test_calls_in_progress_do_not_displace_an_alert(node: Node, monkeypatch) -> None:
+    monkeypatch.setattr(store, "RECORDS_MAX", 3)
+    await node.remove()
+    with pytest.raises(NotFound):
+        async with node.guard_removal("a"), node.guard_removal("b"), node.guard_removal("c"):
+            raise NotFound("refused", "")
+    assert "done" in node.list_states()
+
+
+async def test_more_credentials_give_no_more_open_requests(node: Node, monkeypatch) -> None:
+    monkeypatch.setattr(guard, "OPEN_PER_CALLER_MAX", 1)
+    await node.add_admin("ann")
+    await node.set_delay()
+    await node.add_admin("puppet", by="operator/ann")
+    codes = [await node.remove(who=who) for who in ("user/a", "user/b", "operator/ann", "operator/puppet")]
+    assert codes == ["approval.required", "approval.too_many"] * 2
+
+
+async def test_delay_guards_the_ways_to_gain_authority(node: Node) -> None:
+    refusals = (
+        ("Admin/CreateJoinToken", CreateJoinTokenRequest(), "must wait"),
+        ("Regions/JoinRegion", None, "might not enforce"),
+        ("Operators/AddOperator", SimpleNamespace(name="bob"), "expired operator cannot be replaced"),
+    )
+    await node.add_admin("bob")
+    node.clock.ahead_ms += 2 * DELAY_MS
+    for action, message, _ in refusals:
+        await node.call(action, message)
+    assert node.list_states() == []
+    await node.set_delay()
+    for action, message, reason in refusals:
+        with pytest.raises(SafetyRefused, match=reason):
+            await node.call(action, message)
+
+
+async def test_operator_issued_on_a_node_counts_as_a_second_person(node: Node) -> None:
+    await node.set_delay()
+    await node.add_admin("rescue", by="dwd operator-issue on node 1")
+    assert read_identities(node.meta.view).find_person("operator/rescue") == "operator/rescue"
