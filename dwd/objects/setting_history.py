@@ -8,9 +8,11 @@ a change without an entry. Readers notice that by `SettingChange.digest`.
 from __future__ import annotations
 
 import zlib
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, replace
 from hashlib import sha256
+from math import inf
 
 import structlog
 
@@ -19,7 +21,7 @@ from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.notifications import KIND as NOTIFICATION
 from dwd.base.units import KIB
-from dwd.base.writers import Writer
+from dwd.base.writers import UNKNOWN, Writer
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.meta.records import retry_on_conflict
 from dwd.objects.context import Context
@@ -38,7 +40,7 @@ DIGEST_BYTES = 16
 
 @frozen
 class SettingChange:
-    """One change, or consecutive changes by one writer from `first_unix_ms` to `last_unix_ms`."""
+    """One change, or consecutive changes from `first_unix_ms` to `last_unix_ms`."""
 
     kind: str
     user: str
@@ -109,24 +111,34 @@ def hash_setting(value: bytes) -> bytes:
 def trim_history(changes: Sequence[SettingChange]) -> tuple[SettingChange, ...]:
     """Fits the changes into the limits.
 
-    One writer's consecutive changes are joined before anything is dropped, the closest in time first. A flood of
-    changes therefore cannot push out the value from before the flood.
+    No change is dropped. The setting that takes the most room loses its shortest-lived values, so a flood of changes
+    cannot push out the value from before the flood. Changes by different writers are joined without a writer.
     """
     kept = list(changes)
-    while len(kept) > CHANGES_MAX or sum(len(change.packed) for change in kept) > VALUES_BYTES_MAX:
-        previous: dict[str, int] = {}
-        pairs: list[tuple[int, int, int]] = []
-        for index, change in enumerate(kept):
-            if (earlier := previous.get(change.kind)) is not None and kept[earlier].writer == change.writer:
-                pairs.append((change.first_unix_ms - kept[earlier].last_unix_ms, earlier, index))
-            previous[change.kind] = index
-        if pairs:
-            _, first, second = min(pairs)
-            kept[second] = replace(kept[second], first_unix_ms=kept[first].first_unix_ms, packed=kept[first].packed)
-            del kept[first]
-        else:
-            del kept[0]
+    while len(kept) > CHANGES_MAX:
+        index = _find_least_useful(kept, lambda _: 1)
+        earlier = max(other for other in range(index) if kept[other].kind == kept[index].kind)
+        first, second = kept[earlier], kept[index]
+        user, key, _ = first.writer if first.writer == second.writer else UNKNOWN
+        kept[index] = replace(first, user=user, key=key, last_unix_ms=second.last_unix_ms, digest=second.digest)
+        del kept[earlier]
+    while sum(len(change.packed) for change in kept) > VALUES_BYTES_MAX:
+        index = _find_least_useful(kept, lambda change: len(change.packed))
+        kept[index] = replace(kept[index], packed=b"")
     return tuple(kept)
+
+
+def _find_least_useful(changes: Sequence[SettingChange], weigh: Callable[[SettingChange], int]) -> int:
+    """Returns the index of the heaviest setting's change whose earlier value lasted the least time for its age."""
+    weights, previous_ms, worth = Counter[str](), dict[str, float](), dict[int, float]()
+    for index, change in enumerate(changes):
+        if weight := weigh(change):
+            weights[change.kind] += weight
+            age_ms = max(1, changes[-1].last_unix_ms - change.first_unix_ms)
+            worth[index] = (change.first_unix_ms - previous_ms.get(change.kind, -inf)) / age_ms
+        previous_ms[change.kind] = change.last_unix_ms
+    ((heaviest, _),) = weights.most_common(1)
+    return min((index for index in worth if changes[index].kind == heaviest), key=worth.__getitem__)
 
 
 def _decode(document: bytes) -> tuple[SettingChange, ...]:

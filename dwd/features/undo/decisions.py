@@ -76,6 +76,8 @@ class KeyHistory:
         """The version that the key returns to."""
         self._undone: ObjectRow | None = None
         """The oldest version that is undone."""
+        self._undoes_null = False
+        """Whether the null version is undone. Writing it may have destroyed an earlier one."""
         self._is_settled = False
         """Whether older versions can no longer change the target."""
         self._remark: Outcome | None = None
@@ -95,6 +97,7 @@ class KeyHistory:
                 self._remark = self._remark or Outcome.CHANGED_LATER
             else:
                 self._target, self._undone = None, row
+                self._undoes_null |= row.version == NULL_VERSION
             return
         self._target = self._target or row
         if writer.user == UNDO_USER:
@@ -109,15 +112,24 @@ class KeyHistory:
         key, latest, target = self.key, self._latest, self._target
         if latest and latest.modified >= self._selection.until:
             return self._decide_written_since_start(latest)
-        if saved and (target is None or target.modified < saved.content.modified):
+        is_destroyed = saved and (target is None or target.modified < saved.content.modified)
+        if is_destroyed or (has_backup and self._is_from_backup()):
             return self._decide_destroyed(saved)
         if self._undone is None:
             return Decision(key, self._remark) if self._remark else None
-        if target is None and self._undone.version == NULL_VERSION and not has_backup:
+        if target is None and self._undoes_null and not has_backup:
             return Decision(key, Outcome.UNRECOVERABLE)  # the write may have replaced an object
         if _look_alike(latest, target):
             return None
         return Decision(key, Outcome.GOES if target is None or target.marker else Outcome.RETURNS, latest, target)
+
+    def _is_from_backup(self) -> bool:
+        """Returns whether an earlier undo took the latest version from a backup, which may have held bad changes."""
+        latest = self._latest
+        if latest is None or latest.marker or self._undone or latest.modified < self._selection.spec.since:
+            return False
+        writer = read_writer(latest.headers)
+        return writer.user == UNDO_USER and not writer.source
 
     def _decide_written_since_start(self, latest: ObjectRow) -> Decision | None:
         writer = read_writer(latest.headers)
@@ -126,13 +138,13 @@ class KeyHistory:
             return Decision(self.key, outcome, is_done=True)
         return Decision(self.key, Outcome.CHANGED_LATER) if self._remark or self._undone else None
 
-    def _decide_destroyed(self, saved: SavedVersion) -> Decision | None:
-        """Decides a key whose version of that time is only in the backup."""
-        if _look_alike(self._latest, saved.content):
+    def _decide_destroyed(self, saved: SavedVersion | None) -> Decision | None:
+        """Decides a key whose state of that time is only in the backup."""
+        if _look_alike(self._latest, saved.content if saved else None):
             return None
         if self._undone is None and not self._selection.spec.selects(UNKNOWN):
             return Decision(self.key, Outcome.UNATTRIBUTED)  # a permanent deletion leaves no writer
-        if saved.content.marker:
+        if saved is None or saved.content.marker:
             return Decision(self.key, Outcome.GOES, self._latest)
         if saved.lacks_data:
             return Decision(self.key, Outcome.UNRECOVERABLE)

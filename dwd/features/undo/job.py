@@ -25,7 +25,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.wiring import instant_restores
 from dwd.features.context import FeatureContext
 from dwd.features.undo.backups import open_source
-from dwd.features.undo.decisions import ACTIONS, Decision, Outcome, Selection
+from dwd.features.undo.decisions import ACTIONS, NO_END, Decision, Outcome, Selection
 from dwd.features.undo.planner import SETTINGS, Details, may_name_keys, plan_undo
 from dwd.features.undo.reverter import Reverter
 from dwd.features.undo.scan import scan
@@ -123,7 +123,8 @@ class _Undo:
         if point := self._details.point:
             await repo_lock.acquire_shared(self._dr, point.repo, job)
             source = await open_source(self._sources, point, spec, job.id)
-        selection = Selection(spec=spec, until=cursor.stamp, expiry=(await review_settings(self._dr, spec)).expiry)
+        until = NO_END if spec.check else cursor.stamp
+        selection = Selection(spec=spec, until=until, expiry=(await review_settings(self._dr, spec)).expiry)
         while not cursor.is_complete:
             await self._process_pages(selection, source, cursor)
         return await self._describe_result(cursor.tally)

@@ -132,8 +132,12 @@ def _describe(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) ->
 
 def _list_blind_spots(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
     yield "edits to the tags, ACLs and locks of existing versions are not attributed or undone"
+    if bucket.object_lock:
+        yield "returned versions get the bucket's present default retention: correct that first if it was changed"
     if point is None:
         yield "no backup is used, so permanently deleted objects and versions are neither listed nor recovered"
+        if bucket.versioning is Versioning.SUSPENDED:
+            yield "versioning is suspended: a key whose null version was overwritten returns to an older version"
         return
     if stamp_ms(point.stamp) < stamp_ms(spec.since) - 1:
         yield "the backup is older than the start of the undo: keys without a version also lose the changes in between"

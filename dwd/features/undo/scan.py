@@ -38,10 +38,11 @@ async def scan(dr: DrContext, selection: Selection, backup: View | None, after: 
     decisions, compared = list[Decision](), 0
     async with aclosing(_iter_pairs(dr, selection, backup, after)) as pairs:
         async for history, saved in pairs:
-            if decision := history.decide(saved, has_backup=True):
-                decisions.append(decision)
-            after, compared = history.key, compared + 1
-            if len(decisions) == BATCH_MAX or compared == COMPARED_MAX:
+            if history:
+                if decision := history.decide(saved, has_backup=True):
+                    decisions.append(decision)
+                after, compared = history.key, compared + 1
+            if history is None or len(decisions) == BATCH_MAX or compared == COMPARED_MAX:
                 yield Page(decisions, after)
                 decisions, compared = [], 0
     yield Page(decisions, after, is_last=True)
@@ -60,23 +61,27 @@ async def _iter_histories(
             if not histories or histories[-1].key != row.key:
                 histories.append(KeyHistory(row.key, selection))
             histories[-1].add(row)
-        unfinished = [histories.pop()] if answer.next_version else []
+        needs_older = answer.next_version and (not answer.versions or answer.versions[-1].modified >= spec.since)
+        unfinished = [histories.pop()] if needs_older else []
         after = histories[-1].key if histories else after
         if answer.truncated and not unfinished:
             after = answer.next_key
         yield histories, after, not answer.truncated
         if not answer.truncated:
             return
-        histories, query = unfinished, replace(query, after_key=answer.next_key, after_version=answer.next_version)
+        histories = unfinished
+        query = replace(query, after_key=answer.next_key, after_version=answer.next_version if needs_older else 0)
 
 
 async def _iter_pairs(
     dr: DrContext, selection: Selection, backup: View, after: str
-) -> AsyncGenerator[tuple[KeyHistory, SavedVersion | None], None]:
-    """Yields each key of the bucket or the backup, with its latest saved version."""
+) -> AsyncGenerator[tuple[KeyHistory | None, SavedVersion | None], None]:
+    """Yields each key of the bucket or the backup, with its latest saved version, and None amid a very long history."""
     async with aclosing(_iter_latest_saved(backup, selection.spec, after)) as versions:
         saved = await anext(versions, None)
         async for histories, _, _ in _iter_histories(dr, selection, after, 0):
+            if not histories:
+                yield None, None
             for history in histories:
                 while saved and saved.name.key < history.key:
                     yield KeyHistory(saved.name.key, selection), saved

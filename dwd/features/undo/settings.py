@@ -15,6 +15,7 @@ from dwd.base.ids import stamp_from_unix_ms, stamp_ms
 from dwd.base.replication import SEEDED
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.units import format_instant, join_first_few
+from dwd.base.writers import UNKNOWN
 from dwd.features.backup.context import DrContext
 from dwd.features.undo.decisions import NO_END
 from dwd.features.undo.spec import UNDO_USER, UndoSpec
@@ -70,6 +71,8 @@ async def review_settings(dr: DrContext, spec: UndoSpec) -> SettingsReview:
             changed.append(_leave(kind, current, "", "its last change cannot be attributed"))
         elif setting := _review_changes(spec, changes, current, is_revertible=kind in revertible):
             changed.append(setting)
+        elif not spec.selects(UNKNOWN) and any(change.writer == UNKNOWN for change in changes):
+            changed.append(_leave(kind, current, "", "it has changed too often to be attributed"))
     expiry = _find_expiry_period(spec, [change for change in recent if change.kind == LIFECYCLE])
     return SettingsReview(changed=tuple(changed), expiry=expiry)
 
@@ -89,9 +92,9 @@ def _review_changes(
         return None
     first = undone[-1] if undone else selected[0]
     kind, before = first.kind, first.before
-    by = f" by {escape_invisible(str(first.writer))} at {format_instant(first.first_unix_ms)}"
+    by = f" by {escape_invisible(str(first.writer)) or 'several writers'} at {format_instant(first.first_unix_ms)}"
     if not undone:
-        reason = f"{escape_invisible(str(changes[-1].writer))} changed it afterwards"
+        reason = f"{escape_invisible(str(changes[-1].writer)) or 'several writers'} changed it afterwards"
     elif not is_revertible or (kind == VERSIONING and before != ENABLED):
         reason = "an undo does not change it back"
     elif before is None or first.first_unix_ms < stamp_ms(spec.since):
@@ -127,7 +130,9 @@ def _find_expiry_period(spec: UndoSpec, changes: Sequence[SettingChange]) -> tup
     selected = [
         index
         for index, change in enumerate(changes)
-        if spec.selects(change.writer) and change.user != UNDO_USER and change.digest != no_rules
+        if spec.selects(change.writer)
+        and change.user != UNDO_USER
+        and (change.digest != no_rules or change.first_unix_ms < change.last_unix_ms)  # joined changes hide their rules
     ]
     if not selected:
         return 0, 0

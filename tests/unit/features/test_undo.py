@@ -14,7 +14,9 @@ from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_writer
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.undo.decisions import Selection
 from dwd.features.undo.job import UndoKind
+from dwd.features.undo.scan import scan
 from dwd.features.undo.spec import KIND, parse_spec
 from dwd.meta.core.shard.commands import DeleteObject, RevertKeys
 from dwd.meta.core.shard.queries import ListVersions
@@ -128,15 +130,17 @@ def test_bad_arguments_are_refused(bad):
         parse_spec({"bucket": "photos", "since": "1h", **bad}, CLOCK.unix_ms())
 
 
-def test_flood_of_changes_keeps_the_value_from_before_it():
+@pytest.mark.parametrize(("writers", "size"), [(1, 1), (2, 1), (2, 2_000)])
+def test_flood_of_changes_keeps_the_value_from_before_it(writers, size):
     history = ()
     for time in (0, *range(1_000, 1_200)):
+        key, packed = str(time % writers), b"%d" % time * size
         change = SettingChange(
-            kind="k", user="u", key="", first_unix_ms=time, last_unix_ms=time, packed=b"%d" % time, digest=b""
+            kind="k", user="u", key=key, first_unix_ms=time, last_unix_ms=time, packed=packed, digest=b""
         )
         history = trim_history([*history, change])
     assert len(history) == CHANGES_MAX
-    assert [change.packed for change in history[:2]] == [b"0", b"1000"]
+    assert [change.packed for change in history[:2]] == [b"0" * size, b"1000" * size]
 
 
 async def test_one_key_is_undone_without_copying_and_the_undo_is_undone(site, monkeypatch):
@@ -270,6 +274,72 @@ async def test_destroyed_version_returns_from_a_backup_which_keeps_writers(site,
     assert await read_all(site) == {"a": b"good"}
     await site.restore(bucket="photos", to_bucket="copy")
     assert [read_writer(row.headers).key for row in await list_rows(site, "copy")] == ["k", "other", "other"]
+
+
+@pytest.mark.parametrize("writers", [(THIEF,), (THIEF, OTHER)])
+@pytest.mark.parametrize("kind", [LIFECYCLE, "tagging"])
+async def test_flood_of_settings_does_not_hide_an_expiry_rule(site, monkeypatch, writers, kind):
+    monkeypatch.setattr("dwd.objects.setting_history.CHANGES_MAX", 2 if kind == LIFECYCLE else 3)
+    await write(site, OWNER, a=b"good")
+    since = await now()
+    await site.objects.set_document(THIEF, "photos", LIFECYCLE, EXPIRY, deadline=soon())
+    await expire(site, "a")
+    await site.objects.set_document(THIEF, "photos", LIFECYCLE, b"", deadline=soon())
+    for number in range(4):
+        value = b"" if number % 2 else EXPIRY
+        await site.objects.set_document(writers[number % len(writers)], "photos", kind, value, deadline=soon())
+    result = (await undo(site, since, access_key="leaked")).result
+    if kind == LIFECYCLE and OTHER in writers:
+        assert "settings to review: lifecycle" in result
+        await undo(site, since, access_key="leaked", unattributed="true")
+    assert await read_all(site) == {"a": b"good"}
+
+
+async def test_destroyed_null_version_is_reported_behind_other_bad_versions(plain):
+    await write(plain, OWNER, a=b"good")
+    since = await now()
+    for versioning in (Versioning.ENABLED, Versioning.SUSPENDED):
+        await plain.objects.set_versioning(THIEF, "photos", versioning, deadline=soon())
+        await write(plain, THIEF, a=b"bad")
+    assert "cannot be recovered, left alone: 1" in (await undo(plain, since, access_key="leaked")).result
+
+
+async def test_check_fails_while_the_key_keeps_writing(site, monkeypatch):
+    since = await now()
+    await write(site, THIEF, a=b"bad")
+    monkeypatch.setattr("dwd.features.undo.job.wait_for_older_objects", lambda *_: write(site, THIEF, a=b"worse"))
+    await undo(site, since, access_key="leaked", check="true", fails="undo.incomplete")
+
+
+@pytest.mark.slow
+async def test_undo_from_too_late_a_backup_can_be_repeated_from_earlier(plain, tmp_path):
+    await write(plain, OWNER, a=b"good")
+    await plain.add_repository(tmp_path / "vault")
+    times = []
+    for body in (b"bad", b"worse"):
+        await plain.back_up()
+        times.append(await now())
+        await write(plain, THIEF, a=body, note=body)
+    await undo(plain, times[1], access_key="leaked")
+    assert "--unattributed: 2" in (await undo(plain, times[0], access_key="leaked", check="true")).result
+    await undo(plain, times[0], access_key="leaked", unattributed="true")
+    assert await read_all(plain) == {"a": b"good"}
+
+
+async def test_scan_beside_a_backup_pauses_within_a_key_and_skips_its_old_versions(site, monkeypatch):
+    async def no_versions(*_, **__):
+        for saved in ():
+            yield saved
+
+    monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", 2)
+    for caller in (OWNER, THIEF):
+        since = await now()
+        for _ in range(8):
+            await write(site, caller, a=caller.access_key.encode())
+    selection = Selection(spec=parse_spec({"bucket": "photos", "since": since}, CLOCK.unix_ms()))
+    dr = SimpleNamespace(meta=site.meta, deadline=soon)
+    pages = [page async for page in scan(dr, selection, SimpleNamespace(versions=no_versions))]
+    assert [len(page.decisions) for page in pages] == [0, 0, 0, 0, 1, 0]
 
 
 class RegionJob(SoloJob):
