@@ -12,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
+from dwd.base import writers
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.crdt.register import Register, merge, needs_content
 from dwd.base.errors import Busy, Conflict, DwError, InvalidArgument, InvariantViolation, PermissionDenied, Unavailable
@@ -205,6 +206,7 @@ class Receiver:
         if await replacements.must_await_replacement(self._meta, row.name, one, sender.number, deadline=deadline):
             return WANTED
         key, content, inline, piece, storage_class = one.slot.key, None, None, None, ""
+        same_as, wanted = 0, WANTED
         if needs_content(here, one.register):
             if one.content is None:
                 return WANTED
@@ -219,7 +221,10 @@ class Receiver:
                 arrived = await self._meta.read_key(row.name, key, query, deadline=deadline)
                 if arrived.offset < content.size:
                     accepts_early = self._meta.version(CONTROL_GROUP) >= PIPELINING_VERSION
-                    return replace(WANTED, offset=arrived.offset, accepts_early=accepts_early)
+                    wanted = replace(WANTED, offset=arrived.offset, accepts_early=accepts_early)
+                    same_as = writers.read_writer(content.headers).source  # the version that an undo has returned
+                    if not same_as or self._meta.version(CONTROL_GROUP) < writers.VERSION:
+                        return wanted
         command = MergeRemote(
             bucket=row.name,
             key=key,
@@ -232,18 +237,30 @@ class Receiver:
             vouched=one.vouched,
             content=content,
             inline=inline,
+            same_as=same_as,
             storage_class=storage_class,
             room=await self._context.quotas.compute_shard_limit(row, key, replica=True, deadline=deadline),
         )
-        receipt = await (
-            self._propose(command, deadline)
-            if piece is None
-            else self._merge_with_block(command, Target(row, key, storage_class), piece, deadline)
-        )
+        return TAKEN if await self._merge(sender, row, command, piece, deadline) else wanted
+
+    async def _merge(
+        self, sender: Region, row: BucketRow, command: MergeRemote, piece: Piece | None, deadline: float
+    ) -> bool:
+        """Returns False if the shard cannot share the data of the version `command.same_as`."""
+        try:
+            receipt = await (
+                self._propose(command, deadline)
+                if piece is None
+                else self._merge_with_block(command, Target(row, command.key, command.storage_class), piece, deadline)
+            )
+        except Busy as error:
+            if command.same_as and error.code == "geo.content_needed":
+                return False
+            raise
         _MERGED.add(region=sender.name)
         if receipt.more:
             _CONFLICTS.add()
-        return TAKEN
+        return True
 
     async def _merge_with_block(self, command: MergeRemote, target: Target, piece: Piece, deadline: float) -> Receipt:
         """Stores a version's only block, and merges the version. A small one shares a block, as with a client's put."""

@@ -845,6 +845,7 @@ class MergeRemote(_message.Message):
     ROOM_FIELD_NUMBER: _builtins.int
     MEMBER_FIELD_NUMBER: _builtins.int
     BUNDLE_KEY_FIELD_NUMBER: _builtins.int
+    SAME_AS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -856,6 +857,7 @@ class MergeRemote(_message.Message):
     inline: _builtins.bytes
     storage_class: _builtins.str
     bundle_key: _builtins.str
+    same_as: _builtins.int
     @_builtins.property
     def register(self) -> Global___Register: ...
     @_builtins.property
@@ -885,10 +887,11 @@ class MergeRemote(_message.Message):
         room: _shard_pb2.Room | None = ...,
         member: _shard_pb2.BundleMember | None = ...,
         bundle_key: _builtins.str = ...,
+        same_as: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "content", b"content", "inline", b"inline", "member", b"member", "register", b"register", "room", b"room"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "content", b"content", "created", b"created", "inline", b"inline", "key", b"key", "member", b"member", "register", b"register", "room", b"room", "slot", b"slot", "source", b"source", "storage_class", b"storage_class", "versioning", b"versioning", "vouched", b"vouched"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_inline", b"_inline", "_member", b"_member", "block", b"block", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bundle_key", b"bundle_key", "content", b"content", "created", b"created", "inline", b"inline", "key", b"key", "member", b"member", "register", b"register", "room", b"room", "same_as", b"same_as", "slot", b"slot", "source", b"source", "storage_class", b"storage_class", "versioning", b"versioning", "vouched", b"vouched"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__inline: _TypeAlias = _typing.Literal["inline"]  # noqa: Y015
     _WhichOneofArgType__inline: _TypeAlias = _typing.Literal["_inline", b"_inline"]  # noqa: Y015

@@ -208,6 +208,8 @@ class MergeRemote:
     """The version's range in `block`, if small objects share that block. It needs shard version 21."""
     bundle_key: str = ""
     """The object key that the fragments of a shared block record as their owner."""
+    same_as: int = 0
+    """The timestamp of this key's local version whose data is shared instead. It needs active version 21."""
 
 
 SharedKeyedCommand = CloseConflict | MergeRemote | StageRemote

@@ -10,10 +10,12 @@ from __future__ import annotations
 import hashlib
 
 from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.header_format import decode_header_parts
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.limits import INLINE_BYTES_MAX, OBJECT_BYTES_MAX
+from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import blocks, classes, lists, objects, part_checksums
+from dwd.meta.core.shard import blocks, classes, lists, objects, part_checksums, versions
 from dwd.meta.core.shard.bundles import apply as bundles
 from dwd.meta.core.shard.bundles.commands import BUNDLE_CLOSED
 from dwd.meta.core.shard.commands import PARTS_MAX
@@ -96,7 +98,9 @@ def check(shard: Shard, command: MergeRemote, content: Content, at: At) -> None:
         fits = fits and command.block.plain_length == content.size
     if not fits or len(content.parts) > PARTS_MAX:
         raise InvalidArgument("geo.malformed", "the bytes of a version do not fit what is said of it")
-    if _is_staged(command, content):
+    if command.same_as:
+        _require_same_data(shard, command, content)
+    elif _is_staged(command, content):
         staged = _enumerate_lists(command, content)
         draining = shard.tx.row("SELECT 1 FROM manifests WHERE manifest = ?", (staged[0][0],))
         if draining or any(_staged_bytes(shard.tx, target) != size for target, size in staged):
@@ -110,6 +114,9 @@ def attach_data(
 
     A command that writes several versions gives each its own `number`, below 256, and its own `inline_id`.
     """
+    if command.same_as:
+        source = _require_same_data(shard, command, content)
+        return objects.share_data(shard, source, content.headers, inline_id=inline_id)
     name, stored = None, command.block
     if stored is not None and command.member is not None:
         first = not bundles.is_open(shard, stored)
@@ -129,6 +136,20 @@ def attach_data(
         manifest=_make_manifest(shard, command, content, at) if _is_staged(command, content) else None,
         inline_id=inline_id,
     )
+
+
+def _require_same_data(shard: Shard, command: MergeRemote, content: Content) -> objects.Present:
+    """Returns the version `same_as`. Raises Busy geo.content_needed if it is gone, differs or is in another class."""
+    for name in (command.same_as, NULL_VERSION):
+        found = versions.find(shard.tx, command.bucket, command.key.encode(), name)
+        if found is None or found.stamp != command.same_as or found.marker:
+            continue
+        own = found.content
+        storage_class = decode_header_parts(own.headers).more.get("class", "")
+        wanted = (content.size, content.etag, content.checksum, len(content.parts), command.storage_class)
+        if (own.size, own.etag, own.checksum, own.part_count, storage_class) == wanted:
+            return own
+    raise make_content_needed_error()
 
 
 def _make_manifest(shard: Shard, command: MergeRemote, content: Content, at: At) -> int:

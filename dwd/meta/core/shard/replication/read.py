@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import assert_never
 
 from dwd.base.crdt import merkle
 from dwd.base.errors import InvariantViolation, Unavailable
 from dwd.base.ids import Stamp
 from dwd.base.limits import INLINE_BYTES_MAX
-from dwd.base.versions import DISPLACED, NULL_VERSION, is_draft
-from dwd.meta.core.shard import read_objects
+from dwd.base.versions import DISPLACED, LATEST, NULL_VERSION, is_draft
+from dwd.base.writers import read_writer
+from dwd.meta.core.shard import read_objects, versions
 from dwd.meta.core.shard.queries import PAGE_BYTES_MAX, QUERY_PAGE_MAX, GetObject
 from dwd.meta.core.shard.replication import (
     anti_entropy,
@@ -180,11 +182,22 @@ def _read_feed_page(reader: Reader, query: queries.FeedPage) -> queries.FeedAnsw
 
 
 def _load_data_if_inline(reader: Reader, bucket: str, entry: SharedEntry) -> Parcel:
+    """Also loads the metadata of a version that an undo has returned, whose blocks the other region may have."""
+    if entry.source == HERE and _is_returned(reader, bucket, entry):
+        return replace(_load_entry_data(reader, bucket, entry, 0), blocks=())
     if entry.source == HERE and entry.size <= INLINE_BYTES_MAX and not _is_current_in_blocks(reader, bucket, entry):
         parcel = _load_entry_data(reader, bucket, entry, 0)
         if not parcel.blocks:
             return parcel
     return Parcel(entry=entry)
+
+
+def _is_returned(reader: Reader, bucket: str, entry: SharedEntry) -> bool:
+    """Leaves out multipart objects, whose metadata can be large, and is offered before their blocks anyway."""
+    if entry.register.deleted or not LATEST < entry.slot.name < entry.register.dot:  # a client's version equals its dot
+        return False
+    row = versions.select_version_row(reader, "headers, part_count", bucket, entry.slot.key.encode(), entry.slot.name)
+    return bool(row and not row[1] and read_writer(row[0]).source)
 
 
 def _is_current_in_blocks(reader: Reader, bucket: str, entry: SharedEntry) -> bool:
