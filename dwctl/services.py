@@ -66,6 +66,7 @@ if TYPE_CHECKING:
         sql_views_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
+        undo_pb2_grpc,
         upgrades_pb2_grpc,
         validation_pb2_grpc,
     )
@@ -109,6 +110,8 @@ class Services:
     cluster_file: cached_property[cluster_file_pb2_grpc.ClusterFileStub] = _make_stub_property(
         "cluster_file", "ClusterFileStub"
     )
+    undo_pb = _make_messages_property("undo")
+    undo: cached_property[undo_pb2_grpc.UndoStub] = _make_stub_property("undo", "UndoStub")
     classes_pb = _make_messages_property("classes")
     classes: cached_property[classes_pb2_grpc.DataClassesStub] = _make_stub_property("classes", "DataClassesStub")
     attestation_pb = _make_messages_property("attestation")

@@ -89,6 +89,7 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "repo": "The repository; default: those of the bucket's backup policies.",
         "no_backup": "`true` uses only versions.",
         "check": "`true` changes nothing, and fails if anything is left to undo.",
+        "overwrite": "`true` replaces and deletes the objects of a `strong` bucket for good.",
         **PACE,
     },
     "bucket.empty": {**BUCKET, **PACE},

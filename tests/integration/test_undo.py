@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from concurrent.futures import ThreadPoolExecutor
+from io import BytesIO
 from pathlib import Path
 from urllib.request import Request, urlopen
 
 import boto3
 import pytest
 
-from dwd.base.units import format_instant
+from dwd.base.units import MIB, format_instant
 from tests.support import child_processes
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.federation import federation
@@ -65,6 +67,36 @@ def read_bucket(world, region, bucket):
     return {entry["Key"]: world.read(region, bucket, entry["Key"]) for entry in listed}
 
 
+def back_up(world, bucket, path, *options):
+    (path / "vault").mkdir()
+    recipient = world.dwctl("eu", "backup", "keygen", str(path / "key")).good().json["recipient"]
+    world.dwctl("eu", "backup", "repo", "add", bucket, str(path / "vault"), "--recipient", recipient).good()
+    world.dwctl("eu", "backup", "policy", "set", bucket, "--repo", bucket, "--bucket", bucket, *options).good()
+    world.dwctl("eu", "job", "start", "backup.run", f"policy={bucket}", "--yes").good()
+
+
+def write_every_layout(world, bucket):
+    """Writes inline, bundled, large and multipart objects, plain and encrypted. Returns them once us has them."""
+    s3, bodies = world.s3["eu"], {}
+    for kind, options in (("plain", {}), ("sealed", {"ServerSideEncryption": "AES256"})):
+
+        def put(size, kind=kind, options=options):
+            bodies[f"{kind}{size}"] = body = os.urandom(size)
+            s3.put_object(Bucket=bucket, Key=f"{kind}{size}", Body=body, **options)
+
+        with ThreadPoolExecutor(8) as pool:
+            list(pool.map(put, (0, 10, *range(50_000, 50_004), MIB, 9 * MIB)))
+        bodies[kind] = os.urandom(9 * MIB)
+        s3.upload_fileobj(BytesIO(bodies[kind]), bucket, kind, ExtraArgs=options)
+    until("us has the objects", lambda: read_bucket(world, "us", bucket) == bodies)
+    return bodies
+
+
+def list_versions(world, region, bucket):
+    pages = world.s3[region].get_paginator("list_object_versions").paginate(Bucket=bucket)
+    return [version for page in pages for version in page.get("Versions", [])]
+
+
 def test_guide_leads_from_the_alert_to_the_verified_bucket(world, tmp_path):
     for name, value in (("learning_time", "0s"), ("ransomware.limit", "2"), ("ransomware.answer", "alert")):
         world.dwctl("us", "settings", "set", f"security.{name}", value).good()
@@ -100,11 +132,7 @@ def test_guide_leads_from_the_alert_to_the_verified_bucket(world, tmp_path):
 
 def test_runbook_recovers_an_unversioned_bucket_from_a_continuous_backup(world, tmp_path):
     bucket, (key, thief) = world.bucket("plain"), create_key(world)
-    (tmp_path / "vault").mkdir()
-    recipient = world.dwctl("eu", "backup", "keygen", str(tmp_path / "key")).good().json["recipient"]
-    world.dwctl("eu", "backup", "repo", "add", "vault", str(tmp_path / "vault"), "--recipient", recipient).good()
-    world.dwctl("eu", "backup", "policy", "set", "all", "--repo", "vault", "--bucket", bucket, "--continuous").good()
-    world.dwctl("eu", "job", "start", "backup.run", "policy=all", "--yes").good()
+    back_up(world, bucket, tmp_path, "--continuous")
     for name in "abc":
         world.s3["eu"].put_object(Bucket=bucket, Key=name, Body=BODY)
         world.arrives("us", bucket, name, BODY)
@@ -120,3 +148,83 @@ def test_runbook_recovers_an_unversioned_bucket_from_a_continuous_backup(world, 
     until("us has the undo", lambda: read_bucket(world, "us", bucket) == wanted)
     with pytest.raises(thief.exceptions.ClientError):
         thief.list_buckets()
+
+
+def test_both_regions_share_blocks_which_outlive_their_first_versions(world):
+    s3, bucket = world.s3["eu"], world.bucket("shared")
+    wanted = write_every_layout(world, bucket)
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    s3.copy_object(Bucket=bucket, Key="z", CopySource=f"{bucket}/plain{MIB}")  # a foreign block after the split
+    wanted["z"] = wanted[f"plain{MIB}"]
+    world.arrives("us", bucket, "z", wanted["z"])
+    for region in world.s3:
+        last = world.dwctl(region, "shard", "list").good().json["shards"][-1]
+        world.dwctl(region, "shard", "split", str(last["group"]), "--at", f"{bucket}/plain50002", "--yes").good()
+    first, since = list_versions(world, "eu", bucket), format_instant(clock.unix_ms())
+    s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in wanted]})
+    carried = world.carried("eu", "us")
+    world.dwctl("eu", "undo", bucket, "--since", since, "--yes").good()
+    until("us has the undo", lambda: len(list_versions(world, "us", bucket)) == 2 * len(wanted))
+    assert world.carried("eu", "us") - carried < 300_000
+    for version in first:
+        s3.delete_object(Bucket=bucket, Key=version["Key"], VersionId=version["VersionId"])
+    until("us has the deletions", lambda: len(list_versions(world, "us", bucket)) == len(wanted))
+    for region, cluster in world.clusters.items():
+        cluster.wait_whole()
+        assert read_bucket(world, region, bucket) == wanted
+        assert "dwd/undo" not in str(world.s3[region].head_object(Bucket=bucket, Key="z"))
+
+
+def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
+    bucket, (key, thief) = world.bucket("strong"), create_key(world)
+    world.dwctl("eu", "geo", "bucket", bucket, "--consistency", "strong").good()
+    until("it is strong", lambda: world.dwctl("us", "geo", "bucket", bucket).good().json["strong"]["state"] == "active")
+    wanted = write_every_layout(world, bucket)
+    back_up(world, bucket, tmp_path)
+    undo = ("eu", "undo", bucket, "--since", format_instant(clock.unix_ms()), "--key", key["id"], "--unattributed")
+    for name in (*wanted, "note"):
+        thief.put_object(Bucket=bucket, Key=name, Body=b"pay")
+    thief.delete_object(Bucket=bucket, Key="sealed10")
+    world.s3["us"].put_object(Bucket=bucket, Key="plain10", Body=b"honest")
+    assert "undo.strong_bucket" in str(world.dwctl(*undo, "--yes"))
+    world.dwctl(*undo, "--overwrite", "--yes").good()
+    assert read_bucket(world, "us", bucket) == read_bucket(world, "eu", bucket) == wanted | {"plain10": b"honest"}
+    world.dwctl(*undo, "--check").good()
+
+
+def test_forced_undo_survives_a_kill_while_a_region_is_lost(world):
+    s3, bucket, keys = world.s3["eu"], world.bucket("killed"), [str(number) for number in range(700)]
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    with ThreadPoolExecutor(8) as pool:
+        list(pool.map(lambda key: s3.put_object(Bucket=bucket, Key=key, Body=b"good"), keys))
+    undo = ("undo", bucket, "--since", format_instant(clock.unix_ms() + 1))
+    world.dev("kill", "us")
+    s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in keys]})
+    assert len(world.dwctl("eu", *undo, "--list").good().out.splitlines()) == len(keys)
+    job = world.dwctl("eu", *undo, "--yes", "--no-wait").good().json["job"]
+    until("the job names the way out", lambda: "--force" in world.dwctl("eu", "job", "show", job).good().out)
+    world.dwctl("eu", "job", "cancel", job, "--yes").good()
+    job = world.dwctl("eu", *undo, "--yes", "--no-wait", "--force", "--pace", "100").good().json["job"]
+    assert until("a page is written", lambda: s3.list_objects_v2(Bucket=bucket)["KeyCount"]) < len(keys)
+    world.dev("kill", "eu")
+    world.up()
+    assert "earlier version: 700 " in world.dwctl("eu", "job", "watch", job).good().out
+    world.dwctl("us", *undo, "--check").good()
+    assert len(list_versions(world, "eu", bucket)) == len(list_versions(world, "us", bucket)) == 2 * len(keys)
+
+
+def test_locked_bucket_under_a_framework_is_undone(world):
+    s3, bucket = world.s3["eu"], world.bucket("locked", ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "COMPLIANCE", "Days": 1}}}
+    s3.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=lock)
+    s3.put_object(Bucket=bucket, Key="patient", Body=BODY)
+    undo = ("eu", "undo", bucket, "--since", format_instant(clock.unix_ms()))
+    for name in ("patient", "note"):
+        s3.put_object(Bucket=bucket, Key=name, Body=b"pay", ObjectLockLegalHoldStatus="ON")
+    world.dwctl("eu", "compliance", "enable", "soc2", "--bucket", bucket, "--yes").good()
+    assert world.dwctl(*undo, "--list", json_out=False).good().out.split() == ["goes", "note", "returns", "patient"]
+    assert "patient" not in world.dwctl(*undo, "--yes").good().out
+    until("us has the undo", lambda: read_bucket(world, "us", bucket) == {"patient": BODY})
+    for region, client in world.s3.items():
+        assert client.head_object(Bucket=bucket, Key="patient")["ObjectLockMode"] == "COMPLIANCE"
+        assert len(list_versions(world, region, bucket)) == 4

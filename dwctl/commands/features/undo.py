@@ -7,10 +7,14 @@ from typing import Annotated
 
 import typer
 
-from dwctl.jobs import ForcibleJobFlags, PaceOption, drop_empty, run_job
+from dwctl.jobs import ForcibleJobFlags, PaceOption, drop_empty, prepare_job_arguments, run_job
 from dwctl.output import Output
-from dwctl.session import Client
+from dwctl.session import Client, as_document
+from dwd.base.errors import InvalidArgument
+from dwd.base.escaping import escape_invisible
 
+KIND = "bucket.undo"
+PAGE_SECONDS = 600.0
 EXAMPLE = "Example: dwctl undo photos --since 2h --key DWAKEXAMPLE --dry-run"
 
 
@@ -32,6 +36,8 @@ def undo(
     check: Annotated[
         bool, typer.Option("--check", help="Examine every key, change nothing, and fail if anything is left to undo.")
     ] = False,
+    list_keys: Annotated[bool, typer.Option("--list", help="List every key of the plan, and change nothing.")] = False,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace a strong bucket's objects for good.")] = False,
     pace: PaceOption = 1,
     flags: ForcibleJobFlags,
 ) -> None:
@@ -39,5 +45,23 @@ def undo(
     switches = {"unattributed": unattributed, "keep_settings": keep_settings, "no_backup": no_backup, "check": check}
     arguments = drop_empty(bucket=bucket, since=since, prefix=prefix, repo=repo, pace=str(pace))
     arguments |= {name: text for name, text in (("access_key", key), ("user", user)) if text is not None}
-    arguments |= {name: "true" for name, is_set in switches.items() if is_set}
-    run_job(client, sink, "bucket.undo", arguments, replace(flags, yes=True) if check else flags)
+    arguments |= {name: "true" for name, is_set in (switches | {"overwrite": overwrite}).items() if is_set}
+    if not list_keys:
+        run_job(client, sink, KIND, arguments, replace(flags, yes=True) if check else flags)
+    elif check or flags.force or not flags.wait:
+        raise InvalidArgument("undo.arguments", "--list starts no job", hint="omit --check, --force and --no-wait")
+    else:
+        _print_keys(client, sink, prepare_job_arguments(KIND, arguments, sink))
+
+
+def _print_keys(client: Client, sink: Output, arguments: dict[str, str]) -> None:
+    """Prints each key as its page arrives, as a line or document of its own."""
+    bucket, prefix = arguments.pop("bucket", ""), arguments.pop("prefix", "")
+    request = client.undo_pb.ListUndoKeysRequest(bucket=bucket, prefix=prefix, arguments=arguments)
+    while True:
+        page = client.ask(client.undo.ListUndoKeys, request, seconds=PAGE_SECONDS)
+        for entry in page.keys:
+            sink.print_result(as_document(entry), f"{entry.outcome:<13} {escape_invisible(entry.key)}")
+        if page.next_after <= request.after:
+            return
+        request.after = page.next_after

@@ -59,6 +59,8 @@ class Selection:
     """The timestamp of the job's own versions. Only earlier versions are undone."""
     expiry: tuple[int, int] = (0, 0)
     """The timestamps between which a selected writer's lifecycle rules applied. Their delete markers are undone too."""
+    is_strong: bool = False
+    """Whether the bucket is `strong`. Its objects are uploaded anew, which is impossible without a customer's key."""
 
     def selects(self, stamp: Stamp, writer: Writer) -> bool:
         if not self.spec.since <= stamp < self.until:
@@ -133,7 +135,7 @@ class KeyHistory:
 
     def _decide_written_since_start(self, latest: ObjectRow) -> Decision | None:
         writer = read_writer(latest.headers)
-        if latest.modified == self._selection.until and writer.user == UNDO_USER:
+        if (latest.modified == self._selection.until or self._selection.is_strong) and writer.user == UNDO_USER:
             outcome = Outcome.GOES if latest.marker else Outcome.RETURNS if writer.source else Outcome.FROM_BACKUP
             return Decision(self.key, outcome, is_done=True)
         return Decision(self.key, Outcome.CHANGED_LATER) if self._remark or self._undone else None
@@ -146,7 +148,8 @@ class KeyHistory:
             return Decision(self.key, Outcome.UNATTRIBUTED)  # a permanent deletion leaves no writer
         if saved is None or saved.content.marker:
             return Decision(self.key, Outcome.GOES, self._latest)
-        if saved.lacks_data:
+        needs_key = object_encryption(saved.content.sealing).mode is EncryptionMode.CUSTOMER_KEY
+        if saved.lacks_data or (needs_key and self._selection.is_strong):
             return Decision(self.key, Outcome.UNRECOVERABLE)
         return Decision(self.key, Outcome.FROM_BACKUP, self._latest, saved=saved)
 

@@ -1,7 +1,7 @@
 """The job bucket.undo.
 
 Invariants:
-* It only adds versions and delete markers, so another undo can take it back.
+* It only adds versions and delete markers, so another undo can take it back. `overwriter` is the exception.
 * All its versions have one timestamp, from the start of the job. A later write in any region therefore stays the
   latest, even if it arrives after the key was reverted. Earlier writes of other regions are awaited first.
 * A repeated page writes nothing twice, because the job recognizes its own versions by that timestamp.
@@ -26,7 +26,8 @@ from dwd.features.backup.wiring import instant_restores
 from dwd.features.context import FeatureContext
 from dwd.features.undo.backups import open_source
 from dwd.features.undo.decisions import ACTIONS, NO_END, Decision, Outcome, Selection
-from dwd.features.undo.planner import SETTINGS, Details, may_name_keys, plan_undo
+from dwd.features.undo.overwriter import Overwriter
+from dwd.features.undo.planner import SETTINGS, Details, build_selection, may_name_keys, plan_undo
 from dwd.features.undo.reverter import Reverter
 from dwd.features.undo.scan import scan
 from dwd.features.undo.settings import review_settings
@@ -123,8 +124,7 @@ class _Undo:
         if point := self._details.point:
             await repo_lock.acquire_shared(self._dr, point.repo, job)
             source = await open_source(self._sources, point, spec, job.id)
-        until = NO_END if spec.check else cursor.stamp
-        selection = Selection(spec=spec, until=until, expiry=(await review_settings(self._dr, spec)).expiry)
+        selection = await build_selection(self._dr, spec, NO_END if spec.check else cursor.stamp)
         while not cursor.is_complete:
             await self._process_pages(selection, source, cursor)
         return await self._describe_result(cursor.tally)
@@ -162,6 +162,10 @@ class _Undo:
         if not due:
             return decisions
         bucket = await self._listing.require_same_bucket(self._details.created)
+        if source and self._spec.overwrite and bucket.versioning is Versioning.OFF:
+            return _mark_skipped(
+                decisions, await Overwriter(source, self._job, bucket, self._sources.budget).overwrite(due)
+            )
         if bucket.versioning is Versioning.OFF:
             await self._store_setting(VERSIONING, b"", SUSPENDED)
             bucket = await self._listing.require_same_bucket(self._details.created)
@@ -170,10 +174,7 @@ class _Undo:
             return None
         saved = [decision.saved for decision in due if decision.saved]
         skipped = await reverter.restore(saved, source, self._sources.budget) if source else set()
-        return [
-            Decision(decision.key, Outcome.CHANGED_LATER) if decision.key in skipped else decision
-            for decision in decisions
-        ]
+        return _mark_skipped(decisions, skipped)
 
     async def _store_setting(self, kind: str, current: bytes, wanted: bytes) -> None:
         """Stores a setting by compare-and-swap, which is harmless if a former runner does it late."""
@@ -198,11 +199,15 @@ class _Undo:
         if spec.check and (tally.actions or review.reverted):
             message = f"changes are left to undo: {'; '.join(parts)}"
             raise Conflict("undo.incomplete", message, hint="run the same command without --check")
-        if not spec.check and (tally.actions or self._details.settings):
+        if spec.check or not (tally.actions or self._details.settings):
+            parts.insert(0, "nothing is left that this undo would change")
+        elif not spec.overwrite:
             since = format_instant(stamp_ms(spec.since))
             parts.append(
                 f"to take this back: dwctl undo {spec.bucket} --since {since} --key {self._writer.key} --no-backup"
             )
-        else:
-            parts.insert(0, "nothing is left that this undo would change")
         return "; ".join(parts)
+
+
+def _mark_skipped(decisions: list[Decision], skipped: set[str]) -> list[Decision]:
+    return [Decision(each.key, Outcome.CHANGED_LATER) if each.key in skipped else each for each in decisions]

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import aclosing
 
 from dwd.base import writers
-from dwd.base.errors import NotFound, SafetyRefused
+from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
@@ -19,19 +19,21 @@ from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.backups import RecoveryPoint, choose_backup
-from dwd.features.undo.decisions import Selection
-from dwd.features.undo.scan import scan
+from dwd.features.undo.decisions import NO_END, Decision, Selection
+from dwd.features.undo.scan import Page, scan
 from dwd.features.undo.settings import review_settings
 from dwd.features.undo.spec import UndoSpec
 from dwd.features.undo.tally import Tally
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.rows import BucketRow, Standing
 from dwd.meta.jobs.kinds import JobPlan
-from dwd.objects.consistency import wrong_region_error
+from dwd.objects.consistency import require_listable, wrong_region_error
 from dwd.objects.context import read_current_bucket
+from dwd.objects.regions_port import require_port
 from dwd.objects.setting_history import hash_setting
 
 SETTINGS, OBJECTS, CHECK = "revert settings", "revert objects", "check objects"
+PAGE_KEYS = 500
 SAMPLE_SECONDS = 3.0
 SAMPLE_KEYS = 5_000
 """A plan stops counting after this time, or this many affected keys."""
@@ -53,9 +55,16 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
     dr = sources.dr
     bucket = await _require_undoable(dr, spec)
     point, backup = await choose_backup(sources, spec, bucket) or (None, None)
-    review = await review_settings(dr, spec)
-    estimates, total = await _sample(dr, Selection(spec=spec, expiry=review.expiry), backup)
+    review, selection = await review_settings(dr, spec), await build_selection(dr, spec)
+    if selection.is_strong and not (spec.overwrite or spec.check):
+        raise SafetyRefused(
+            "undo.strong_bucket",
+            f"bucket {spec.bucket} uses `strong` consistency, which keeps no versions, so an undo cannot be taken back",
+            hint="back the bucket up as it is now, then pass --overwrite",
+        )
+    estimates, total = await _sample(dr, selection, backup)
     settings = {setting.kind: hash_setting(setting.current) for setting in review.reverted}
+    waits = not (force or selection.is_strong)
     return JobPlan(
         steps=(CHECK,) if spec.check else (SETTINGS, OBJECTS),
         lines=(f"check that nothing is left to undo of {spec.description}; change nothing",)
@@ -70,8 +79,29 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
         estimates=tuple(estimates),
         total=total,
         unit="keys",
-        details=to_json(Details(created=bucket.created, point=point, settings=settings, waits_for_regions=not force)),
+        details=to_json(Details(created=bucket.created, point=point, settings=settings, waits_for_regions=waits)),
     )
+
+
+async def list_decisions(sources: Sources, spec: UndoSpec, after: str) -> Page:
+    """Returns the plan's next keys. A page that is not the last always ends later than `after`."""
+    dr, decisions = sources.dr, list[Decision]()
+    _, backup = await choose_backup(sources, spec, await _require_undoable(dr, spec)) or (None, None)
+    selection, limit = await build_selection(dr, spec), dr.deadline(SAMPLE_SECONDS)
+    async with aclosing(scan(dr, selection, backup, after)) as pages:
+        async for page in pages:
+            decisions += page.decisions
+            if page.after != after and (len(decisions) >= PAGE_KEYS or dr.clock.monotonic() > limit):
+                return page._replace(decisions=decisions)
+    return Page(decisions, after, is_last=True)
+
+
+async def build_selection(dr: DrContext, spec: UndoSpec, until: Stamp = NO_END) -> Selection:
+    """For a `strong` bucket, this also fetches the writes that were decided without this region."""
+    if pact := dr.meta.view.get_strong_config(spec.bucket):
+        reads = require_port(dr.objects.regions.strong_reads)
+        require_listable(await reads.settle_range(pact, spec.prefix, "", deadline=dr.deadline()))
+    return Selection(spec=spec, until=until, expiry=(await review_settings(dr, spec)).expiry, is_strong=bool(pact))
 
 
 def may_name_keys(dr: DrContext, bucket: str) -> bool:
@@ -91,12 +121,8 @@ async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     federation, replication = dr.meta.view.federation(), dr.meta.view.replication(spec.bucket)
     if federation and not replication.is_full_replica(federation.own):
         raise wrong_region_error(federation, replication, spec.bucket)
-    if dr.meta.view.get_strong_config(spec.bucket):
-        raise SafetyRefused(
-            "undo.strong_bucket",
-            f"bucket {spec.bucket} uses `strong` consistency, which keeps no versions",
-            hint=f"restore it into a new bucket, or run `dwctl geo bucket {spec.bucket} --consistency local` first",
-        )
+    if spec.overwrite and not dr.meta.view.get_strong_config(spec.bucket):
+        raise InvalidArgument("undo.arguments", f"bucket {spec.bucket} is not `strong`", hint="omit --overwrite")
     return bucket
 
 
@@ -108,7 +134,7 @@ async def _sample(dr: DrContext, selection: Selection, backup: View | None) -> t
             tally.add(page.decisions)
             by_writer.update(str(writers.read_writer(due.latest.headers)) for due in page.decisions if due.latest)
             if not page.is_last and (sum(tally.counts.values()) >= SAMPLE_KEYS or dr.clock.monotonic() > limit):
-                rest = "these figures cover only the first part of the bucket; --check counts all keys"
+                rest = "these figures cover only the first part of the bucket; --list names all keys"
                 break
     lines = [
         *([] if tally.actions else ["found no key that needs to change"]),
@@ -122,11 +148,14 @@ async def _sample(dr: DrContext, selection: Selection, backup: View | None) -> t
 
 def _describe(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
     yield f"undo {spec.description}"
-    yield "add versions and delete markers, and remove none; keys written after the job starts are left alone"
+    action = (
+        "replace and delete objects for good" if spec.overwrite else "add versions and delete markers, and remove none"
+    )
+    yield f"{action}; keys written after the job starts are left alone"
     if point:
         when = format_instant(stamp_ms(point.stamp))
         yield f"take what has no version left from repository {point.repo}, as of {when}"
-        if bucket.versioning is Versioning.OFF:
+        if bucket.versioning is Versioning.OFF and not spec.overwrite:
             yield "change versioning from off to suspended, to keep the replaced objects; it cannot be turned off again"
 
 

@@ -19,7 +19,7 @@ UNDO_USER = "dwd/undo"
 """The user that an undo records as the writer of its versions."""
 NAME_CHARACTERS_MAX = 255
 _CODE = "undo.arguments"
-_FLAGS = ("unattributed", "keep_settings", "no_backup", "check")
+_FLAGS = ("unattributed", "keep_settings", "no_backup", "check", "overwrite")
 _TEXTS = ("bucket", "since", "prefix", "access_key", "user", "repo", "pace")
 
 
@@ -38,6 +38,7 @@ class UndoSpec:
     keep_settings: bool
     no_backup: bool
     check: bool
+    overwrite: bool
 
     def selects(self, writer: Writer) -> bool:
         """Returns whether this writer's changes are undone."""

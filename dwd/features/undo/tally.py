@@ -12,7 +12,7 @@ KEY_CHARACTERS_MAX = 60
 _LABELS = {
     Outcome.RETURNS: ("return to an earlier version", "returned to an earlier version"),
     Outcome.FROM_BACKUP: ("return from the backup", "returned from the backup"),
-    Outcome.GOES: ("go, with a delete marker", "went, with a delete marker"),
+    Outcome.GOES: ("go", "went"),
     Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
     Outcome.UNATTRIBUTED: ("cannot be attributed, left alone without --unattributed",) * 2,
     Outcome.UNRECOVERABLE: ("cannot be recovered, left alone",) * 2,

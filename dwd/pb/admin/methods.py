@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_views_pb2
     from dwd.pb.admin.v1 import tokens_pb2
     from dwd.pb.admin.v1 import topology_pb2
+    from dwd.pb.admin.v1 import undo_pb2
     from dwd.pb.admin.v1 import upgrades_pb2
     from dwd.pb.admin.v1 import validation_pb2
 
@@ -888,6 +889,10 @@ class AdminMethods(ABC):
     def list_tokens(self) -> tokens_pb2.ListTokensReply:
         'Calls Tokens/ListTokens.'
         return self._call('tokens', 'Tokens', 'ListTokens', {}, changing=False)
+
+    def list_undo_keys(self, *, bucket: str | None = None, prefix: str | None = None, arguments: Mapping[str, str] | None = None, after: str | None = None) -> undo_pb2.ListUndoKeysReply:
+        "Returns a page of the keys in an undo's plan, in order. Errors: InvalidArgument, NotFound, SafetyRefused.\n\narguments: The job's other arguments. Give `since` as an instant, so that pages agree.\n\nafter: The previous page's `next_after`."
+        return self._call('undo', 'Undo', 'ListUndoKeys', {'bucket': bucket, 'prefix': prefix, 'arguments': arguments, 'after': after}, changing=False)
 
     def list_upgrades(self) -> upgrades_pb2.ListUpgradesReply:
         'Calls Upgrades/ListUpgrades.'

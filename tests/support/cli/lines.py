@@ -169,6 +169,8 @@ INSTEAD = (
     Line("top --once", BUSY),
     Line("top --since 1h", SERIES | {"QueryMetricsReply.results": range(20)}),
     Line("top", IDLE, piped=True),
+    Line("undo photos --since 2h --key DWAKEXAMPLE"),
+    Line("undo photos --since 2h --list", {"ListUndoKeysReply.next_after": "", "UndoKey.outcome": "returns"}),
     Line("upgrade history", UPGRADE),
     Line("upgrade migrations", MIGRATION),
     Line("upgrade migrations --dry-run", MIGRATION | {"MigrationRehearsal.faults": []}),

@@ -16,6 +16,7 @@ from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_w
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.decisions import Selection
 from dwd.features.undo.job import UndoKind
+from dwd.features.undo.planner import list_decisions
 from dwd.features.undo.scan import scan
 from dwd.features.undo.spec import KIND, parse_spec
 from dwd.meta.core.shard.commands import DeleteObject, RevertKeys
@@ -160,7 +161,7 @@ async def test_one_key_is_undone_without_copying_and_the_undo_is_undone(site, mo
     job = await undo(site, since, access_key="leaked")
     assert job.plan.estimates[:4] == (
         "keys that return to an earlier version: 3 ('big', 'expired', 'gone')",
-        "keys that go, with a delete marker: 1 ('note')",
+        "keys that go: 1 ('note')",
         "keys that others changed afterwards, left alone: 1 ('shared')",
         "keys that cannot be attributed, left alone without --unattributed: 1 ('unknown')",
     )
@@ -346,12 +347,12 @@ class RegionJob(SoloJob):
     """Runs an undo in one region of a federation. `before_batch` is awaited before each RevertKeys."""
 
     @classmethod
-    async def run(cls, region, before_batch, **arguments):
+    async def run(cls, region, before_batch, *, force=False, **arguments):
         dr = SimpleNamespace(meta=region.meta, clock=CLOCK, objects=region.node.context, deadline=lambda *_: soon())
         dr.jobs = SimpleNamespace(live=tuple)
         kind = UndoKind(Sources(dr), region.parts.failover.gate.find_pending_senders)
         arguments |= {"bucket": BUCKET, "no_backup": "true"}
-        job = cls(await kind.plan(arguments, force=False), arguments)
+        job = cls(await kind.plan(arguments, force=force), arguments)
         job.meta, job.before_batch = region.meta, before_batch
         for step in range(len(job.plan.steps)):
             job.step = step
@@ -361,7 +362,7 @@ class RegionJob(SoloJob):
         await later()
 
     async def shard(self, group, command):
-        if isinstance(command, RevertKeys):
+        if isinstance(command, RevertKeys) and self.before_batch:
             await self.before_batch(command)
         return await self.meta.shard(group, command, deadline=soon())
 
@@ -410,3 +411,35 @@ async def test_two_keys_write_through_two_regions_and_one_is_undone(tmp_path, mo
             assert LIFECYCLE not in region.meta.view.documents(BUCKET)
             await RegionJob.run(region, None, since=since, access_key="leaked", check="true")
         assert here.rows("SELECT * FROM leaves") == there.rows("SELECT * FROM leaves")
+
+
+async def test_every_key_is_listed_once_although_pages_end_within_keys(site, monkeypatch):
+    monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", 1)
+    monkeypatch.setattr("dwd.features.undo.planner.SAMPLE_SECONDS", -1)
+    spec = parse_spec({"bucket": "photos", "since": await now(), "access_key": "leaked"}, CLOCK.unix_ms())
+    for caller in (THIEF, OWNER):
+        await write(site, caller, **dict.fromkeys("abcdefg", b"x"))
+    after = ""
+    for key in "abcdefg":
+        decisions, after, is_last = await list_decisions(Sources(site.parts), spec, after)
+        assert [decision[:2] for decision in decisions] == [(key, "changed_later")]
+    assert is_last
+
+
+@pytest.mark.slow
+async def test_region_that_lacks_the_earlier_version_receives_the_data(tmp_path):
+    async with federation(tmp_path, "eu", "us") as world:
+        eu, us = world.sites
+        await eu.objects.set_versioning(OTHER, BUCKET, Versioning.ENABLED, deadline=soon())
+        wanted = {"small": LARGE, "large": LARGE * 200}
+        first = [await eu.put(key, body) for key, body in wanted.items()]
+        since = await now()
+        await write(eu, THIEF, BUCKET, small=b"x", large=None)
+        await world.converge()
+        world.wires.cut("eu", "us")
+        for info in first:
+            await us.objects.delete_version(OTHER, BUCKET, info.key, info.version, deadline=soon())
+        await RegionJob.run(eu, None, force=True, since=since)
+        world.wires.heal()
+        await world.converge()
+        assert await read_all(eu, BUCKET) == await read_all(us, BUCKET) == wanted

@@ -28,6 +28,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "CreateUser": {"name": "ann", "admin": False},
     "DetachIamPolicy": {"users": ["ann"]},
     "ExplainAccess": {"user": "ann", "action": "s3:GetObject", "bucket": "photos", "key": "a.txt"},
+    "ListUndoKeys": {"arguments": {"since": "2026-11-30T21:40Z", "user": "ann"}},
     "PlanClusterFile": {"content": '{"buckets": {"photos": {"versioning": "enabled"}}}'},
     "PlanJob": {"kind": "node.drain", "arguments": {"node": "n2"}},
     "PlanLayout": {"remove_nodes": ["n2"]},

@@ -88,7 +88,7 @@ class InstantRestores:
             async with _as_retryable(self._dr, deadline):
                 source = await self.sources.get_source(job.job, _arguments(job))
                 if item := await _find_pending_item(source, row, key, version, settled=job.step_name == OBJECTS):
-                    return _BackupSource(source, row, item, self.sources.budget, deadline)
+                    return BackupSource(source, row, item, self.sources.budget, deadline)
         return None
 
     async def cover(self, row: BucketRow, key: str) -> bool:
@@ -147,7 +147,7 @@ class InstantRestores:
                 raise
 
 
-class _BackupSource:
+class BackupSource:
     """A `RemoteSource` that reads one object version from the backup repository."""
 
     def __init__(self, source: Source, row: BucketRow, item: Item, budget: ByteBudget, deadline: float) -> None:

@@ -1,0 +1,135 @@
+"""Undoes keys of a `strong` bucket, by the writes that its regions vote on.
+
+Such a bucket keeps no versions, so these writes destroy what they replace. Each is conditional on the object that the
+undo has read, which spares a client's write and makes a former runner's late write harmless.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator, Sequence
+from contextlib import aclosing
+
+from dwd.base.errors import Conflict, NotFound
+from dwd.base.frozen import frozen
+from dwd.base.units import MIB
+from dwd.base.versions import NULL_VERSION
+from dwd.base.writers import add_writer
+from dwd.features.backup.core.saved import SavedVersion
+from dwd.features.backup.restore.core.items import Item
+from dwd.features.backup.restore.instant import BackupSource
+from dwd.features.backup.restore.source import Source
+from dwd.features.backup.restore.version_writer import BLOCK_SECONDS, encrypt_for_cluster
+from dwd.features.undo.decisions import Decision, decode_returning_headers
+from dwd.features.undo.spec import UNDO_USER
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.shard.commands import DeleteObject, Precondition, PutObject
+from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.jobs.kinds import RunningJob
+from dwd.objects.at_rest import Unsealer, choose_protection, object_encryption
+from dwd.objects.attribution import identify_job
+from dwd.objects.context import propose
+from dwd.objects.core.headers import encode_without_writer
+from dwd.objects.core.ranges import ByteRange
+from dwd.objects.upload import Target, Upload
+from dwd.runtime.budget import ByteBudget
+from dwd.runtime.concurrency import for_each_concurrent
+from dwd.runtime.files import Buffer
+
+KEYS_AT_ONCE = 4
+BYTES_PER_SECOND_MIN = MIB
+
+
+@frozen
+class _SavedBody:
+    length: int
+    stream: AsyncGenerator[Buffer, None]
+
+    def chunks(self) -> AsyncGenerator[Buffer, None]:
+        return self.stream
+
+    def checksum(self) -> None:
+        return None
+
+
+class Overwriter:
+    """Carries out the decisions of one page."""
+
+    def __init__(self, source: Source, job: RunningJob, bucket: BucketRow, budget: ByteBudget) -> None:
+        self._source, self._job, self._bucket, self._budget, self._dr = source, job, bucket, budget, source.dr
+
+    async def overwrite(self, decisions: Sequence[Decision]) -> set[str]:
+        """Replaces or deletes the objects. Returns the keys that it skipped, because clients have changed them."""
+        skipped = set[str]()
+
+        async def write(decision: Decision) -> None:
+            if not await self._write(decision):
+                skipped.add(decision.key)
+            await self._job.wait(0)
+
+        await for_each_concurrent(decisions, write, at_once=KEYS_AT_ONCE)
+        return skipped
+
+    async def _write(self, decision: Decision) -> bool:
+        key, latest = decision.key, decision.latest
+        condition = Precondition(if_match=(latest.etag,)) if latest else Precondition(if_none_match=("*",))
+
+        def build_deletion(row: BucketRow) -> DeleteObject:
+            return DeleteObject(
+                bucket=row.name, key=key, bucket_epoch=row.epoch, versioning=row.versioning, precondition=condition
+            )
+
+        try:
+            if decision.saved:
+                return await self._put(decision.saved, condition)
+            await propose(self._dr.objects, self._bucket, build_deletion, deadline=self._dr.deadline())
+        except (Conflict, NotFound) as error:
+            if error.code not in {"objects.precondition_failed", "objects.no_such_key"}:
+                raise
+            return False
+        return True
+
+    async def _put(self, saved: SavedVersion, condition: Precondition) -> bool:
+        """Stores the saved object in one part, with its ETag and checksum. Returns False if the key has changed."""
+        context, bucket, key, content = self._dr.objects, self._bucket, saved.name.key, saved.content
+        item = Item(saved=saved, bucket=bucket.name, slot=Slot(key=key, name=NULL_VERSION), content=content)
+        if (await self._source.inspect(bucket.name, [item.latest_lookup]))[0].touched:
+            return False
+        headers, writer = decode_returning_headers(content.headers), identify_job(context.meta, UNDO_USER, self._job.id)
+        protection = choose_protection(context.keys, bucket, key, object_encryption(content.sealing), headers)
+        deadline = self._dr.deadline(BLOCK_SECONDS + content.size / BYTES_PER_SECOND_MIN)
+        upload = Upload(context, Target(bucket, key, headers.storage_class), protection.packer, deadline=deadline)
+        stored = await upload.run(_SavedBody(length=content.size, stream=self._read(item, deadline)))
+        inline, sealing = protection.seal(stored.inline)
+
+        def build_command(row: BucketRow) -> PutObject:
+            return PutObject(
+                bucket=row.name,
+                key=key,
+                bucket_epoch=protection.require_current(row).epoch,
+                versioning=row.versioning,
+                precondition=condition,
+                size=stored.size,
+                etag=content.etag,
+                checksum=content.checksum,
+                headers=add_writer(encode_without_writer(headers), writer),
+                storage_class=headers.storage_class,
+                inline=inline,
+                blocks=tuple(stored.blocks),
+                staged=stored.staged,
+                sealing=sealing,
+            )
+
+        await upload.commit(lambda: propose(context, bucket, build_command, deadline=upload.deadline))
+        return True
+
+    async def _read(self, item: Item, deadline: float) -> AsyncGenerator[Buffer, None]:
+        content, inline = encrypt_for_cluster(self._source, self._bucket, item)
+        unsealer = Unsealer(self._source.keys, self._bucket, item.slot.key, content.sealing, b"")
+        if inline is not None:
+            yield unsealer.open_inline(inline, content.size)
+            return
+        backup = BackupSource(self._source, self._bucket, item, self._budget, deadline)
+        async with aclosing(backup.chunks(ByteRange(start=0, end=content.size), unsealer)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+                await self._job.wait(0)
