@@ -224,7 +224,9 @@ def test_locked_bucket_under_a_framework_is_undone(world):
     world.dwctl("eu", "compliance", "enable", "soc2", "--bucket", bucket, "--yes").good()
     assert world.dwctl(*undo, "--list", json_out=False).good().out.split() == ["goes", "note", "returns", "patient"]
     assert "patient" not in world.dwctl(*undo, "--yes").good().out
-    until("us has the undo", lambda: read_bucket(world, "us", bucket) == {"patient": BODY})
+    world.dwctl("eu", "compliance", "disable", "soc2", "--bucket", bucket, "--yes").good()  # it forbids plain HTTP
+    world.arrives("us", bucket, "note", None)
+    world.arrives("us", bucket, "patient", BODY)
     for region, client in world.s3.items():
         assert client.head_object(Bucket=bucket, Key="patient")["ObjectLockMode"] == "COMPLIANCE"
         assert len(list_versions(world, region, bucket)) == 4
