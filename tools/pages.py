@@ -27,6 +27,8 @@ _LINK = re.compile(r"\]\(([^)#:]+)(?:#[^)]*)?\)")
 _METRIC = re.compile(r"\"(dwd(?:\.[a-z_0-9]+)+)\"")
 _FILES = {"toml", "service", "log", "md", "json"}
 """Endings of files called `dwd.` something, which are no modules."""
+_WRITERS = {"dwd/anonymous", "dwd/delete", "dwd/lifecycle", "dwd/undo"}
+"""Names that versions record as their writer, which are no paths."""
 
 
 def found(root: Path) -> Iterator[str]:
@@ -61,7 +63,7 @@ def breaches_in(root: Path, page: Path, line: str, metrics: set[str]) -> Iterato
         yield f"{len(line)} columns, at most {LINE_COLUMNS_MAX}"
     for match in _PATH.finditer(line):
         for path in expanded(match[0].rstrip(".,")):
-            if not any(root.glob(path.rstrip("/"))):
+            if path not in _WRITERS and not any(root.glob(path.rstrip("/"))):
                 yield f"no such file: {path}"
     for match in _FILE.finditer(line):
         if match[1].split("/")[0] not in TOP and not any(root.glob(f"*/**/{match[1]}")):
