@@ -80,6 +80,10 @@ def bucket(
         )
         info = client.change(service.SetBucketRegions, request)
     sink.print_result(as_document(info), _describe_settings(info))
+    _print_notes(sink, name, info, before)
+
+
+def _print_notes(sink: Output, name: str, info: bucket_regions_pb2.BucketRegionsInfo, before: set[str]) -> None:
     if set(info.regions) != before:
         sink.note("listings may miss earlier writes until the lag of this bucket is zero in every region")
     if removed := ", ".join(sorted(before - set(info.regions))):
