@@ -9,7 +9,7 @@ from dwd.regions.approval_delay import DELAY
 
 FEATURE = Feature(
     name="approvals",
-    needs=("alerting", "backup"),
+    needs=("alerting",),
     start="dwd.features.approvals.wiring:start",
     services=(
         Service(

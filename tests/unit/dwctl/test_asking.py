@@ -30,7 +30,7 @@ Dwctl = Callable[..., Ran]
 
 READ = """
     access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
-    role show; failover readiness; diff; export;
+    role show; failover readiness; diff; export; approval list; approval show;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
@@ -69,7 +69,7 @@ READ = """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
     access new-buckets; group add; group create; group remove; oidc set; policy attach; policy detach; policy set;
-    keyring vault; login; oidc sign-on;
+    keyring vault; login; oidc sign-on; approval approve; approval cancel;
     role create; role enable; role set; user set;
     audit anchor add; audit seal;
     backup export; backup import; backup keygen; backup repo add; backup repo schedule; backup verify;
