@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from dwctl.invocation import current_invocation
 from dwctl.jobs import ForcibleJobFlags, PaceOption, drop_empty, prepare_job_arguments, run_job
 from dwctl.output import Output
 from dwctl.session import Client, as_document
@@ -48,8 +49,9 @@ def undo(
     arguments |= {name: "true" for name, is_set in (switches | {"overwrite": overwrite}).items() if is_set}
     if not list_keys:
         run_job(client, sink, KIND, arguments, replace(flags, yes=True) if check else flags)
-    elif check or flags.force or not flags.wait:
-        raise InvalidArgument("undo.arguments", "--list starts no job", hint="omit --check, --force and --no-wait")
+    elif check or flags.force or not flags.wait or current_invocation().plan:
+        hint = "omit --check, --force, --plan and --no-wait"
+        raise InvalidArgument("undo.arguments", "--list starts no job", hint=hint)
     else:
         _print_keys(client, sink, prepare_job_arguments(KIND, arguments, sink))
 
