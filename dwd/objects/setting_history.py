@@ -16,7 +16,7 @@ from math import inf
 
 import structlog
 
-from dwd.base.errors import Busy, DeadlineExceeded, NotFound, OutcomeUnknown, Unavailable
+from dwd.base.errors import Busy, Corrupt, DeadlineExceeded, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 from dwd.base.notifications import KIND as NOTIFICATION
@@ -35,6 +35,7 @@ CHANGES_MAX = 64
 VALUE_BYTES_MAX = 8 * KIB
 VALUES_BYTES_MAX = 24 * KIB
 """The limits on one earlier value and on all of a region's, after compression."""
+UNPACKED_BYTES_MAX = 1024 * KIB
 DIGEST_BYTES = 16
 
 
@@ -59,7 +60,7 @@ class SettingChange:
     @property
     def before(self) -> bytes | None:
         """The earlier value, if it was kept."""
-        return zlib.decompress(self.packed) if self.packed else None
+        return _unpack(self.packed) if self.packed else None
 
 
 @frozen
@@ -142,4 +143,12 @@ def _find_least_useful(changes: Sequence[SettingChange], weigh: Callable[[Settin
 
 
 def _decode(document: bytes) -> tuple[SettingChange, ...]:
-    return from_json(_History, zlib.decompress(document)).changes if document else ()
+    return from_json(_History, _unpack(document)).changes if document else ()
+
+
+def _unpack(packed: bytes) -> bytes:
+    inflater = zlib.decompressobj()
+    unpacked = inflater.decompress(packed, UNPACKED_BYTES_MAX)
+    if not inflater.eof:
+        raise Corrupt("undo.history", "the history of the bucket's settings is incomplete or too large")
+    return unpacked

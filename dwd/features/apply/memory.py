@@ -63,6 +63,7 @@ class Memory:
         """Returns the entry as it was before a recent prune, with its secrets, or None."""
         if label not in self._pruned or label in self.expired:
             return None
+        # nosemgrep: unbounded-read - the secret is authenticated first, so this cluster compressed it
         return model.model_validate_json(zlib.decompress(self._entries.decrypt_secret(self._pruned[label])))
 
     def get_revocations(self, label: str) -> int:
