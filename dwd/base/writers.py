@@ -32,6 +32,8 @@ class Writer(NamedTuple):
     """The ID of the access key, API token or job. A session counts as the access key that obtained it."""
     source: int = 0
     """The timestamp of the version that an undo brought back as this one, or 0."""
+    saved: int = 0
+    """The same, if that version came from a backup."""
 
     def __str__(self) -> str:
         return f"{self.user} ({self.key})" if self.key else self.user
@@ -59,7 +61,7 @@ def read_writer(headers: bytes) -> Writer:
 
 @lru_cache(CACHED_MAX)
 def _encode_field(writer: Writer) -> bytes:
-    source = f",{writer.source}" if writer.source else ""
+    source = f",{writer.source},{writer.saved}" if writer.saved else f",{writer.source}" if writer.source else ""
     return _START + f"{_quote(writer.user)},{_quote(writer.key)}{source}]".encode()
 
 
@@ -70,7 +72,9 @@ def _decode_field(tail: bytes) -> Writer:
     except ValueError:
         return UNKNOWN
     match values:
-        case [str(user), str(key), int(source), *_]:
+        case [str(user), str(key), int(source), int(saved), *_]:
+            return Writer(user, key, source, saved)
+        case [str(user), str(key), int(source)]:
             return Writer(user, key, source)
         case [str(user), str(key)]:
             return Writer(user, key)

@@ -126,12 +126,12 @@ class KeyHistory:
         return Decision(key, Outcome.GOES if target is None or target.marker else Outcome.RETURNS, latest, target)
 
     def _is_from_backup(self) -> bool:
-        """Returns whether an earlier undo took the latest version from a backup, which may have held bad changes."""
+        """Returns whether an earlier undo took a version from a backup that is recent enough to be a bad change."""
         latest = self._latest
         if latest is None or latest.marker or self._undone or latest.modified < self._selection.spec.since:
             return False
         writer = read_writer(latest.headers)
-        return writer.user == UNDO_USER and not writer.source
+        return writer.user == UNDO_USER and writer.saved >= self._selection.spec.since
 
     def _decide_written_since_start(self, latest: ObjectRow) -> Decision | None:
         writer = read_writer(latest.headers)

@@ -96,7 +96,7 @@ class Reverter:
         content = replace(
             saved.content,
             modified=self._stamp,
-            headers=add_writer(_encode_returning_headers(headers), self._writer),
+            headers=add_writer(_encode_returning_headers(headers), self._writer._replace(saved=saved.content.modified)),
             lock=self._choose_lock(key, headers),
         )
         return Item(saved=saved, bucket=self._bucket.name, slot=Slot(key=key, name=self._stamp), content=content)
