@@ -168,6 +168,7 @@ async def propose(
     *,
     deadline: float,
     once: Once | None = None,
+    over_quota: bool = False,
 ) -> Receipt:
     """Commits the command that `make` builds from the bucket's row, on the metadata shard of the command's key.
 
@@ -179,7 +180,7 @@ async def propose(
     for _ in range(BUCKET_LOOKS_MAX):
         command = _mark_for_reencoding(context, make(row), row, written_under)
         shard = context.meta.view.group_of(row.name, command.key)
-        if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)):
+        if isinstance(command, (PutObject, CopyInsideShard, CompleteUpload)) and not over_quota:
             room = await context.quotas.compute_shard_limit(row, command.key, deadline=deadline)
             command = command if room is None else replace(command, room=room)
         try:

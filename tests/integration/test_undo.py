@@ -179,7 +179,10 @@ def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
     bucket, (key, thief) = world.bucket("strong"), create_key(world)
     world.dwctl("eu", "geo", "bucket", bucket, "--consistency", "strong").good()
     until("it is strong", lambda: world.dwctl("us", "geo", "bucket", bucket).good().json["strong"]["state"] == "active")
-    wanted = write_every_layout(world, bucket)
+    wanted = write_every_layout(world, bucket) | {"named": BODY}
+    world.dwctl("eu", "keyring", "create", "named").good()
+    encryption = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "named"}
+    until("it is written", lambda: world.s3["eu"].put_object(Bucket=bucket, Key="named", Body=BODY, **encryption))
     back_up(world, bucket, tmp_path)
     undo = ("eu", "undo", bucket, "--since", format_instant(clock.unix_ms()), "--key", key["id"], "--unattributed")
     for name in (*wanted, "note"):
@@ -187,6 +190,11 @@ def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
     thief.delete_object(Bucket=bucket, Key="sealed10")
     world.s3["us"].put_object(Bucket=bucket, Key="plain10", Body=b"honest")
     assert "undo.strong_bucket" in str(world.dwctl(*undo, "--yes"))
+    assert "undo.needs_backup" in str(world.dwctl("us", *undo[1:], "--overwrite", "--yes"))
+    world.dwctl("eu", "bucket", "quota", bucket, "--bytes", "1000").good()
+    world.dwctl("eu", "keyring", "disable", "named", "--yes").good()
+    assert "named key named is disabled" in str(world.dwctl(*undo, "--overwrite", "--yes"))
+    world.dwctl("eu", "keyring", "enable", "named").good()
     world.dwctl(*undo, "--overwrite", "--yes").good()
     assert read_bucket(world, "us", bucket) == read_bucket(world, "eu", bucket) == wanted | {"plain10": b"honest"}
     world.dwctl(*undo, "--check").good()

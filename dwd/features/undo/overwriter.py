@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 
-from dwd.base.errors import Conflict, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import LogIndex
 from dwd.base.units import MIB
 from dwd.base.versions import NULL_VERSION
 from dwd.base.writers import add_writer
@@ -22,7 +23,7 @@ from dwd.features.backup.restore.version_writer import BLOCK_SECONDS, encrypt_fo
 from dwd.features.undo.decisions import Decision, decode_returning_headers
 from dwd.features.undo.spec import UNDO_USER
 from dwd.meta.core.control.rows import BucketRow
-from dwd.meta.core.shard.commands import DeleteObject, Precondition, PutObject
+from dwd.meta.core.shard.commands import DeleteSeen, Precondition, PutObject
 from dwd.meta.core.shard.replication.rows import Slot
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.at_rest import Unsealer, choose_protection, object_encryption
@@ -73,17 +74,16 @@ class Overwriter:
         key, latest = decision.key, decision.latest
         condition = Precondition(if_match=(latest.etag,)) if latest else Precondition(if_none_match=("*",))
 
-        def build_deletion(row: BucketRow) -> DeleteObject:
-            return DeleteObject(
-                bucket=row.name, key=key, bucket_epoch=row.epoch, versioning=row.versioning, precondition=condition
-            )
+        def build_deletion(row: BucketRow) -> DeleteSeen:
+            seen = latest.changed if latest else LogIndex(0)
+            return DeleteSeen(bucket=row.name, key=key, bucket_epoch=row.epoch, versioning=row.versioning, seen=seen)
 
         try:
             if decision.saved:
                 return await self._put(decision.saved, condition)
             await propose(self._dr.objects, self._bucket, build_deletion, deadline=self._dr.deadline())
         except (Conflict, NotFound) as error:
-            if error.code not in {"objects.precondition_failed", "objects.no_such_key"}:
+            if error.code not in {"objects.precondition_failed", "objects.no_such_key", "meta.object_changed"}:
                 raise
             return False
         return True
@@ -92,13 +92,16 @@ class Overwriter:
         """Stores the saved object in one part, with its ETag and checksum. Returns False if the key has changed."""
         context, bucket, key, content = self._dr.objects, self._bucket, saved.name.key, saved.content
         item = Item(saved=saved, bucket=bucket.name, slot=Slot(key=key, name=NULL_VERSION), content=content)
-        if (await self._source.inspect(bucket.name, [item.latest_lookup]))[0].touched:
+        if await self._has_changed(item):
             return False
         headers, writer = decode_returning_headers(content.headers), identify_job(context.meta, UNDO_USER, self._job.id)
         protection = choose_protection(context.keys, bucket, key, object_encryption(content.sealing), headers)
         deadline = self._dr.deadline(BLOCK_SECONDS + content.size / BYTES_PER_SECOND_MIN)
         upload = Upload(context, Target(bucket, key, headers.storage_class), protection.packer, deadline=deadline)
         stored = await upload.run(_SavedBody(length=content.size, stream=self._read(item, deadline)))
+        if await self._has_changed(item):  # the condition would miss a client's write of the same bytes
+            await upload.discard()
+            return False
         inline, sealing = protection.seal(stored.inline)
 
         def build_command(row: BucketRow) -> PutObject:
@@ -111,7 +114,7 @@ class Overwriter:
                 size=stored.size,
                 etag=content.etag,
                 checksum=content.checksum,
-                headers=add_writer(encode_without_writer(headers), writer),
+                headers=add_writer(encode_without_writer(headers), writer._replace(saved=content.modified)),
                 storage_class=headers.storage_class,
                 inline=inline,
                 blocks=tuple(stored.blocks),
@@ -119,8 +122,11 @@ class Overwriter:
                 sealing=sealing,
             )
 
-        await upload.commit(lambda: propose(context, bucket, build_command, deadline=upload.deadline))
+        await upload.commit(lambda: propose(context, bucket, build_command, deadline=upload.deadline, over_quota=True))
         return True
+
+    async def _has_changed(self, item: Item) -> bool:
+        return (await self._source.inspect(item.bucket, [item.latest_lookup]))[0].touched
 
     async def _read(self, item: Item, deadline: float) -> AsyncGenerator[Buffer, None]:
         content, inline = encrypt_for_cluster(self._source, self._bucket, item)
@@ -129,7 +135,11 @@ class Overwriter:
             yield unsealer.open_inline(inline, content.size)
             return
         backup = BackupSource(self._source, self._bucket, item, self._budget, deadline)
-        async with aclosing(backup.chunks(ByteRange(start=0, end=content.size), unsealer)) as chunks:
-            async for chunk in chunks:
-                yield chunk
-                await self._job.wait(0)
+        try:
+            async with aclosing(backup.chunks(ByteRange(start=0, end=content.size), unsealer)) as chunks:
+                async for chunk in chunks:
+                    yield chunk
+                    await self._job.wait(0)
+        except DwError as error:
+            cause = error.__cause__  # BackupSource tells S3 clients to retry, whatever the repository's fault
+            raise cause if isinstance(cause, DwError) else error from None

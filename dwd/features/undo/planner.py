@@ -56,6 +56,12 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
     bucket = await _require_undoable(dr, spec)
     point, backup = await choose_backup(sources, spec, bucket) or (None, None)
     review, selection = await review_settings(dr, spec), await build_selection(dr, spec)
+    if selection.is_strong and point is None:
+        raise SafetyRefused(
+            "undo.needs_backup",
+            f"bucket {spec.bucket} uses `strong` consistency, which keeps no versions, and this undo has no backup",
+            hint="omit --no-backup, pass --repo, or use the region that has a backup from before --since",
+        )
     if selection.is_strong and not (spec.overwrite or spec.check):
         raise SafetyRefused(
             "undo.strong_bucket",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random  # noqa: TID251 - seeded
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -14,8 +15,9 @@ from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_writer
 from dwd.features.backup.restore.sources import Sources
-from dwd.features.undo.decisions import Selection
+from dwd.features.undo.decisions import Decision, Outcome, Selection
 from dwd.features.undo.job import UndoKind
+from dwd.features.undo.overwriter import Overwriter
 from dwd.features.undo.planner import list_decisions
 from dwd.features.undo.scan import scan
 from dwd.features.undo.spec import KIND, parse_spec
@@ -305,6 +307,15 @@ async def test_destroyed_null_version_is_reported_behind_other_bad_versions(plai
     assert "cannot be recovered, left alone: 1" in (await undo(plain, since, access_key="leaked")).result
 
 
+async def test_overwriting_undo_spares_a_later_write_of_the_same_bytes(plain):
+    await write(plain, THIEF, a=b"", b=b"")
+    decisions = [Decision(row.key, Outcome.GOES, row) for row in await list_rows(plain)]
+    await write(plain, OWNER, a=b"")
+    overwriter = Overwriter(SimpleNamespace(dr=plain.node.parts), AsyncMock(), plain.meta.view.bucket("photos"), None)
+    assert await overwriter.overwrite(decisions) == {"a"}
+    assert await read_all(plain) == {"a": b""}
+
+
 async def test_check_fails_while_the_key_keeps_writing(site, monkeypatch):
     since = await now()
     await write(site, THIEF, a=b"bad")
@@ -325,6 +336,8 @@ async def test_undo_from_too_late_a_backup_can_be_repeated_from_earlier(plain, t
     assert "--unattributed: 2" in (await undo(plain, times[0], access_key="leaked", check="true")).result
     await undo(plain, times[0], access_key="leaked", unattributed="true")
     assert await read_all(plain) == {"a": b"good"}
+    await undo(plain, times[1], access_key="other", unattributed="true")
+    assert await read_all(plain) == {"a": b"good"}, "the later backup, which holds the damage, is not used again"
 
 
 async def test_scan_beside_a_backup_pauses_within_a_key_and_skips_its_old_versions(site, monkeypatch):
