@@ -120,7 +120,7 @@ def trim_history(changes: Sequence[SettingChange]) -> tuple[SettingChange, ...]:
         index = _find_least_useful(kept, lambda _: 1)
         earlier = max(other for other in range(index) if kept[other].kind == kept[index].kind)
         first, second = kept[earlier], kept[index]
-        user, key, _ = first.writer if first.writer == second.writer else UNKNOWN
+        user, key, *_ = first.writer if first.writer == second.writer else UNKNOWN
         kept[index] = replace(first, user=user, key=key, last_unix_ms=second.last_unix_ms, digest=second.digest)
         del kept[earlier]
     while sum(len(change.packed) for change in kept) > VALUES_BYTES_MAX:
