@@ -19,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.json_form import from_json
 from dwd.meta.core.control.replication.commands import Account, AccountKind, MergeAccount
-from dwd.meta.core.control.rows import AccessKeyRow
+from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
@@ -31,6 +31,7 @@ DIGESTS_PER_PAGE_MAX = 1_500
 """Each of the 256 pages keeps its newest digests, which together cover more than 100,000 keys."""
 _PAGE_CHARACTERS, _DIGEST_CHARACTERS = 2, 16
 _KIND = "key.deleted"
+_DISABLED = "\ndisabled\n"
 _ACCOUNT_PREFIX = "deleted/"
 _TOMBSTONE = Notes(seen=(Stamp(1),))
 
@@ -51,10 +52,12 @@ class DeletedKeys:
         """Records a key that is about to be deleted. A lack of room is only logged, because a leaked key must go."""
         key_id, digests = key.access_key, [_compute_digest(key.access_key, "")]
         try:
+            secret = decrypt_secret(self._context.keyring().for_purpose(PURPOSE), key_id, key.sealed_secret)
             if revoke:
-                secret = decrypt_secret(self._context.keyring().for_purpose(PURPOSE), key_id, key.sealed_secret)
                 number = count_revocations(self._context.meta.view, key_id)
                 digests[:0] = _compute_digest(key_id, secret), _compute_digest(key_id, f"\n{number}")
+            elif key.standing is not Standing.ENABLED:
+                digests.insert(0, _compute_digest(key_id, _DISABLED + secret))
             for digest in digests if self._context.meta.view.federation() else ():
                 account = Account(kind=AccountKind.KEY, name=_ACCOUNT_PREFIX + digest, notes=_TOMBSTONE)
                 await self._context.meta.control(MergeAccount(account=account), deadline=self._context.deadline())
@@ -71,6 +74,10 @@ def was_deleted(view: ControlView, key_id: str) -> bool:
 def is_revoked(view: ControlView, key_id: str, secret: str) -> bool:
     """Returns whether the local replica knows that a key with this ID and secret was revoked in any region."""
     return _is_recorded(view, _read_page(view, key_id), _compute_digest(key_id, secret))
+
+
+def was_pruned_while_disabled(view: ControlView, key_id: str, secret: str) -> bool:
+    return is_revoked(view, key_id, _DISABLED + secret)
 
 
 def count_revocations(view: ControlView, key_id: str) -> int:

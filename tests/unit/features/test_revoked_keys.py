@@ -91,6 +91,15 @@ async def test_disabled_key_stays_disabled_when_apply_is_interrupted(world: Worl
     assert await read_key(world) == (secret, True)
 
 
+async def test_disabled_key_stays_disabled_after_its_prune_is_forgotten(world: World, monkeypatch) -> None:
+    await world.admin("SetAccessKey", id="APP", enabled=False)
+    monkeypatch.setattr("dwd.features.apply.memory.PRUNED_DAYS", -1)
+    for secret, is_enabled in (("first secret", False), ("new secret", True)):
+        await apply(world, {})
+        await apply(world, build_keys(secret))
+        assert await read_key(world) == (secret, is_enabled)
+
+
 async def test_quickstart_leaves_a_deleted_key_deleted_until_it_has_a_new_secret(world: World, tmp_path: Path) -> None:
     async def start(secret: str) -> tuple[str, bool] | None:
         await provision(tmp_path, None, DesiredState(key=AccessKey(id="APP", secret=secret)), world.context)

@@ -192,7 +192,10 @@ class KeyHandler(Handler[KeyEntry]):
         return keys
 
     def normalize(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry:
-        """Rounds the expiry down to milliseconds, as it is stored, and then applies the default normalization."""
+        """Rounds the expiry down to milliseconds, as it is stored. A key that was pruned while disabled stays so."""
+        may_compare = current is None and wanted.enabled and self.may_call("Admin/CreateAccessKey")
+        if may_compare and deleted_keys.was_pruned_while_disabled(self.view, name, reveal_secret(wanted.secret)):
+            wanted = self.keep_disabled(name, wanted, wanted.model_copy(update={"enabled": False}))
         if wanted.expires:
             wanted = wanted.model_copy(update={"expires": _decode_time((wanted.expires - _EPOCH) // _MILLISECOND)})
         return super().normalize(name, wanted, current if current and current.user == wanted.user else None)
