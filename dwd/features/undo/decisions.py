@@ -60,7 +60,7 @@ class Selection:
     expiry: tuple[int, int] = (0, 0)
     """The timestamps between which a selected writer's lifecycle rules applied. Their delete markers are undone too."""
     is_strong: bool = False
-    """Whether the bucket is `strong`. Its objects are uploaded anew, which is impossible without a customer's key."""
+    """Whether the bucket is `strong`. Its objects are uploaded again, which is impossible without a customer's key."""
 
     def selects(self, stamp: Stamp, writer: Writer) -> bool:
         if not self.spec.since <= stamp < self.until:
