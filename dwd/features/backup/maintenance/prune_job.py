@@ -123,7 +123,7 @@ class PruneKind:
                     await write_fences(dr, job, repository, fences)
             await self._retire_backups(job, repository, scan, replace(pruning, remove=(*pruning.remove, *abandoned)))
             if fences:
-                await repository.fence_archives(dr.cluster, fences.archives)
+                await repository.fence_archives(dr.cluster, fences.archives, fences.unfenced)
             await repo_lock.forget_pending(dr, name, job, set(claims.pending) - pending)
         except DwError as error:
             await repo_lock.release_exclusive(dr, name, job)

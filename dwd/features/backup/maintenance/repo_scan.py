@@ -14,7 +14,7 @@ from dwd.base.errors import Corrupt, DwError, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.base.units import counted
-from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_archive_pruned
+from dwd.features.backup.repository.archive import FOR_EVER, SEGMENTS_AT_ONCE, SegmentWalk, is_archive_pruned, is_void
 from dwd.features.backup.repository.chain import REACHED, Chain, read_chain, read_end_markers, read_manifest_or_stub
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error, make_unlisted_error
 from dwd.features.backup.repository.core.segments import (
@@ -332,7 +332,12 @@ class RepoScan:
         control = control_folder(*archive)
         for folder, start in (*starts.items(), (control, oldest.cut)):  # control is last, because segments name it
             async for listed in batches(list_archive_entries(self._repository, folder, after=f"{folder}{start:016x}")):
-                entries = [file for file in listed if is_needed_after(file, oldest)]
+                entries = [
+                    file
+                    for file in listed
+                    if is_needed_after(file, oldest)
+                    and not (isinstance(file, Segment) and await is_void(self._repository, file, oldest))
+                ]
                 await self._mark_files_needed_by(entries, f"the archive of {oldest.policy}")
                 for entry in entries:
                     if isinstance(entry, ControlEntry):

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
+from contextlib import suppress
 
-from dwd.base.errors import Corrupt
+from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import Stamp
 from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.core.rows import Row
@@ -18,6 +19,7 @@ from dwd.features.backup.repository.core.segments import (
     control_folder,
     decode_segment,
     parse_archive_path,
+    read_segment_packs,
     shard_folder,
 )
 from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, ShardPosition, numbered_path
@@ -38,7 +40,7 @@ class SegmentWalk:
     def __init__(self, repository: Repository, manifest: Manifest, start: ShardPosition) -> None:
         self.covered = manifest.cut
         self.hole: Corrupt | None = None
-        self._target, self._config = repository.target, repository.config
+        self._repository, self._target, self._manifest = repository, repository.target, manifest
         self._folder = shard_folder(manifest.policy, manifest.hold, start.shard)
         self._position = start.position
 
@@ -52,7 +54,7 @@ class SegmentWalk:
             segment = parse_archive_path(path)
             if self.covered >= until:
                 break
-            if not isinstance(segment, Segment) or self._config.is_fenced_off(path):
+            if not isinstance(segment, Segment) or await is_void(self._repository, segment, self._manifest):
                 continue
             if segment.after > self._position:
                 self.hole = self.hole or make_missing_error(f"{self._folder}{segment.after:016x}-*")
@@ -80,6 +82,26 @@ class SegmentWalk:
                 if file.path > last:
                     return
                 yield file.path
+
+
+async def is_void(repository: Repository, segment: Segment, base: Manifest | None = None) -> bool:
+    """Returns whether a former owner's segment arrived too late to count. `base` is a backup of the same archive.
+
+    Where the name does not tell, a segment that may be late counts only if its packs exist.
+    """
+    config, path = repository.config, segment.path
+    if config.is_fenced_off(path):
+        return True
+    if fences := [fence for fence in config.fences if path.startswith(fence.folder)]:
+        may_be_late = any(path > fence.last and segment.after <= fence.position for fence in fences)
+    else:
+        may_be_late = base is not None and base.number <= dict(config.unfenced).get(base.cluster, -1)
+    if may_be_late:
+        with suppress(Corrupt, VersionRefused):  # whoever reads the segment reports its damage
+            for pack in read_segment_packs(await repository.load(path)):
+                if not await repository.target.exists(pack):
+                    return True
+    return False
 
 
 def archive_ends(shipped: Mapping[str, int], policy: str) -> tuple[ArchiveEnd, ...]:

@@ -242,7 +242,7 @@ async def read_end_markers(repository: Repository) -> dict[str, ArchiveEnd]:
 def _clip_to_fences(repository: Repository, policy: str, hold: int, stamp: int) -> ArchiveEnd:
     """Returns a marker's end without the segments that a former owner added too late."""
     for fence in repository.config.fences:
-        if fence.last.startswith(archive_folder_path(policy, hold)):
+        if not fence.reopened and fence.last.startswith(archive_folder_path(policy, hold)):
             last = parse_archive_path(fence.last)
             stamp = min(stamp, last.watermark if isinstance(last, Segment) else 0)
     return ArchiveEnd(hold=hold, stamp=stamp)

@@ -126,7 +126,7 @@ class Repository:
         config = await self.reload()
         if config.owner != cluster:
             newest = max([parse_path_number(file.path) async for file in self.target.files("manifests/")], default=0)
-            fences = tuple(fence for fence in config.fences if fence.cluster != cluster)  # it may continue its archives
+            fences = tuple(replace(old, reopened=True) if old.cluster == cluster else old for old in config.fences)
             config = replace(config, owner=cluster, takeover_number=newest + 1, fences=fences)
             try:
                 await self._write_next_config(config)
@@ -134,11 +134,13 @@ class Repository:
                 await self.release_reserve()
                 await self._write_next_config(config)
 
-    async def fence_archives(self, cluster: str, fences: tuple[ArchiveFence, ...]) -> None:
-        """Records where the archives of former owners end, once after a takeover. Raises as `start_generation` does."""
+    async def fence_archives(
+        self, cluster: str, fences: tuple[ArchiveFence, ...], unfenced: tuple[tuple[str, int], ...]
+    ) -> None:
+        """Records where the archives of former owners end, if that has changed. Raises as `start_generation` does."""
         await self.check_owner(cluster)
-        if self.config.takeover_number:
-            await self._write_next_config(replace(self.config, takeover_number=0, fences=fences))
+        if (config := replace(self.config, takeover_number=0, fences=fences, unfenced=unfenced)) != self.config:
+            await self._write_next_config(config)
 
     async def reserve_space(self) -> None:
         """Reserves space, if there is any, for the small files that a prune or takeover writes."""
@@ -208,14 +210,18 @@ class Repository:
             try:
                 _ = await self.check(path)
             except (Corrupt, VersionRefused):  # a new backup must not inherit the damage
-                if isinstance(self.target, OverwritingTarget):
-                    await self.target.overwrite(path, sealed)
-                else:
-                    await self.target.delete(path)
-                    _ = await self.target.put(path, [sealed])
+                await self.overwrite(path, sealed)
             else:
                 return 0
         return len(sealed)
+
+    async def overwrite(self, path: str, sealed: bytes) -> None:
+        """Replaces a file that is of no use to readers."""
+        if isinstance(self.target, OverwritingTarget):
+            await self.target.overwrite(path, sealed)
+        else:
+            await self.target.delete(path)
+            _ = await self.target.put(path, [sealed])
 
     async def check(self, path: str) -> int:
         """Reads a file of any kind and authenticates every byte. Returns its size."""

@@ -21,6 +21,7 @@ a new writer after each prune.
 from __future__ import annotations
 
 import asyncio
+import secrets
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
@@ -30,12 +31,14 @@ from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.json_form import to_json
 from dwd.base.units import DAY_MS
 from dwd.features.backup.core.saved import SavedChange, SavedVersion, Scope
+from dwd.features.backup.repository.archive import is_void
 from dwd.features.backup.repository.blobs import BlobWriter
 from dwd.features.backup.repository.chain import Announce, append_manifest
 from dwd.features.backup.repository.checkpoints import extend_log, join_logs, make_overlap_error, open_log
 from dwd.features.backup.repository.compaction import Compactor
 from dwd.features.backup.repository.core.content_root import content_root
 from dwd.features.backup.repository.core.damage import make_damaged_error, make_missing_error
+from dwd.features.backup.repository.core.keys import SALT_BYTES
 from dwd.features.backup.repository.core.nodes import (
     LOG,
     ROOT,
@@ -202,6 +205,10 @@ class Writer:
             if not await self.blobs.is_usable(pack):
                 raise Busy("repository.pruned_meanwhile", f"{pack} was pruned in the meantime", hint="try again")
         await self._store_at(segment.path, plain)
+        if await is_void(self.repository, segment):  # a late upload has taken the name
+            salt = secrets.token_bytes(SALT_BYTES)
+            sealed = await asyncio.to_thread(self.repository.key.seal, segment.path, plain, salt)
+            await self.repository.overwrite(segment.path, sealed)
         await self._apply_object_lock(
             [segment.path, *packs], max([segment.watermark, *(change.stamp for change in changes)])
         )

@@ -34,6 +34,10 @@ class ArchiveFence:
 
     cluster: str
     last: str
+    position: int = 0
+    """The position that the archive had reached."""
+    reopened: bool = False
+    """Whether `cluster` took the repository back. A segment that continues at `position` then needs its packs."""
 
     @property
     def folder(self) -> str:
@@ -57,10 +61,12 @@ class Config:
     takeover_number: int = 0
     """The number after the newest manifest at the last takeover. It is 0 once a prune has fenced off former owners."""
     fences: tuple[ArchiveFence, ...] = ()
+    unfenced: tuple[tuple[str, int], ...] = ()
+    """Former owners, each with its newest backup that has a folder of segments without a fence."""
 
     def is_fenced_off(self, path: str) -> bool:
         """Returns whether the path is that of a former owner's segment which arrived too late to count."""
-        return any(path > fence.last and path.startswith(fence.folder) for fence in self.fences)
+        return any(path > fence.last and path.startswith(fence.folder) for fence in self.fences if not fence.reopened)
 
     @property
     def path(self) -> str:

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from dwd.base.errors import SafetyRefused
-from dwd.features.backup.repository.chain import write_end_marker
+from dwd.features.backup.maintenance import former_owners
+from dwd.features.backup.repository.chain import append_manifest, write_end_marker
 from dwd.features.backup.repository.core.values import ArchiveEnd
+from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.writer import open_writer
 from tests.support.fakes.backup_data import back_up, change, contents, ship, version
 
@@ -96,3 +100,34 @@ async def test_state_is_restored_when_a_late_segment_overlaps_its_replacement(ke
     await ship(former, 0, 30, [change(15, SECOND), change(25, LATE)])
     await delay_until_after_a_prune(keep, late.path)
     assert await read_latest(keep) == [FIRST, SECOND, LATE]
+
+
+@pytest.mark.parametrize("watermark", [30, 40])
+async def test_late_segment_does_not_count_when_its_cluster_takes_the_repository_back(keep, former, watermark):
+    await back_up(former, [FIRST], 10)
+    await delay_until_after_a_prune(keep, (await ship(former, 0, 30, [change(25, LATE)])).path)
+    await former.repository.take_over(FORMER)
+    assert await read_latest(keep) == [FIRST]
+    await ship(await open_writer(former.repository, FORMER), 0, watermark, [change(25, LATE)])
+    await take_over(keep)
+    await keep.done("backup.prune", repo="r")
+    assert await read_latest(keep) == [FIRST, LATE]
+    await keep.done("backup.verify", repo="r", depth="content")
+
+
+@pytest.mark.parametrize("cause", ["too many folders", "release 1.3"])
+async def test_late_segment_does_not_count_after_an_unusual_takeover(keep, former, monkeypatch, cause):
+    async def change_only_the_owner(self, cluster):
+        await self._write_next_config(replace(self.config, owner=cluster, takeover_number=0))
+
+    if cause == "release 1.3":
+        monkeypatch.setattr(Repository, "take_over", change_only_the_owner)
+    else:
+        monkeypatch.setattr(former_owners, "FENCES_MAX", 1)
+    first = await back_up(former, [FIRST], 10)
+    await append_manifest(former.repository, replace(first, policy="other"))
+    await ship(former, 0, 20, [change(15, SECOND)])
+    await delay_until_after_a_prune(keep, (await ship(former, 1, 30, [change(25, LATE)])).path)
+    assert await read_latest(keep) == [FIRST, SECOND]
+    assert len(keep.files("stubs")) == 1
+    await keep.done("backup.verify", repo="r", depth="content")
