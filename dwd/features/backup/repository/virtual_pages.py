@@ -1,6 +1,6 @@
 """Presents a tree of format 2 as pages of format 1, for callers of `Repository.tree` and `Repository.rows`.
 
-A virtual page is no file. Its path is TREE#AFTER-LAST, with the sort keys that enclose its rows in hex.
+A virtual page is no file. Its path ends with #AFTER-LAST, the sort keys that enclose its rows in hex.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import asyncio
 from collections.abc import AsyncIterator, Collection, Sequence
 
 from dwd.base.frozen import frozen
-from dwd.features.backup.repository.core.nodes import LOG, Log, Partition, Run, merkle_root_of
+from dwd.features.backup.repository.core.nodes import LOG, VIRTUAL_PAGE, Log, Partition, Run, merkle_root_of
 from dwd.features.backup.repository.core.pages import PAGE_BYTES, encode_page
 from dwd.features.backup.repository.core.placed_rows import (
     count_pack_bytes,
@@ -42,14 +42,14 @@ async def build_virtual_tree(source: TreeSource, tree: str) -> Tree:
         shared = [pack for run in partition.base if not run.rows for pack in await reader.list_packs(run)]
         async for merged, _ in reader.merge_runs(partition.runs, b"", partition.last):
             for rows in cut_rows([row for row in merged if row[1]], PAGE_BYTES, weigh):
-                path = f"{tree}#{pages[-1].last.hex() if pages else ''}-{rows[-1][0].hex()}"
+                path = f"{tree}{VIRTUAL_PAGE}{pages[-1].last.hex() if pages else ''}-{rows[-1][0].hex()}"
                 pages.append(await asyncio.to_thread(_describe_page, path, rows, shared))
     return _VirtualTree(pages=tuple(pages), digest=merkle_root_of(await source.load(tree)))
 
 
 async def load_virtual_page(source: TreeSource, path: str) -> bytes:
     """Returns the content that the page would have in format 1, whose rows include their bodies."""
-    tree, _, bounds = path.partition("#")
+    tree, _, bounds = path.partition(VIRTUAL_PAGE)
     (after, last), reader, rows = map(bytes.fromhex, bounds.split("-")), TreeReader(source), list[Row]()
     async for partition in _iter_partitions(source, tree, after, last):
         async for merged, _ in reader.merge_runs(partition.runs, after, last):

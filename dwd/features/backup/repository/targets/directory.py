@@ -22,7 +22,7 @@ from typing import BinaryIO, TypeVar
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import make_missing_error
-from dwd.features.backup.repository.core.nodes import is_virtual_page
+from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page, refuse_virtual_page
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.runtime import portable
 from dwd.runtime.clock import SystemClock
@@ -48,6 +48,7 @@ class DirectoryTarget:
         self._opened = False
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
+        refuse_virtual_page(path)
         return await self._call("writing", path, lambda file: _create(file, pieces, self.root / "partial"))
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:
@@ -68,7 +69,7 @@ class DirectoryTarget:
 
     async def exists(self, path: str) -> bool:
         if self.read_virtual_page and is_virtual_page(path):
-            path = path.partition("#")[0]
+            path = path.partition(VIRTUAL_PAGE)[0]
         return await self._call("checking", path, portable.is_file)
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:

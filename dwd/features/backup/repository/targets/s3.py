@@ -28,7 +28,7 @@ from dwd.base.errors import (
 )
 from dwd.base.units import KIB
 from dwd.features.backup.repository.core.damage import make_missing_error
-from dwd.features.backup.repository.core.nodes import is_virtual_page
+from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page, refuse_virtual_page
 from dwd.features.backup.repository.core.values import parse_path_number
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LOCK, StoredFile, Target
 from dwd.objects.bodies import GivenBody
@@ -84,6 +84,7 @@ class S3Target:
         self.read_virtual_page: Callable[[str], Awaitable[bytes]] | None = None
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
+        refuse_virtual_page(path)
         bucket, body, scratch = self._bucket, _Pieces(pieces), f"{self._prefix}partial/"
 
         async def put_atomically(key: str) -> bool:
@@ -132,7 +133,7 @@ class S3Target:
 
     async def exists(self, path: str) -> bool:
         if self.read_virtual_page and is_virtual_page(path):
-            path = path.partition("#")[0]
+            path = path.partition(VIRTUAL_PAGE)[0]
         async with self._request(path) as key:
             return await self._bucket.has_key(key)
 

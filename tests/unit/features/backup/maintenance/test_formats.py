@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import Unavailable
+from dwd.base.errors import InvalidArgument, Unavailable
 from dwd.features.backup.catalogue import lookup
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.repository.core import nodes
@@ -94,6 +94,8 @@ async def check_page_through_target(keep: Keep) -> None:
     stored = await repository.target.get(page.path, 0, 30) + await repository.target.get(page.path, 30)
     assert decode_page(repository.key.unseal(page.path, stored)) == await repository.rows(page.path)
     assert await repository.target.exists(page.path)
+    with pytest.raises(InvalidArgument, match="list_needed_files"):
+        await repository.target.put(page.path, [stored])
 
 
 async def test_page_of_a_tree_is_read_from_a_directory(keep: Keep) -> None:
@@ -103,3 +105,11 @@ async def test_page_of_a_tree_is_read_from_a_directory(keep: Keep) -> None:
 @pytest.mark.usefixtures("cloud")
 async def test_page_of_a_tree_is_read_from_s3(keep: Keep) -> None:
     await check_page_through_target(keep)
+
+
+async def test_page_of_a_tree_cannot_be_saved_beside_its_root(keep: Keep) -> None:
+    await keep.back_up("a")
+    reader = await keep.reader()
+    (page,) = (await reader.tree(await reader.manifest("b1"))).pages
+    with pytest.raises(OSError, match="list_needed_files"):
+        (keep.directory / page.path).write_bytes(b"page")
