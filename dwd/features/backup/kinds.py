@@ -32,7 +32,7 @@ KINDS = (
         name="backup_runs",
         records={
             **dict.fromkeys(("backup.run", "backup.gap", "backup.verdict", "backup.restored"), HISTORY),
-            **dict.fromkeys(("backup.locked", "backup.archive_end", "backup.legal_hold"), DERIVED),
+            **dict.fromkeys(("backup.locked", "backup.archive_end"), DERIVED),
             **dict.fromkeys(("backup.gate", "backup.track", "backup.deleted_key"), TEMPORARY),
         },
     ),

@@ -4,8 +4,9 @@ Each hold is an encrypted file in the repository, `holds/<backup number>`, which
 therefore stays in force when another cluster takes over the repository. If the repository's storage (the target)
 supports S3 object lock, a job also applies the hold there.
 
-On S3, the deletion for a release may arrive after the hold was placed again. The control group therefore keeps a copy
-of such a hold, from which prunes and verifications restore the file. Any other hold ends when its file is deleted.
+On S3, the deletion for a release may arrive after the hold was placed again. Each hold there has a copy,
+`holds/<backup number>.<random token>`, which no earlier deletion can name. Prunes and verifications restore the file
+from it.
 """
 
 from __future__ import annotations
@@ -14,7 +15,6 @@ import secrets
 from contextlib import suppress
 
 from dwd.base.errors import Corrupt, NotFound, PermissionDenied
-from dwd.base.frozen import frozen
 from dwd.base.ids import JobId
 from dwd.base.remarks import sanitize_remark
 from dwd.features.backup.catalogue import repo_lock
@@ -22,38 +22,46 @@ from dwd.features.backup.catalogue.entries import target_locks
 from dwd.features.backup.catalogue.lookup import open_named_repo
 from dwd.features.backup.catalogue.withdrawal import finish_pending_prune
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.repository.core.values import Manifest, numbered_path, parse_path_number
+from dwd.features.backup.repository.core.values import HOLD_COPY, Manifest, numbered_path, parse_path_number
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import OverwritingTarget
-from dwd.meta.records import Records
 
 LOCK_KIND = "backup.lock"
 
 
-@frozen
-class HoldCopy:
-    """The control group's copy of a legal hold. An empty reason records that the hold was released."""
-
-    reason: str
-
-
-def hold_copies(dr: DrContext, repo: str) -> Records[HoldCopy]:
-    """Returns the holds whose files this cluster has ever deleted on S3, keyed by backup number."""
-    return dr.records(f"backup.legal_hold/{repo}", HoldCopy)
-
-
-async def restore_legal_holds(dr: DrContext, repo: str, repository: Repository) -> bool:
+async def restore_legal_holds(repository: Repository) -> bool:
     """Writes the missing files of holds that were not released. Returns whether there were any."""
-    copies, target, restored = hold_copies(dr, repo), repository.target, False
-    async for record in copies.each():
-        path, stub = (numbered_path(folder, int(record.name)) for folder in ("holds", "stubs"))
-        if await target.exists(stub):
-            await copies.remove(record.name)
-        elif record.value.reason and not await target.exists(path) and await copies.find(record.name) == record:
-            await repository.store(path, record.value.reason.encode())
+    target, restored = repository.target, False
+    for path, copies in (await _list_copies(repository)).items():
+        if not await target.exists(path) and (reason := await _read_reason(repository, copies[0])):
+            await repository.store(path, reason.encode())
             restored = True
     return restored
+
+
+async def _list_copies(repository: Repository) -> dict[str, list[str]]:
+    """Maps the paths of holds to those of their copies."""
+    copies: dict[str, list[str]] = {}
+    async for file in repository.target.files("holds/"):
+        if match := HOLD_COPY.fullmatch(file.path):
+            copies.setdefault(match[1], []).append(file.path)
+    return copies
+
+
+async def _write_copy(repository: Repository, path: str, reason: str = "") -> bool:
+    """Copies a hold on S3, and returns whether it did. `reason` applies if the hold's file is missing."""
+    # Release 1.3 would leave a copy in force when it releases the hold.
+    is_needed = repository.newest_format > 1 and isinstance(repository.target, OverwritingTarget)
+    if is_needed and (reason := await _read_reason(repository, path) or reason):
+        await repository.store(f"{path}.{secrets.token_hex(16)}", reason.encode())
+        return True
+    return False
+
+
+async def _delete_all(repository: Repository, paths: list[str]) -> None:
+    for path in paths:
+        await repository.target.delete(path)
 
 
 async def read_legal_hold(repository: Repository, manifest: Manifest) -> str:
@@ -61,7 +69,10 @@ async def read_legal_hold(repository: Repository, manifest: Manifest) -> str:
 
     The hold's file is looked up by its path, because listings may be incomplete.
     """
-    path = numbered_path("holds", manifest.number)
+    return await _read_reason(repository, numbered_path("holds", manifest.number))
+
+
+async def _read_reason(repository: Repository, path: str) -> str:
     try:
         return (await repository.load(path)).decode() if await repository.target.exists(path) else ""
     except Corrupt:
@@ -78,23 +89,22 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
         reason = sanitize_remark(reason, "backup.reason", required=True)
     repository = await open_named_repo(dr, repo, writable=True)
     async with repo_lock.repo_lease(dr, repo, f"hold {secrets.token_hex(8)}"):
+        await restore_legal_holds(repository)
+        copies = await _list_copies(repository)
         if reason is None:  # its manifest may be lost
-            await restore_legal_holds(dr, repo, repository)
             numbers = [held for held in await list_backup_numbers(repository, "holds/") if backup == f"b{held}"]
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
-            number = numbers[0]
-            # Release 1.3 would leave a copy in force when it releases the hold.
-            if repository.newest_format > 1 and isinstance(repository.target, OverwritingTarget):
-                await hold_copies(dr, repo).put(str(number), HoldCopy(reason=""))
-            await repository.target.delete(numbered_path("holds", number))
+            path = numbered_path("holds", number := numbers[0])
+            await _delete_all(repository, [*copies.get(path, []), path])
         else:
             await finish_pending_prune(dr, repo, repository)
             manifest = await Reader(repository).manifest(backup)
-            await repository.store(numbered_path("holds", number := manifest.number), reason.encode())
-            if await hold_copies(dr, repo).find(str(number)):
-                copy = HoldCopy(reason=await read_legal_hold(repository, manifest) or reason)
-                await hold_copies(dr, repo).put(str(number), copy)
+            path = numbered_path("holds", number := manifest.number)
+            await repository.store(path, reason.encode())
+            if await _write_copy(repository, path, reason):  # a failed release may still delete the earlier copies
+                with suppress(PermissionDenied):
+                    await _delete_all(repository, copies.get(path, []))
     return (
         await _start_lock_job(dr, repo, number, held=reason is not None) if await has_object_lock(repository) else None
     )
@@ -102,8 +112,10 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
 
 async def sync_legal_holds(dr: DrContext, repo: str, repository: Repository) -> None:
     """Starts a `backup.lock` job for each legal hold or release that is not yet fully applied to the target."""
-    await restore_legal_holds(dr, repo, repository)
+    await restore_legal_holds(repository)
     held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
+    for path in sorted({numbered_path("holds", number) for number in held} - set(await _list_copies(repository))):
+        await _write_copy(repository, path)  # the hold was placed before finalizing
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):

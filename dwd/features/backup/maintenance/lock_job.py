@@ -19,7 +19,12 @@ from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.catalogue.entries import TargetLock, target_locks
 from dwd.features.backup.catalogue.lookup import open_named_repo, require_repo
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.legal_holds import LOCK_KIND, has_object_lock, list_backup_numbers
+from dwd.features.backup.maintenance.legal_holds import (
+    LOCK_KIND,
+    has_object_lock,
+    list_backup_numbers,
+    restore_legal_holds,
+)
 from dwd.features.backup.maintenance.repo_scan import BATCH, process_in_batches
 from dwd.features.backup.repository.core.values import numbered_path
 from dwd.features.backup.repository.inventory import add_backup_files
@@ -69,6 +74,7 @@ class LockKind:
                 )
         await repo_lock.acquire_shared(dr, name, job)
         repository, done = await open_named_repo(dr, name, writable=True), None
+        await restore_legal_holds(repository)
         while (held := await repository.target.exists(numbered_path("holds", number))) != done:
             await target_locks(dr, name).remove(str(number), fence=job.fence)
             if not held:

@@ -197,7 +197,7 @@ class PruneKind:
         dr, name = self._dr, job.arguments["repo"]
         chain = await scan.read_manifests(await read_manifest_digests(dr, name))
         current, _ = await plan_prune(dr, name, repository, chain, _parse_forget(job.arguments))
-        if await restore_legal_holds(dr, name, repository):
+        if await restore_legal_holds(repository):
             raise Busy("backup.repo_in_use", f"a legal hold in repository {name} was written again", hint="try again")
         pruning, claims = (
             current.restrict_to(from_json(PrunePlan, job.plan.details)),

@@ -23,7 +23,6 @@ from dwd.features.backup.catalogue.entries import (
 )
 from dwd.features.backup.catalogue.lookup import get_newest_format, open_target_at, require_repo
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.maintenance.legal_holds import hold_copies
 from dwd.features.backup.maintenance.status import DEFAULT_SCHEDULES, PRUNE, WORKS, schedule_maintenance, schedule_name
 from dwd.features.backup.repository.archive import find_archive_end
 from dwd.features.backup.repository.chain import read_end_markers
@@ -145,7 +144,6 @@ async def remove_repo(dr: DrContext, name: str) -> None:
         gaps(dr, name),
         verification_records(dr, name),
         target_locks(dr, name),
-        hold_copies(dr, name),
         repo_lock.evicted_archive_ends(dr, name),
     ):
         async for record in records.each():

@@ -27,7 +27,7 @@ from dwd.features.backup.repository.core.segments import (
     read_segment_packs,
     shard_folder,
 )
-from dwd.features.backup.repository.core.values import Manifest, Tree, numbered_path, parse_path_number
+from dwd.features.backup.repository.core.values import HOLD_COPY, Manifest, Tree, numbered_path, parse_path_number
 from dwd.features.backup.repository.index_files import INDEX
 from dwd.features.backup.repository.inventory import (
     add_backup_files,
@@ -266,9 +266,8 @@ class RepoScan:
             for file in (
                 entry for entry in files if entry.path != RESERVE and not entry.path.startswith((REACHED, INDEX))
             ):
-                user = (
-                    "the repository" if file.path.startswith(_ALWAYS_NEEDED) and parse_path_number(file.path) else None
-                )
+                is_numbered = parse_path_number(file.path) or HOLD_COPY.fullmatch(file.path)
+                user = "the repository" if file.path.startswith(_ALWAYS_NEEDED) and is_numbered else None
                 rows.append((file.path.encode(errors="replace").decode(), user, file.size))
             await self._execute_sql(statement, rows)
 

@@ -6,10 +6,14 @@ These values are stored as JSON, so the names of their fields are part of the fo
 from __future__ import annotations
 
 import hashlib
+import re
 
 from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.features.backup.core.saved import Scope
+
+HOLD_COPY = re.compile(r"(holds/[0-9]{10})\.[0-9a-f]{32}")
+"""Matches the path of a legal hold's copy. The group is the path of the hold."""
 
 
 @frozen
