@@ -135,7 +135,7 @@ def test_every_reader_offers_a_time_that_works_and_backups_continue(far, start, 
         check_policy_against_hidden_folders(far)
     asyncio.run(check_locks_and_damage(far.client(), identity, tmp_path))
     if far.name == "minio":
-        assert "'config' may hide the folder" in old.dwctl("backup", "open", PLACE, key).err
+        assert "'repo/config' hides the folder" in old.dwctl("backup", "open", PLACE, key).err
         version = far.client().head_object(Bucket="far", Key="repo/config")["VersionId"]
         far.client().delete_object(Bucket="far", Key="repo/config", VersionId=version)
 

@@ -30,6 +30,7 @@ from dwd.features.backup.repository.core.values import numbered_path
 from dwd.features.backup.repository.inventory import add_backup_files
 from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository
+from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.repository.tree_files import NeededFile, TreeFiles
 from dwd.meta.core.control.job_rows import JobArgument
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
@@ -114,6 +115,8 @@ async def _unlock_files(job: RunningJob, repository: Repository, number: int) ->
             await target.delete(mark)
             error.hint = _UNIDENTIFIED
             raise
+        if isinstance(target, S3Target):
+            await target.require_visible(mark)  # or the files of other held backups would be unlocked
         others = await _list_files(job, repository, await list_backup_numbers(repository, "locks/") - {number})
         await _set_holds(job, repository, files, others, held=False)
     await target.delete(mark)

@@ -37,6 +37,7 @@ from dwd.features.backup.repository.inventory import (
 )
 from dwd.features.backup.repository.repository import CONDEMNED, RESERVE, Repository
 from dwd.features.backup.repository.spool import ScratchDatabase
+from dwd.features.backup.repository.targets.s3 import S3Target
 from dwd.features.backup.repository.tree_files import HIDES_PACKS, NeededFile, TreeFiles
 from dwd.runtime.concurrency import for_each_concurrent
 
@@ -207,6 +208,15 @@ class RepoScan:
     async def list_and_record_missing(self) -> None:
         """Lists the target, and records each needed file that is missing."""
         target = self._repository.target
+        if isinstance(target, S3Target):
+            folders = ["", *_BESIDE_ARCHIVE, f"{CONDEMNED}packs/", "archive/", REACHED]
+            for base in self._oldest:
+                folders += (
+                    f"archive/{base.policy}/",
+                    f"{REACHED}{base.policy}/",
+                    archive_folder_path(base.policy, base.hold),
+                )
+            await process_in_batches(sorted(set(folders)), target.require_visible, self._tick)
         for folder in _BESIDE_ARCHIVE if self._archive_listed else ("",):
             await self._list_folder(folder)
         async for file in self._select_files("size IS NULL" + " AND path NOT GLOB 'archive/*'" * self._archive_listed):

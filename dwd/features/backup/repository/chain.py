@@ -44,6 +44,7 @@ from dwd.features.backup.repository.core.segments import Segment, archive_folder
 from dwd.features.backup.repository.core.values import ArchiveEnd, Manifest, Stub, numbered_path, parse_path_number
 from dwd.features.backup.repository.repository import Repository
 from dwd.features.backup.repository.targets.port import STALE_LOCK
+from dwd.features.backup.repository.targets.s3 import S3Target
 
 TRIES_MAX = 32
 HOLE_NUMBERS_MAX = 1000
@@ -198,6 +199,8 @@ async def _find_paths(repository: Repository, newest: int) -> tuple[dict[int, st
         paths[number] = path
         hidden.append(number)
         number += 1
+    if not paths and isinstance(repository.target, S3Target):
+        await repository.target.require_visible("manifests/")
     again = await _list_paths(repository) if hidden else {}  # they may just have been written
     return paths, [make_unlisted_error(paths[number]) for number in hidden if number not in again]
 

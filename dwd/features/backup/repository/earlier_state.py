@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import aclosing, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import field
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from dwd.features.backup.repository.reader import Reader
 from dwd.features.backup.repository.repository import Repository, open_repository
 from dwd.features.backup.repository.targets.as_of import AS_OF, AsOfTarget, join_as_of, split_as_of
 from dwd.features.backup.repository.targets.port import Target
-from dwd.features.backup.repository.targets.s3 import S3Target
+from dwd.features.backup.repository.targets.s3 import HIDDEN_FOLDER, S3Target
 
 SEARCH_SECONDS = 20.0
 ARCHIVE_SECONDS = 3.0
@@ -52,8 +52,10 @@ class EarlierStates:
             return ""
         try:
             async with asyncio.timeout(SEARCH_SECONDS):
-                return await self._search(past, file) or await _explain_unlisted_folder(past.present, file)
+                return await self._search(past, file)
         except (DwError, TimeoutError) as error:
+            if isinstance(error, DwError) and error.code == HIDDEN_FOLDER:
+                return error.message
             if not file or (isinstance(error, DwError) and error.code != "remote.denied"):
                 return ""
             why = "in time" if isinstance(error, TimeoutError) else "without s3:ListBucketVersions and GetObjectVersion"
@@ -112,19 +114,6 @@ async def offer_earlier_state(advise: Callable[[str], Awaitable[str]]) -> AsyncI
         if (is_hidden or is_damaged) and (advice := await advise(file)):
             raise type(error)(error.code, f"{error.message}; {advice}", hint=_HINT, **error.fields) from error
         raise
-
-
-async def _explain_unlisted_folder(target: S3Target, file: str) -> str:
-    """Names an object that has the name of an empty folder. MinIO lists nothing below such an object."""
-
-    async def find_first(prefix: str) -> str:
-        async with aclosing(target.iter_versions(prefix)) as versions:
-            return version.key if (version := await anext(versions, None)) else ""
-
-    for folder in filter(None, dict.fromkeys(("config", "manifests", file.rpartition("/")[0]))):
-        if await find_first(folder) == folder and not await find_first(f"{folder}/"):
-            return f"the object {folder!r} may hide the folder of that name: delete all versions of that one object"
-    return ""
 
 
 async def _is_intact(repository: Repository, path: str) -> bool:

@@ -265,6 +265,8 @@ class AsOfTarget:
                     versions = [FileVersion(unix_ms, path, listed.version, listed.size), *versions[: VERSIONS_MAX - 1]]
         if versions:
             yield _History(versions, deleted_unix_ms >= versions[-1].unix_ms)
+        elif not path and prefix.startswith(("config/", "manifests/", *_CONTENT)):  # no restore needs the others
+            await self.present.require_visible(prefix)
 
 
 def _describe(version: FileVersion) -> StoredFile:

@@ -11,8 +11,8 @@ import asyncio
 import hashlib
 import re
 import secrets
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import aclosing, asynccontextmanager, suppress
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import aclosing, asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 
 from dwd.base.errors import (
@@ -34,8 +34,9 @@ from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LO
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.core.answers import ListedVersion
+from dwd.objects.s3client.core.answers import ListedVersion, read_history
 from dwd.objects.s3client.core.features import Feature
+from dwd.objects.s3client.core.requests import Request
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.s3client.versions import HttpVersions
@@ -43,6 +44,7 @@ from dwd.objects.upload_port import Body
 from dwd.objects.values import Precondition
 from dwd.runtime.files import Buffer
 from dwd.runtime.silence import limit_inactivity
+from dwd.runtime.turns import run_in_steps
 
 STALE_SECONDS = 900
 """The age, by the server's clock, at which a lock file of release 1.3 counts as abandoned by its writer."""
@@ -58,6 +60,7 @@ _BALLOT = re.compile(r"/lock-[0-9a-f]{32}-(?P<round>[0-9a-f]{8})[0-9a-f]{16}-(?P
 _OLD_LOCK = re.compile(r"/lock-[0-9a-f]{32}-[0-9a-f]{16}\Z")
 _BALLOTS_MAX = 5
 _CONTENDED = "repository.file_locked"
+HIDDEN_FOLDER = "repository.hidden_folder"
 _LISTED_AT_ONCE = _DELETED_AT_ONCE = 1_000
 
 
@@ -139,15 +142,56 @@ class S3Target:
 
     async def files(self, folder: str = "", *, after: str = "") -> AsyncIterator[StoredFile]:
         pages = self._bucket.pages(prefix=self._prefix + folder, after=after and self._prefix + after)
+        may_be_hidden = not folder or folder.startswith("archive/")  # readers find the other files by name
         while True:
             async with self._request(folder):
                 page = await anext(pages, None)
             if page is None:
+                if may_be_hidden:
+                    await self.require_visible(folder)
                 return
+            may_be_hidden = may_be_hidden and not page
             for entry in page:
                 if not entry.key.endswith("/"):  # consoles make such objects to show folders
                     path = entry.key.removeprefix(self._prefix)
                     yield StoredFile(path=path, size=entry.size, modified_unix_ms=entry.modified_unix_ms)
+
+    async def require_visible(self, path: str) -> None:
+        """Raises SafetyRefused if the server cannot list the folder in which `path` lies.
+
+        MinIO lists nothing in a folder while any version of an object has the folder's name.
+        """
+        async with self._request(path) as key:
+            if not (name := key.rpartition("/")[0]) or not await self._has_version(name):
+                return
+            query = (("list-type", "2"), ("prefix", f"{name}/"), ("max-keys", "1"))
+            answer = await self._bucket.executor.ask(Request(method="GET", query=query))
+            if b"<Contents>" in answer.document or not await self._is_minio(name):
+                return
+        message = (
+            f"the object {name!r} hides the folder of that name on MinIO: delete all versions of that one object, or "
+            f"if it is locked, move the file {self._bucket.name}/{name}/xl.meta off each of the server's drives"
+        )
+        raise SafetyRefused(HIDDEN_FOLDER, message, hint="if you did not create it, replace the target's keys")
+
+    async def _has_version(self, key: str) -> bool:
+        with _ignore_refusal():
+            query = (("versions", ""), ("encoding-type", "url"), ("prefix", key), ("max-keys", "1"))
+            answer = await self._bucket.executor.ask(Request(method="GET", query=query))
+            versions, _ = await run_in_steps(read_history(answer.document))
+            return any(version.key == key for version in versions)
+        with _ignore_refusal():
+            return await self._bucket.has_key(key)
+        return False
+
+    async def _is_minio(self, key: str) -> bool:
+        """Recognizes MinIO by its Server header, or behind a proxy by the owner that it lists for `key`."""
+        for kind in (("versions", ""), ("delimiter", "/")):
+            with _ignore_refusal():
+                query = (kind, ("prefix", key), ("max-keys", "1"))
+                answer = await self._bucket.executor.ask(Request(method="GET", query=query))
+                return "MinIO" in answer.headers.get("server", "") or b"<DisplayName>minio<" in answer.document
+        return False
 
     async def iter_versions(self, prefix: str, *, after: str = "") -> AsyncGenerator[ListedVersion, None]:
         """Yields the versions and delete markers of the paths that begin with `prefix`, with paths as their keys."""
@@ -240,6 +284,16 @@ class S3Target:
             if error.fields.get("full"):
                 raise NoSpace("storage.no_space", f"no space left for {path}: {error.message}", file=path) from None
             error.fields["file"] = path
+            raise
+
+
+@contextmanager
+def _ignore_refusal() -> Iterator[None]:
+    """Ignores that the server does not allow or implement a request."""
+    try:
+        yield
+    except DwError as error:
+        if error.retryable and error.code != "remote.malformed_answer":
             raise
 
 
