@@ -6,6 +6,7 @@ fields, and each new field needs a default.
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import field, replace
 from typing import Any, Generic, Protocol, TypeVar
@@ -123,6 +124,18 @@ class Records(Generic[V]):
             return value
 
         return await retry_on_conflict(self._folder + name, try_update)
+
+    async def ensure_key(self, name: str, value: V) -> bytes:
+        """Returns the record's secret. A missing record is created with `value` and a random 256-bit secret."""
+
+        async def attempt() -> bytes:
+            if kept := await self.find(name):
+                return self.decrypt_secret(kept)
+            key = secrets.token_bytes(32)
+            await self.put(name, value, expected=ABSENT, secret=key)
+            return key
+
+        return await retry_on_conflict(self._folder + name, attempt)
 
     async def remove(self, name: str, *, expected: int | None = None, fence: Fence | None = None) -> bool:
         """Deletes the record and returns whether it existed. Raises Conflict as `put` does."""

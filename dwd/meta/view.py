@@ -308,6 +308,9 @@ class ControlView:
     def was_access_key_replicated(self, access_key: str) -> bool:
         return self._read(partial(iam_regions.was_key_replicated, name=access_key))
 
+    def list_key_accounts(self, prefix: str) -> list[Account]:
+        return self._read(partial(iam_regions.list_key_accounts, prefix=prefix))
+
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
         """Returns the names of the IAM entities of a kind that have the attribute, without caching."""
         return self._read(partial(iam.list_names, kind=kind, attribute=attribute))

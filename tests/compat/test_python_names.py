@@ -29,6 +29,7 @@ EXTENDED_METHODS = {
     "AdminMethods.apply_recovery",
     "AdminMethods.set_auto_failover",
     "AdminMethods.apply_cluster_file",
+    "AdminMethods.create_access_key",
     "AdminMethods.delete_access_key",
     "AdminMethods.plan_cluster_file",
     # The `model` of a handler, which has a new optional field. A subclass inherits it.

@@ -194,6 +194,9 @@ def test_rotated_or_deleted_secret_stays_revoked_in_both_regions(world: Federati
     others = eu.dwctl("export", "keys").json
     del others["keys"]["APPKEY"]
     run(eu, "apply --prune --yes", others).good()
+    await_secret(world, None)
+    assert "stays disabled" in apply(us, "secret-2")
+    us.dwctl("geo", "sync", "--wait").good()
     assert "stays disabled" in apply(eu, "secret-2")
     await_secret(world, None)
 

@@ -8,7 +8,7 @@ from dataclasses import field
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.deleted_keys import DeletedKeys
+from dwd.api.admin.deleted_keys import DeletedKeys, require_ordinary_key
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -18,6 +18,7 @@ from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
+    KEY_OPTIONS_VERSION,
     CreateAccessKey,
     CreateUser,
     DeleteAccessKey,
@@ -168,11 +169,20 @@ async def _read_users(context: AdminContext) -> AsyncIterator[UserRow]:
 
 
 async def create_access_key(
-    context: AdminContext, user: str, *, given: AccessKey | None = None, expires_unix_ms: int = 0, policy: str = ""
+    context: AdminContext,
+    user: str,
+    *,
+    given: AccessKey | None = None,
+    expires_unix_ms: int = 0,
+    policy: str = "",
+    disabled: bool = False,
+    replace: bool = False,
 ) -> AccessKey:
     """Generates an access key, or imports `given`. Raises InvalidArgument, NotFound, AlreadyExists or Busy."""
     if user == STS_USER:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
+    if (disabled or replace) and context.meta.version(CONTROL_GROUP) < KEY_OPTIONS_VERSION:
+        raise version_needed_error("replacing a key or creating it disabled", KEY_OPTIONS_VERSION)
     if given is not None:
         check_imported_key(given)
         await require_unused_key_id(context, given.id)
@@ -182,12 +192,24 @@ async def create_access_key(
     limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.validate_policy(policy, context)}
     key = given or new_access_key()
     limits[GENERATION] = secrets.token_hex(8) if given else ""
-    command = CreateAccessKey(access_key=key.id, user=user, sealed_secret=encrypt_secret(context.keyring(), key))
+    if replace:
+        await _revoke_replaced_secret(context, user, given)
+    sealed = encrypt_secret(context.keyring(), key)
+    command = CreateAccessKey(access_key=key.id, user=user, sealed_secret=sealed, disabled=disabled, replace=replace)
     if any(limits.values()):
         await iam.commit_iam_edits(context, build_edit(Entity.KEY, key.id, limits), key=command)
     else:
         await context.meta.control(command, deadline=context.deadline())
     return key
+
+
+async def _revoke_replaced_secret(context: AdminContext, user: str, new: AccessKey | None) -> None:
+    if new is None or await matches_key_secret(context, new.id, new.secret):
+        raise InvalidArgument("key.bad_secret", "the key has no new secret", hint="pass its id and another secret")
+    old = await set_access_key(context, new.id, enabled=None)
+    if old.user != user:
+        raise NotFound("key.not_found", f"access key {new.id} belongs to another user", hint="name the key's user")
+    await DeletedKeys(context).add(old, revoke=True)
 
 
 def check_imported_key(key: AccessKey) -> None:
@@ -213,6 +235,8 @@ async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
     """Enables or disables a key, and returns its record. If `enabled` is None, it changes nothing. Raises NotFound."""
+    if enabled:
+        require_ordinary_key(access_key)
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         command = SetAccessKeyState(access_key=access_key, standing=status)
@@ -239,6 +263,7 @@ async def matches_key_secret(context: AdminContext, access_key: str, secret: str
 
 async def delete_access_key(context: AdminContext, access_key: str, *, revoke: bool = True) -> None:
     """Deletes an access key. With `revoke`, no cluster file can create it with that secret again. Raises NotFound."""
+    require_ordinary_key(access_key)
     await DeletedKeys(context).add(await set_access_key(context, access_key, enabled=None), revoke=revoke)
     receipt = await context.meta.control(DeleteAccessKey(access_key=access_key), deadline=context.deadline())
     if not receipt.existed:

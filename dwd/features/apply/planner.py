@@ -63,7 +63,7 @@ class Plan:
     """The pruned entries that no file could bring back as they are, each with its number of revocations."""
     restored: set[str] = field(default_factory=set)
     disabling: set[str] = field(default_factory=set)
-    """The disabled entries that are created or rotated, which enables them for a moment."""
+    """The disabled entries that are created in several steps, such as users and roles."""
 
 
 class Planner:
@@ -140,7 +140,7 @@ class Planner:
                     continue
                 self._wanted.setdefault(section, {})[name] = wanted
                 is_new = current is None or any(getattr(wanted, k) != getattr(current, k) for k in entry_format.secrets)
-                if is_new and not getattr(wanted, "enabled", True):
+                if is_new and len(calls[name]) > 1 and not getattr(wanted, "enabled", True):
                     self._plan.disabling.add(f"{section}/{name}")
                 action = "create" if current is None else "update"
                 self._plan.changes.append(Change(action, section, name, *entry_format.compare(current, wanted)))

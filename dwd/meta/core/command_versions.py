@@ -19,10 +19,12 @@ from dwd.meta.core.audit import commands as trail
 from dwd.meta.core.control import api_tokens, documents, operators, quotas, remotes
 from dwd.meta.core.control.commands import (
     AUTHORITIES_VERSION,
+    KEY_OPTIONS_VERSION,
     RETURN_DEVICE_VERSION,
     ApiTokenCommand,
     AuthorityCommand,
     ChangeIam,
+    CreateAccessKey,
     MapCommand,
     OperatorCommand,
     RemoteCommand,
@@ -124,6 +126,9 @@ An entry must never change once it has been released.
 
 def needed_version(command: object, *, once: bool = False) -> int:
     """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
+    key = command.key if isinstance(command, ChangeIam) else command
+    if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
+        return KEY_OPTIONS_VERSION
     return max(SINCE.get(type(command), OLDEST), answers.VERSION if once else OLDEST)
 
 

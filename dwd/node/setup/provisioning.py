@@ -102,7 +102,7 @@ async def _is_revoked(context: AdminContext, key: AccessKey) -> bool:
         if await users.matches_key_secret(context, key.id, key.secret):
             return False
     await context.meta.refresh_view(deadline=context.deadline())
-    return deleted_keys.is_revoked(context.meta.view, key.id, key.secret)
+    return deleted_keys.is_revoked(context.meta.view, context.keyring(), key.id, key.secret)
 
 
 async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:

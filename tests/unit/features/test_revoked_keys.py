@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
+from hashlib import sha256
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -12,8 +13,11 @@ from structlog.testing import capture_logs
 
 from dwd.api.admin.kinds.users import KeyHandler, UserHandler
 from dwd.base.cluster_file.problems import SECRET
+from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.features.apply.api import servicer
 from dwd.features.apply.planner import Plan
+from dwd.meta.core.command_versions import require_version
+from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
 from dwd.meta.core.control.rows import Role
 from dwd.net.keys.access_keys import AccessKey
 from dwd.node.setup.desired_state import DesiredState
@@ -78,7 +82,11 @@ async def test_pruned_secret_is_not_restored_after_a_later_revocation(world: Wor
 
 @pytest.mark.parametrize("step", ["CreateAccessKey", "SetAccessKey"])
 @pytest.mark.parametrize("secret", ["first secret", "rotated secret"])
-async def test_disabled_key_stays_disabled_when_apply_is_interrupted(world: World, secret: str, step: str) -> None:
+async def test_disabled_key_stays_disabled_when_apply_is_interrupted(
+    world: World, secret: str, step: str, monkeypatch
+) -> None:
+    """Until the upgrade is finalized, a key takes several steps."""
+    monkeypatch.setattr(world.context.meta, "version", lambda _: 20)
     await world.admin("SetAccessKey", id="APP", enabled=False)
     if secret == "first secret":
         await apply(world, {})
@@ -113,3 +121,52 @@ async def test_quickstart_leaves_a_deleted_key_deleted_until_it_has_a_new_secret
     assert "revoked" in str(logs)
     assert "first secret" not in str(logs)
     assert await start("new secret") == await start("first secret") == ("new secret", True)
+
+
+@pytest.mark.parametrize("step", ["DeleteAccessKey", "SetAccessKey"])
+async def test_disabled_key_is_created_and_rotated_in_one_step(world: World, step: str) -> None:
+    await world.admin("SetAccessKey", id="APP", enabled=False)
+    await apply(world, {})
+    for secret in ("first secret", "second secret"):
+        await apply(world, build_keys(secret), crash_before=step)
+        assert await read_key(world) == (secret, False)
+    assert "was revoked" in await apply(world, build_keys("first secret"))
+
+
+async def test_refused_replacement_keeps_the_key(world: World) -> None:
+    await world.admin("CreateUser", name="other")
+    for user, key_id in (("other", "APP"), (FIRST_USER, "ABSENT")):
+        with pytest.raises(NotFound):
+            await world.key(user, id=key_id, secret="second secret", replace=True)
+    for fields in ({}, {"id": "APP", "secret": "first secret"}):
+        with pytest.raises(InvalidArgument):
+            await world.key(FIRST_USER, replace=True, **fields)
+    assert await read_key(world) == ("first secret", True)
+
+
+@pytest.mark.parametrize("option", ["disabled", "replace"])
+def test_option_is_refused_while_a_node_could_ignore_it(option: str) -> None:
+    create = CreateAccessKey(access_key="APP", user="ann", sealed_secret=b"x", **{option: True})
+    for command in (create, ChangeIam(edits=(), key=create)):
+        with pytest.raises(Conflict):
+            require_version(command, 20)
+
+
+async def test_stored_digest_confirms_no_guess(world: World) -> None:
+    await world.admin("DeleteAccessKey", id="APP")
+    await world.context.meta.refresh_view(deadline=world.context.deadline())
+    stored = b"".join(row.body for row in world.context.meta.view.records("key.deleted/"))
+    assert stored
+    assert sha256(b"APP\nfirst secret").hexdigest()[:16] not in stored.decode()
+
+
+async def test_often_rotated_key_displaces_only_its_own_secrets(world: World, monkeypatch) -> None:
+    monkeypatch.setattr("dwd.api.admin.deleted_keys._choose_page", lambda _: "00")
+    monkeypatch.setattr("dwd.api.admin.deleted_keys.PAGE_BYTES_MAX", 250)
+    await world.admin("DeleteAccessKey", id="APP")
+    with capture_logs() as logs:
+        for number in range(15):
+            await world.key(FIRST_USER, id="BUSY", secret=f"secret {number}", replace=number > 0)
+    assert "forgot" in str(logs)
+    assert len(world.context.meta.view.records("key.deleted/00")[0].body) < 250 + 60  # the other fields
+    assert "stays deleted" in await apply(world, build_keys("first secret"))

@@ -35,8 +35,9 @@ from dwd.api.admin.kinds.handler import (
 )
 from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, build_policy_references, plan_links
 from dwd.api.admin.points import SYSTEM_BUCKETS
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
-from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota
+from dwd.meta.core.control.commands import KEY_OPTIONS_VERSION, NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.iam import entities
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListBoxes, ListUsers
@@ -194,7 +195,8 @@ class KeyHandler(Handler[KeyEntry]):
     def normalize(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry:
         """Rounds the expiry down to milliseconds, as it is stored. A key that was pruned while disabled stays so."""
         may_compare = current is None and wanted.enabled and self.may_call("Admin/CreateAccessKey")
-        if may_compare and deleted_keys.was_pruned_while_disabled(self.view, name, reveal_secret(wanted.secret)):
+        secret = reveal_secret(wanted.secret)
+        if may_compare and deleted_keys.was_pruned_while_disabled(self.view, self.context.keyring(), name, secret):
             wanted = self.keep_disabled(name, wanted, wanted.model_copy(update={"enabled": False}))
         if wanted.expires:
             wanted = wanted.model_copy(update={"expires": _decode_time((wanted.expires - _EPOCH) // _MILLISECOND)})
@@ -214,7 +216,7 @@ class KeyHandler(Handler[KeyEntry]):
             self.warnings.append(f"keys/{name} stays deleted: {hint}")
             return None
         may_compare = not secret or self.may_call("Admin/CreateAccessKey")
-        if not (may_compare and deleted_keys.is_revoked(self.view, name, secret)):
+        if not (may_compare and deleted_keys.is_revoked(self.view, self.context.keyring(), name, secret)):
             return wanted
         if current is None:
             self.warnings.append(f"keys/{name} stays deleted: give it a new secret, or remove it from the file")
@@ -251,6 +253,8 @@ class KeyHandler(Handler[KeyEntry]):
         if wanted.policy is not None:
             with attribute_errors_to("policy"):
                 fields["policy"] = await iam.validate_policy(encode_policy(wanted.policy), self.context)
+        if self.context.meta.version(CONTROL_GROUP) >= KEY_OPTIONS_VERSION:
+            return [Call("Admin/CreateAccessKey", fields | {"disabled": not wanted.enabled, "replace": bool(current)})]
         revocation = [Call("Admin/DeleteAccessKey", {"id": name})] if current else []
         return [*revocation, Call("Admin/CreateAccessKey", fields), *([] if wanted.enabled else [switch])]
 

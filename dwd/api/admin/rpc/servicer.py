@@ -205,13 +205,19 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             raise InvalidArgument("user.bad_name", "a user is required to create an access key")
         given = AccessKey(id=request.id, secret=request.secret) if request.id or request.secret else None
         key = await users.create_access_key(
-            self._context, request.user, given=given, expires_unix_ms=request.expires_unix_ms, policy=request.policy
+            self._context,
+            request.user,
+            given=given,
+            expires_unix_ms=request.expires_unix_ms,
+            policy=request.policy,
+            disabled=request.disabled,
+            replace=request.replace,
         )
         return pb.AccessKey(
             id=key.id,
             user=request.user,
             secret="" if given else key.secret,
-            enabled=True,
+            enabled=not request.disabled,
             created_unix_ms=self._context.clock.unix_ms(),
             expires_unix_ms=request.expires_unix_ms,
             has_policy=bool(request.policy),

@@ -31,6 +31,7 @@ from dwd.features.backup.restore.iam import IamRestore
 from dwd.features.backup.restore.source import Source
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import (
+    KEY_OPTIONS_VERSION,
     NO_QUOTA,
     ChangeIam,
     ControlCommand,
@@ -293,17 +294,20 @@ class Settings:
 
     def _restore_keys(self, user: SavedUser) -> Iterator[ControlCommand]:
         ring = self._dr.ring.for_purpose(access_keys.PURPOSE)
+        is_atomic = self._dr.meta.version(CONTROL_GROUP) >= KEY_OPTIONS_VERSION
         for key in user.keys:
-            if self.may_configure(self._view.access_key(key.access_key).key):
+            if self.may_configure(row := self._view.access_key(key.access_key).key):
                 sealed = ring.seal(key.secret, context=access_keys.secret_context(key.access_key))
-                create = CreateAccessKey(access_key=key.access_key, user=user.name, sealed_secret=sealed)
+                if revoked := is_revoked(self._view, self._dr.ring, key.access_key, key.secret.decode()):
+                    self.notes.append(f"access key {key.access_key} is restored disabled, because it was revoked")
+                disabled = revoked or key.standing is not Standing.ENABLED
+                create = CreateAccessKey(
+                    access_key=key.access_key, user=user.name, sealed_secret=sealed, disabled=disabled and is_atomic
+                )
                 limits = build_edit(Entity.KEY, key.access_key, dict(key.iam))
                 yield ChangeIam(edits=(limits,), key=create) if key.iam else create
-                if is_revoked(self._view, key.access_key, key.secret.decode()):
-                    self.notes.append(f"access key {key.access_key} is restored disabled, because it was revoked")
+                if disabled and (row.standing is Standing.ENABLED if row else not is_atomic):
                     yield SetAccessKeyState(access_key=key.access_key, standing=Standing.DISABLED)
-                elif key.standing is not Standing.ENABLED:
-                    yield SetAccessKeyState(access_key=key.access_key, standing=key.standing)
 
     def _restore_tokens(self, control: SavedControl) -> Iterator[ControlCommand]:
         restored = (

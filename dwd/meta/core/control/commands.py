@@ -316,6 +316,10 @@ class DeleteUser:
     name: str
 
 
+KEY_OPTIONS_VERSION = 21
+"""The group version from which every node applies `disabled` and `replace` of CreateAccessKey."""
+
+
 @frozen
 class CreateAccessKey:
     """Creates an access key. Refused: NotFound for the user; AlreadyExists; Busy if the user has too many."""
@@ -323,6 +327,9 @@ class CreateAccessKey:
     access_key: str
     user: str
     sealed_secret: bytes = field(repr=False)
+    disabled: bool = False
+    replace: bool = False
+    """Whether it replaces the same user's key with this ID, and that key's restrictions."""
 
 
 @frozen

@@ -79,14 +79,18 @@ def create_access_key(control: Control, command: CreateAccessKey, at: At) -> Rec
     check_blob(command.sealed_secret)
     require_current_key(control, command.sealed_secret)
     _require_user(control, command.user)
-    if control.tx.row("SELECT 1 FROM access_keys WHERE access_key = ?", (command.access_key,)) is not None:
+    if (owner := control.tx.row("SELECT user FROM access_keys WHERE access_key = ?", (command.access_key,))) is None:
+        count = control.tx.row("SELECT count(*) FROM access_keys WHERE user = ?", (command.user,)) or (0,)
+        if count[0] >= KEYS_PER_USER_MAX:
+            raise Busy("meta.access_keys", f"a user may have {KEYS_PER_USER_MAX} access keys")
+    elif command.replace and owner[0] == command.user:
+        _ = delete_access_key(control, DeleteAccessKey(access_key=command.access_key), at)
+    else:
         raise AlreadyExists("meta.access_key_exists", "the access key is taken")
-    count = control.tx.row("SELECT count(*) FROM access_keys WHERE user = ?", (command.user,)) or (0,)
-    if count[0] >= KEYS_PER_USER_MAX:
-        raise Busy("meta.access_keys", f"a user may have {KEYS_PER_USER_MAX} access keys")
+    standing = Standing.DISABLED if command.disabled else Standing.ENABLED
     control.tx.run(
         "INSERT INTO access_keys VALUES (?, ?, ?, ?, ?)",
-        (command.access_key, command.user, command.sealed_secret, Standing.ENABLED, at.stamp),
+        (command.access_key, command.user, command.sealed_secret, standing, at.stamp),
     )
     control.touched.add(Part.USERS)
     return Receipt(index=at.index, stamp=at.stamp)

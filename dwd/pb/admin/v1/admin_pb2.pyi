@@ -2721,6 +2721,8 @@ class CreateAccessKeyRequest(_message.Message):
     SECRET_FIELD_NUMBER: _builtins.int
     EXPIRES_UNIX_MS_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
+    DISABLED_FIELD_NUMBER: _builtins.int
+    REPLACE_FIELD_NUMBER: _builtins.int
     user: _builtins.str
     id: _builtins.str
     """With `secret`: a key that applications already have. By default both are generated."""
@@ -2728,6 +2730,10 @@ class CreateAccessKeyRequest(_message.Message):
     expires_unix_ms: _builtins.int
     policy: _builtins.str
     """An IAM policy in JSON. The key may do only what both this policy and its user allow."""
+    disabled: _builtins.bool
+    """Creates the key disabled. Finalize release 1.4 first: a node of an earlier release ignores this."""
+    replace: _builtins.bool
+    """Replaces the user's key `id`, and revokes its old secret. Finalize release 1.4 first."""
     def __init__(
         self,
         *,
@@ -2736,10 +2742,12 @@ class CreateAccessKeyRequest(_message.Message):
         secret: _builtins.str = ...,
         expires_unix_ms: _builtins.int = ...,
         policy: _builtins.str = ...,
+        disabled: _builtins.bool = ...,
+        replace: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["expires_unix_ms", b"expires_unix_ms", "id", b"id", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["disabled", b"disabled", "expires_unix_ms", b"expires_unix_ms", "id", b"id", "policy", b"policy", "replace", b"replace", "secret", b"secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

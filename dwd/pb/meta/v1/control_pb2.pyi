@@ -1959,19 +1959,25 @@ class CreateAccessKey(_message.Message):
     ACCESS_KEY_FIELD_NUMBER: _builtins.int
     USER_FIELD_NUMBER: _builtins.int
     SEALED_SECRET_FIELD_NUMBER: _builtins.int
+    DISABLED_FIELD_NUMBER: _builtins.int
+    REPLACE_FIELD_NUMBER: _builtins.int
     access_key: _builtins.str
     user: _builtins.str
     sealed_secret: _builtins.bytes
+    disabled: _builtins.bool
+    replace: _builtins.bool
     def __init__(
         self,
         *,
         access_key: _builtins.str = ...,
         user: _builtins.str = ...,
         sealed_secret: _builtins.bytes = ...,
+        disabled: _builtins.bool = ...,
+        replace: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "sealed_secret", b"sealed_secret", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "disabled", b"disabled", "replace", b"replace", "sealed_secret", b"sealed_secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

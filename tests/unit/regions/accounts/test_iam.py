@@ -11,7 +11,7 @@ import pytest
 from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.rest.authentication import Authenticator, ControlTokens
-from dwd.base.errors import AlreadyExists, Unauthenticated
+from dwd.base.errors import AlreadyExists, InvalidArgument, Unauthenticated
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.meta.core.control.iam.entities import Entity
@@ -170,3 +170,38 @@ async def test_operators_are_signed_out_for_good_when_another_region_replaces_th
     await us.node.meta.refresh_view(deadline=soon())
     left = ["corp", "corp2"] if change == "audience" else ["corp2"]
     assert ([name for name in words if await is_signed_in(name)], list(sign_on.providers())) == (left, left)
+
+
+async def test_pruned_disabled_key_stays_disabled_in_another_region(regions) -> None:
+    both, eu, us = regions
+    await eu.key(USER, id="app", secret="long enough")
+    await eu.admin("SetAccessKey", id="app", enabled=False)
+    await eu.admin("DeleteAccessKey", id="app", pruned=True)
+    await both.converge()
+    handler = KeyHandler(us.context)
+    handler.may_call = lambda _: True
+    assert not await handler.read()
+    wanted = handler.drop_revoked("app", KeyEntry(user=USER, secret="long enough"), None)
+    for call in await handler.plan_put("app", handler.normalize("app", wanted, None), None):
+        await us.admin(call.method.removeprefix("Admin/"), **call.fields)
+    await both.converge()
+    assert [(await KeyHandler(each.context).read())["app"].enabled for each in (eu, us)] == [False, False]
+
+
+async def test_revocations_reach_another_region_in_a_bounded_number_of_accounts(regions) -> None:
+    both, eu, us = regions
+    counts, handler = set(), KeyHandler(us.context)
+    handler.may_call = lambda _: True
+    for number in range(3):
+        await eu.key(USER, id="app", secret=f"secret {number}")
+        await eu.admin("DeleteAccessKey", id="app")
+        await both.converge()
+        counts.add(len((await us.node.meta.read(ListAccounts(after=0, revoked=True), deadline=soon())).accounts))
+    assert len(counts) == 1
+    (digest_key,) = us.node.meta.view.list_key_accounts("deleted/key/")
+    for method, fields in (("DeleteAccessKey", {}), ("SetAccessKey", {"enabled": True})):
+        with pytest.raises(InvalidArgument):
+            await us.admin(method, id=digest_key.name, **fields)
+    assert handler.count_revocations("app") == 3
+    entries = (KeyEntry(user=USER, secret=f"secret {number}") for number in range(4))
+    assert [handler.drop_revoked("app", entry, None) is None for entry in entries] == [True, True, True, False]

@@ -41,6 +41,13 @@ def was_key_replicated(reader: Reader, name: str) -> bool:
     return accounts.is_replicated(reader) and bool(find_account(reader, Entity.KEY, name).notes.seen)
 
 
+def list_key_accounts(reader: Reader, prefix: str) -> list[Account]:
+    """Returns the accounts of the access keys whose IDs start with `prefix`, including deleted ones."""
+    statement = "SELECT name FROM accounts WHERE kind = ? AND name >= ? AND name < ? ORDER BY name"
+    rows = reader.rows(statement, (AccountKind.KEY, prefix, prefix + "~")) if accounts.is_replicated(reader) else ()
+    return [find_account(reader, Entity.KEY, name) for (name,) in list(rows)]
+
+
 def is_disabled(reader: Reader, notes: Notes) -> bool:
     return any(value != LIMITED or not table.is_supported(reader) for value in notes.values(DISABLED))
 

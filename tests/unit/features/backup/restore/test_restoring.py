@@ -110,7 +110,8 @@ async def test_accounts_come_back_and_what_acts_by_itself_waits(
     assert [user.keys for user in (await snapshot_control(site.parts, Scope(bucket="photos"))).users] == [()]
 
 
-async def test_key_that_was_revoked_after_the_backup_is_restored_disabled(site: Site) -> None:
+async def test_key_that_was_revoked_after_the_backup_is_restored_disabled(site: Site, monkeypatch) -> None:
+    monkeypatch.delattr("dwd.features.backup.restore.settings.SetAccessKeyState")  # it takes no second step
     context = SimpleNamespace(meta=site.meta, clock=site.parts.clock, keyring=lambda: site.parts.ring, deadline=soon)
     await users.create_user(context, "ann", admin=False)
     leaked, pruned = [(await users.create_access_key(context, "ann")).id for _ in range(2)]
