@@ -144,6 +144,19 @@ async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     _log.info("remote removed", remote=name, by=by)
 
 
+async def is_redirection(context: AdminContext, spec: RemoteSpec) -> bool:
+    """Returns whether the remote could lead to other buckets afterwards. A server may give each account its own."""
+    old = next((row for row in await list_remotes(context) if row.name == spec.name), None)
+    if old is None:
+        return True  # a restored repository may name it already
+    if spec.endpoint:
+        spec = replace(spec, endpoint=normalize_endpoint(spec.endpoint), region=spec.region or AWS_REGION)
+    else:
+        spec = _merge_with_existing(spec, old)
+    names = ("endpoint", "region", "virtual_host", "authority", "source", "profile", "access_key")
+    return any(getattr(spec, name) != getattr(old, name) for name in names)
+
+
 def _merge_with_existing(spec: RemoteSpec, existing: RemoteRow) -> RemoteSpec:
     """Keeps the existing endpoint, and any connection settings that `spec` leaves empty."""
     return replace(

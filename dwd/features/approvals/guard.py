@@ -25,7 +25,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.proposal import Proposal
 from dwd.base.units import format_time
 from dwd.features.approvals import threats
-from dwd.features.approvals.core.operation import Operation, State, Threat, Treatment
+from dwd.features.approvals.core.operation import Operation, State, Threat
 from dwd.features.approvals.identities import name_caller, read_identities
 from dwd.features.approvals.messages import ShareApprovalDelay, ShareOperation
 from dwd.features.approvals.notices import DirectNotice
@@ -71,7 +71,7 @@ class ApprovalGuard:
     async def wrap(self, request: Request, change: Proposal | ReplicationChange | None = None) -> AsyncIterator[None]:
         new_delay = await self._prepare_delay(change) if isinstance(change, Proposal) else None
         threat = None if request.canary else await threats.assess(self._context, request, change)
-        if threat is None or (threat.treatment is not Treatment.DESTRUCTIVE and not read_delay_seconds(self._view)):
+        if threat is None or (not threat.treatment.always_alerts and not read_delay_seconds(self._view)):
             yield
         else:
             async with self._track(request, threat):
@@ -83,13 +83,13 @@ class ApprovalGuard:
         operations = []
         for request in requests if read_delay_seconds(self._view) else ():
             threat = await threats.predict(self._context, request)
-            if threat is not None and threat.treatment is not Treatment.URGENT:
+            if threat is not None and threat.treatment.waits:
                 operations.append(await self._find_or_request(request, threat))
         self._require_ready(operations)
 
     @asynccontextmanager
     async def _track(self, request: Request, threat: Threat) -> AsyncIterator[None]:
-        if threat.treatment is not Treatment.URGENT and read_delay_seconds(self._view):
+        if threat.treatment.waits and read_delay_seconds(self._view):
             operation = await self._find_or_request(request, threat)
             self._require_ready([operation])
             if_refused, operation = operation.state, await self._store.save(replace(operation, state=State.RUNNING))
@@ -149,6 +149,8 @@ class ApprovalGuard:
         if (wanted.what, wanted.details) != (escape_invisible(threat.what), escape_invisible(threat.details)):
             message = "the operation is too long to show to an approver"
             raise InvalidArgument("approval.too_long", message, hint="split it into smaller operations")
+        if threat.hidden:
+            wanted = replace(wanted, fingerprint=await self._store.compute_fingerprint(threat.hidden))
         if existing := self._find(wanted):
             return existing
         person = read_identities(self._view).find_person(wanted.who)
@@ -167,6 +169,8 @@ class ApprovalGuard:
         """Returns the open request for the same call by the same credential. Of several, it prefers an approved one."""
         key = (wanted.who, wanted.credential, wanted.what, wanted.details)
         matches = (each for each in self._list_open() if (each.who, each.credential, each.what, each.details) == key)
+        if wanted.fingerprint:  # a call that does not have to wait has none
+            matches = (each for each in matches if each.fingerprint == wanted.fingerprint)
         return min(matches, key=lambda each: (not each.approved_by, each.ready_unix_ms), default=None)
 
     def _require_ready(self, operations: Sequence[Operation]) -> None:

@@ -9,6 +9,11 @@ KINDS = (
     Kind(
         name="approvals",
         title="Destructive operations and their approvals",
-        records={"approval.operation": HISTORY, "approval.activation": HISTORY, "approval.delay": DERIVED},
+        records={
+            "approval.operation": HISTORY,
+            "approval.activation": HISTORY,
+            "approval.key": HISTORY,
+            "approval.delay": DERIVED,
+        },
     ),
 )

@@ -6,6 +6,7 @@ be read from the local replica, and one region cannot displace those of another.
 
 from __future__ import annotations
 
+import hmac
 import json
 from dataclasses import replace
 
@@ -108,6 +109,12 @@ class OperationStore:
         if not read_delay_seconds(self._view):
             records = Records(ACTIVATION, Activation, meta=context.meta, clock=context.clock)
             await records.put("last", Activation(unix_ms=context.clock.unix_ms()))
+
+    async def compute_fingerprint(self, content: bytes) -> str:
+        context = self._context
+        records = Records("approval.key", Activation, meta=context.meta, clock=context.clock, ring=context.keyring())
+        key = await records.ensure_key("fingerprint", Activation(unix_ms=context.clock.unix_ms()))
+        return hmac.digest(key, content, "sha256").hex()
 
     async def _make_room(self, source: str) -> None:
         now = self._context.clock.unix_ms()

@@ -15,10 +15,12 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
+from dwd.api.admin import remotes
 from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.operators import get_operator_state, parse_role
 from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import SafetyRefused
+from dwd.base.errors import Conflict, SafetyRefused
+from dwd.base.ids import parse_job_name
 from dwd.base.job_arguments import normalize_choices
 from dwd.base.regions import Region
 from dwd.base.replication import Replication, decode_replication
@@ -39,6 +41,7 @@ from dwd.regions.approval_delay import DELAY, read_delay_seconds
 BYPASS, URGENT = Treatment.BYPASS, Treatment.URGENT
 _ALERT_WORKERS = ("alerting.", "approvals.", "metrics.history")
 _BACKUP_WORKERS = ("backup.", "dr.schedule")
+_BACKUP_JOBS = ("backup.run", "backup.lock", "backup.verify")
 
 Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | None]
 
@@ -132,7 +135,7 @@ async def _assess_backup_policy(context: FeatureContext, call: Any) -> Threat | 
 
 async def _assess_channel(context: FeatureContext, call: Any) -> Threat | None:
     if call.replace and (details := await (await context.servicer("AlertChannels")).describe_replacement(call)):
-        return Threat(f"replace alert channel {call.name}", details, channels=(call.name,))
+        return Threat(f"replace alert channel {call.name}", details, channels=(call.name,), hidden=_encode(call))
     return None
 
 
@@ -191,13 +194,38 @@ def _assess_vault_key(context: FeatureContext, call: Any) -> Threat:
     if not moves:
         return Threat(f"set the Vault of encryption key {call.name}", treatment=URGENT)
     details = f"{_name_host(call.endpoint)} key={call.key!r} namespace={call.namespace!r}"
-    return Threat(f"move encryption key {call.name} to a new place in Vault", details)
+    return Threat(f"move encryption key {call.name} to a new place in Vault", details, hidden=call.endpoint.encode())
 
 
 def _assess_sink(_context: FeatureContext, call: Any) -> Threat | None:
     fields = (f"{name}={getattr(call, name)!r}" for name in ("kind", "index", "security_only", "message_bytes_max"))
     details = " ".join([_name_host(call.endpoint), *fields])
-    return _threat_if(call.replace, Threat(f"replace SIEM sink {call.name}", details, BYPASS))
+    return _threat_if(call.replace, Threat(f"replace SIEM sink {call.name}", details, BYPASS, hidden=_encode(call)))
+
+
+async def _assess_job_change(context: FeatureContext, call: Any) -> Threat | None:
+    actions = call.DESCRIPTOR.fields_by_name["action"].enum_type.values_by_name
+    verb = {actions["JOB_ACTION_PAUSE"].number: "pause", actions["JOB_ACTION_CANCEL"].number: "cancel"}.get(call.action)
+    if verb is None:
+        return None
+    job = await context.jobs.get(parse_job_name(call.job), deadline=context.deadline())
+    threat = Threat(f"{verb} {job.kind} job {call.job}", treatment=Treatment.REPORTED)
+    return _threat_if(job.kind in _BACKUP_JOBS and not job.is_finished, threat)
+
+
+async def _assess_remote(context: FeatureContext, call: Any) -> Threat:
+    fields = {field.name: getattr(call, field.name) for field in call.DESCRIPTOR.fields}
+    spec = remotes.RemoteSpec(**fields | {"source": remotes.parse_source(call.source)})
+    if await remotes.is_redirection(context, spec):
+        try:
+            await remotes.require_unused_by_features(context, call.name)
+        except Conflict:
+            return Threat(f"change the address or account of backup remote {call.name}", treatment=Treatment.REPORTED)
+    return Threat(f"set the address and keys of remote {call.name}", treatment=URGENT)
+
+
+def _encode(call: Any) -> bytes:
+    return bytes(call.SerializeToString(deterministic=True))
 
 
 def _name_host(endpoint: str) -> str:
@@ -245,6 +273,7 @@ METHODS: Mapping[str, Assessor] = {
         ),
     ),
     "Iam/SetSignOn": lambda _, call: Threat(f"change single sign-on through {call.name}", treatment=URGENT),
+    "Jobs/SetJob": _assess_job_change,
     "Keys/PutVaultKey": _assess_vault_key,
     "Keys/SetNamedKey": lambda _, call: _threat_if(not call.enabled, Threat(f"disable encryption key {call.name}")),
     "Operators/AddOperator": _assess_operator,
@@ -255,7 +284,7 @@ METHODS: Mapping[str, Assessor] = {
         call.paused or call.endpoints,
         Threat(f"pause or redirect replication to {call.name}", treatment=URGENT, isolates=True),
     ),
-    "Remotes/SetRemote": lambda _, call: Threat(f"set the address and keys of remote {call.name}", treatment=URGENT),
+    "Remotes/SetRemote": _assess_remote,
     "Repositories/ChangeRecipients": lambda _, call: _threat_if(
         call.remove,
         Threat(

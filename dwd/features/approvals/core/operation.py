@@ -9,6 +9,7 @@ An operation is stored as RUNNING before it starts. If its node dies, it soon co
 
 from __future__ import annotations
 
+from dataclasses import field
 from enum import Enum, StrEnum, auto
 
 from dwd.base.frozen import frozen
@@ -27,11 +28,21 @@ class Treatment(Enum):
     """Is routine, but could get around a delay. While one is set, it raises an alert and waits."""
     URGENT = auto()
     """Is needed in emergencies, and never waits. While a delay is set, it raises an alert."""
+    REPORTED = auto()
+    """Always raises an alert, and never waits."""
+
+    @property
+    def waits(self) -> bool:
+        return self in {Treatment.DESTRUCTIVE, Treatment.BYPASS}
+
+    @property
+    def always_alerts(self) -> bool:
+        return self in {Treatment.DESTRUCTIVE, Treatment.REPORTED}
 
 
 @frozen(kw_only=False)
 class Threat:
-    """What a call would do. An approval covers exactly the calls with the same `what` and `details`."""
+    """What a call would do. An approval covers exactly the calls with the same `what`, `details` and `hidden`."""
 
     what: str
     """A phrase that starts with a verb. It appears in alerts, so it holds no secret and no object key."""
@@ -43,6 +54,8 @@ class Threat:
     """Whether other regions may not hear of it afterwards, and so are told first."""
     is_atomic: bool = True
     """Whether a refused call has changed nothing."""
+    hidden: bytes = field(default=b"", repr=False)
+    """The arguments that may hold secrets, and so are neither shown nor stored."""
 
 
 class State(StrEnum):
@@ -67,6 +80,8 @@ class Operation:
     who: str
     what: str
     details: str = ""
+    fingerprint: str = ""
+    """An HMAC of `Threat.hidden`, whose key is stored encrypted and stays in the request's region."""
     credential: str = ""
     """The key of the certificate that must repeat the call, because an operator's name can be reused."""
     person: str = ""

@@ -10,11 +10,13 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock
 
 import pytest
+from google.protobuf.message_factory import GetMessageClass
 
 import dwd.node.features  # noqa: F401 - registers the settings
 from dwctl.views.status_page import alerts_line, title
-from dwd.api.plugins.registry import CATALOGUE
-from dwd.base.errors import DwError, InvalidArgument, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
+from dwd.api.admin import remotes
+from dwd.api.plugins.registry import CATALOGUE, method_descriptor
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, OutcomeUnknown, SafetyRefused, Unavailable
 from dwd.base.exits import Exit
 from dwd.base.regions import Federation, FederationConfig, Region
 from dwd.base.settings.proposal import Proposal
@@ -29,6 +31,7 @@ from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.commands import AddOperator, SetSetting
 from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.core.control.rows import Role
+from dwd.net.keys.keyring import new_keyring
 from dwd.net.middleware.request import Interface, Request
 from dwd.node.setup import provisioning
 from dwd.pb.admin.v1.admin_pb2 import ClusterStatusReply, CreateJoinTokenRequest
@@ -41,6 +44,7 @@ from tests.support.fakes.proofs import proves
 from tests.support.features.alerts import alerts  # noqa: F401 - a fixture
 
 DELAY_MS = 3_600_000
+RING = new_keyring()
 
 
 class Node:
@@ -52,7 +56,7 @@ class Node:
             cluster="c",
             stack=stack,
             tasks=Tasks("test", lambda _, error: pytest.fail(str(error))),
-            keyring=lambda: None,
+            keyring=lambda: RING,
             deadline=lambda seconds=20: self.clock.monotonic() + seconds,
         )
         stack.push_async_callback(self.context.tasks.close)
@@ -278,3 +282,54 @@ async def test_operator_issued_on_a_node_counts_as_a_second_person(node: Node) -
     await node.set_delay()
     await node.add_admin("rescue", by="dwd operator-issue on node 1")
     assert read_identities(node.meta.view).find_person("operator/rescue") == "operator/rescue"
+
+
+async def send(node: Node, method: str, **fields: object) -> None:
+    await node.call(method, GetMessageClass(method_descriptor(method).input_type)(**fields))
+
+
+@pytest.mark.parametrize(
+    ("method", "url"), [("Siem/AddSink", "endpoint"), ("AlertChannels/AddAlertChannel", "secret_url")]
+)
+async def test_approval_binds_the_whole_address_and_secret(node: Node, method: str, url: str, monkeypatch) -> None:
+    monkeypatch.setattr(guard, "DirectNotice", lambda *_: SimpleNamespace(send=lambda _: None))
+    node.context.servicer = AsyncMock(return_value=SimpleNamespace(describe_replacement=AsyncMock(return_value="a")))
+    fields = {"name": "a", "replace": True, url: "https://127.0.0.1/hush", "secret": "hush"}
+    await node.set_delay()
+    for change in ({}, {url: "https://127.0.0.1/other"}, {"secret": "other"}):
+        with pytest.raises(SafetyRefused):
+            await send(node, method, **fields | change)
+        node.clock.ahead_ms += DELAY_MS
+    await send(node, method, **fields)
+    assert node.list_states() == ["done", "ready", "ready"]
+    assert "hush" not in str(node.store.list_all())
+
+
+async def test_stopping_a_backup_always_alerts_and_never_waits(node: Node) -> None:
+    async def ask(kind: str, action: str) -> int:
+        node.context.jobs = SimpleNamespace(get=AsyncMock(return_value=SimpleNamespace(kind=kind, is_finished=False)))
+        await send(node, "Jobs/SetJob", job="j1", action=f"JOB_ACTION_{action}")
+        return node.list_states().count("done")
+
+    assert await ask("backup.prune", "CANCEL") == 0
+    assert [await ask("backup.run", action) for action in ("PAUSE", "RESUME", "CANCEL")] == [1, 1, 2]
+    await node.set_delay()
+    assert await ask("backup.run", "CANCEL") == 3
+
+
+async def test_redirecting_the_remote_of_backups_alerts_without_a_delay(node: Node, monkeypatch) -> None:
+    fields = {"name": "far", "endpoint": "https://127.0.0.1:1", "access_key": "a", "secret_key": "old"}
+    fields |= {"region": "", "virtual_host": False, "authority": b""}
+    await remotes.set_remote(node.context, remotes.RemoteSpec(source=remotes.parse_source("stored"), **fields), by="")
+    monkeypatch.setattr(remotes, "require_unused_by_features", check := AsyncMock())
+
+    async def change(**changes: str) -> int:
+        await send(node, "Remotes/SetRemote", source="stored", **fields | changes)
+        return node.list_states().count("done")
+
+    assert await change(region="other") == 0
+    check.side_effect = Conflict("meta.remote_in_use", "a repository uses it")
+    assert await change(secret_key="new") == await change(endpoint="") == 0
+    assert await change(region="other") == 1
+    assert await change(access_key="b") == 2
+    assert await change(endpoint="https://127.0.0.1:2") == 3
