@@ -1,8 +1,8 @@
 """Changes the storage class of versions. Their metadata changes at once, and their blocks move later.
 
 Invariant: changing the class of one object never moves another object's data to a worse class. Copies of an object
-share its blocks, so a class change skips every shared block. A restore from the archive is the exception: it moves
-shared blocks to the standard class, where they stay after the restore ends.
+share its blocks, so a class change skips blocks that other keys share. A restore from the archive is the exception: it
+moves those to the standard class, where they stay after the restore ends. For one key, see `shared_versions`.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from __future__ import annotations
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import classes, deferred_moves, drain, extents, references, versions
+from dwd.meta.core.shard import classes, deferred_moves, drain, extents, references, shared_versions, versions
 from dwd.meta.core.shard.commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
 from dwd.meta.core.shard.objects import Present
 from dwd.meta.core.shard.state import Shard, check_metadata
@@ -53,24 +53,28 @@ def change_storage_class(
     if version is None or version.marker or version.content.changed != one.seen:
         return False
     versions.replace_headers(shard, bucket, key, version, one.headers, at)
-    if not _set_block_classes(shard, version.content, storage_class, shared=shared) and not (shared or again):
+    needed = shared_versions.read_classes(shard.tx, bucket, key, version.content) | {version.name: storage_class}
+    common = shared_versions.choose_class(needed.values())
+    holders = len(needed) if common else 1
+    is_set = _set_block_classes(shard, version.content, common or storage_class, holders, shared=shared)
+    if not (is_set or shared or again):
         deferred_moves.schedule_retry(shard.tx, bucket, key, one.version, at)
     return True
 
 
-def _set_block_classes(shard: Shard, content: Present, storage_class: str, *, shared: bool) -> bool:
+def _set_block_classes(shard: Shard, content: Present, storage_class: str, holders: int, *, shared: bool) -> bool:
     """Sets the storage class of an object's blocks, and returns whether all of them are known to have that class.
 
     For a large object with a manifest (a list of parts), this queues the change for later commands and returns False.
-    Nothing is queued if the manifest has other references and `shared` is not set.
+    Nothing is queued if the manifest has more references than the `holders` that agree, and `shared` is not set.
     """
     if content.blocks is not None:
         return references.set_storage_class(
-            shard, extents.decode_block_ids(content.blocks), storage_class, shared=shared
+            shard, extents.decode_block_ids(content.blocks) * holders, storage_class, shared=shared
         )
     if content.manifest is not None:
         row = shard.tx.row("SELECT refs FROM manifests WHERE manifest = ?", (content.manifest,))
-        if row is not None and (shared or row[0] == 1):
+        if row is not None and (shared or row[0] == holders):
             drain.queue_cleanup(shard, drain.DrainKind.CLASS, f"{storage_class} {content.manifest}")
     return content.manifest is None
 

@@ -37,7 +37,7 @@ from dwd.base.versions import (
     is_draft,
     is_hidden_version,
 )
-from dwd.meta.core.shard import objects
+from dwd.meta.core.shard import objects, shared_versions
 from dwd.meta.core.shard.outbox import recorder
 from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication import local_writes, version_notes
@@ -344,6 +344,7 @@ def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, l
 def _delete_row(shard: Shard, bucket: str, key: bytes, version: Version, at: At) -> None:
     shard.tx.run(f"DELETE {_OF_KEY} AND stamp = ?", (bucket, key, version.stamp))
     shard.add_usage(bucket, objects=-1, size=-version.content.size)
+    shared_versions.schedule_move(shard.tx, bucket, key, version.name, version.content, at)
     objects.release(shard, bucket, key, version.name, version.content, at)
 
 

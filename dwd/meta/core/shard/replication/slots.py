@@ -13,7 +13,7 @@ from __future__ import annotations
 from dwd.base.notifications import Event
 from dwd.base.sql_text import placeholders
 from dwd.base.versions import CURRENT, NULL_VERSION, Lock, Versioning, is_hidden_version
-from dwd.meta.core.shard import objects, versions
+from dwd.meta.core.shard import objects, shared_versions, versions
 from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard
@@ -66,6 +66,7 @@ def remove_version(shard: Shard, bucket: str, slot: Slot, found: versions.Versio
             (keep_as, at.index, bucket, key, found.stamp),
         )
     else:
+        shared_versions.schedule_move(shard.tx, bucket, key, found.name, found.content, at)
         objects.release(shard, bucket, key, found.name, found.content, at)
     shard.tx.run(f"DELETE FROM {source}", (bucket, key, found.stamp))
     if not is_hidden_version(slot.name):
