@@ -100,7 +100,10 @@ ARGUMENTS: dict[str, dict[str, str]] = {
         "in_use": "With `versions`, `yes` never replaces or hides what clients wrote here.",
         "best_effort": "`yes` lets the job succeed although the copy is incomplete.",
     },
-    "bucket.leave": {"bucket*": "A bucket that is no longer replicated to this region."},
+    "bucket.leave": {
+        "bucket*": "A bucket that is no longer replicated to this region.",
+        "keep": "`yes` only compares the copies, and leaves them to a later job.",
+    },
     "bucket.mirror": {
         **TRANSFER,
         "every*": "How often to check for changes, such as `10m`.",

@@ -90,8 +90,11 @@ def test_an_operator_merges_two_buckets_and_the_region_that_then_leaves_drops_it
             return [job["result"] for job in jobs if job["kind"] == "bucket.leave" and job["state"] == "done"]
 
         world.dwctl("eu", "geo", "bucket", BUCKET, "--regions", "eu", "--yes").good()
+        (result,) = until("the first job is done", dropped)
+        assert f"keeps its copies of bucket {BUCKET} until 20" in result
+        assert [row["objects"] for row in world.dwctl("us", "bucket", "list").good().json["buckets"]] == [2]
         world.dwctl("us", "settings", "set", "regions.leave_grace", "1s").good()
-        assert until("us has dropped its copies", dropped) == [f"this region has no copies of bucket {BUCKET}"]
+        until("us has dropped its copies", lambda: f"this region has no copies of bucket {BUCKET}" in dropped())
         world.dwctl("eu", "geo", "bucket", BUCKET, "--regions", "all", "--yes").good()
         until("us is seeded again", lambda: us.list_objects_v2(Bucket=BUCKET)["KeyCount"] == 2)
         assert [world.read("us", BUCKET, name) for name in ("eu", "us")] == [

@@ -21,7 +21,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION
-from dwd.base.units import counted
+from dwd.base.units import counted, format_instant
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.shard.replication.commands import Copy, DropCopies
@@ -70,8 +70,10 @@ class DropCopiesKind:
 
     async def plan(self, arguments: Mapping[str, str], *, force: bool) -> JobPlan:
         """Plans the job. Raises Unavailable until the bucket's regions have received all changes."""
-        if set(arguments) != {"bucket"}:
-            raise InvalidArgument("job.arguments", "the job takes one argument: bucket")
+        if set(arguments) - {"keep"} != {"bucket"} or arguments.get("keep", "yes") != "yes":
+            raise InvalidArgument("job.arguments", "the job takes the argument bucket, and optionally keep=yes")
+        if (keeps := "keep" in arguments) and force:
+            raise InvalidArgument("job.arguments", "a job with keep=yes drops nothing, so it cannot be forced")
         bucket, holders = arguments["bucket"], await self._find_full_replicas(arguments["bucket"])
         require_version(DropCopies(bucket=bucket, copies=()), self._meta.version(CONTROL_GROUP))
         if await read_backlogs(self._meta, bucket=bucket, deadline=self._new_deadline()):
@@ -79,9 +81,10 @@ class DropCopiesKind:
         for holder in () if await self.is_bucket_gone(bucket) else holders:
             await self._fetch_version_states(holder, bucket, ())
         names = ", ".join(holder.name for holder in holders)
-        line = f"compare each copy of bucket {bucket} with {names}, then drop the unlocked ones from this region"
+        fate = "keep them for regions.leave_grace" if keeps else "drop the unlocked ones from this region"
+        line = f"compare each copy of bucket {bucket} with {names}, then {fate}"
         return JobPlan(
-            steps=STEPS,
+            steps=(COMPARE,) if keeps else STEPS,
             lines=(line,),
             warnings=("forced: a copy that none of the bucket's regions has is assumed deleted, and is dropped too",)
             if force
@@ -119,7 +122,15 @@ class DropCopiesKind:
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
         if remaining := await self.count_copies(bucket):
-            if (record := await self._left.find(bucket)) and record.value.locked_unix_ms:
+            record = await self._left.find(bucket)
+            if DROP not in job.plan.steps:
+                left = record.value if record else LeftCopies(since_unix_ms=self._clock.unix_ms())
+                due = format_instant(left.compute_due_unix_ms(self._meta.view))
+                job.conclude(
+                    f"this region keeps its copies of bucket {bucket} until {due}; another job then drops them"
+                )
+                return
+            if record and record.value.locked_unix_ms:
                 await self._left.put(
                     bucket, replace(record.value, locked_unix_ms=self._clock.unix_ms(), kept=remaining)
                 )
@@ -259,7 +270,8 @@ class DropCopiesKind:
 class LeftBuckets:
     """A `Worker` that starts the drop job for each bucket that has moved out of this region, after a grace period.
 
-    It runs on the leader of the control Raft group.
+    A job that only compares starts at once, because scripts wait for one before they change the regions again.
+    The worker runs on the leader of the control Raft group.
     """
 
     name = "geo.leave"
@@ -289,15 +301,20 @@ class LeftBuckets:
         for move, due in self._due.items():
             if due <= self._clock.monotonic() and not find_drop_job(view, move[0]):
                 with suppress(Unavailable, Conflict, NotFound):
-                    if await self._start_job_if_due(move[0], records.get(move[0])):
+                    if await self._start_job_if_due(*move, records.get(move[0])):
                         self._due[move] = self._clock.monotonic() + AGAIN_SECONDS
         return Progress.IDLE
 
-    async def _start_job_if_due(self, bucket: str, left: LeftCopies | None) -> bool:
+    async def _start_job_if_due(self, bucket: str, moved_unix_ms: int, left: LeftCopies | None) -> bool:
         """Starts the grace period or the job. Returns False while the copies wait. A deleted bucket has no grace."""
         if left and self._clock.unix_ms() < left.compute_due_unix_ms(self._meta.view):
             is_cut_short = not left.outlives_bucket and await self._kind.is_bucket_gone(bucket)
             if not is_cut_short:
+                if not left.locked_unix_ms and left.compared_move_unix_ms != moved_unix_ms:
+                    await self._start_job(bucket=bucket, keep="yes")
+                    await self._left.update(
+                        bucket, lambda old: replace(old or left, compared_move_unix_ms=moved_unix_ms)
+                    )
                 return False
         if not await self._kind.count_copies(bucket):
             if left:
@@ -306,11 +323,12 @@ class LeftBuckets:
         if left is None:
             await self._left.update(bucket, lambda old: old or LeftCopies(since_unix_ms=self._clock.unix_ms()))
             return False
-        deadline = self._clock.monotonic() + LOCAL_SECONDS
-        await self._jobs.start(
-            DROP_COPIES, {"bucket": bucket}, agreed="", force=False, asked_by=self.name, deadline=deadline
-        )
+        await self._start_job(bucket=bucket)
         return True
+
+    async def _start_job(self, **arguments: str) -> None:
+        deadline = self._clock.monotonic() + LOCAL_SECONDS
+        await self._jobs.start(DROP_COPIES, arguments, agreed="", force=False, asked_by=self.name, deadline=deadline)
 
 
 def _require_delivered(page: Sequence[Sighting], holder: Region) -> None:

@@ -40,6 +40,8 @@ class LeftCopies:
     """How many copies that job left."""
     outlives_bucket: bool = False
     """Whether that job found a lock although the other regions had deleted the bucket."""
+    compared_move_unix_ms: int = 0
+    """The change of the bucket's regions for which the job that only compares was started."""
 
     def compute_due_unix_ms(self, view: ControlView) -> int:
         """Returns when the next job is to drop the copies."""

@@ -64,7 +64,9 @@ def require_holders(view: ControlView, bucket: str, *regions: Region) -> None:
 def find_drop_job(view: ControlView, bucket: str) -> JobRow | None:
     """Returns the job that drops this region's copies of the bucket, while there is one."""
     jobs = (job for job in view.live_jobs() if job.kind == DROP_COPIES)
-    return next((job for job in jobs if any(argument.value == bucket for argument in job.arguments)), None)
+    return next(
+        (job for job in jobs if any((each.name, each.value) == ("bucket", bucket) for each in job.arguments)), None
+    )
 
 
 def desired_replication(view: ControlView, federation: Federation, row: BucketRow) -> ShareBucket:

@@ -27,6 +27,7 @@ from dwd.regions.replication.rollback.watermarks import Watermark
 from dwd.regions.replication.shard_config import is_step_postponed
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, SHARD, USER, federation
+from tests.support.fakes.solo_job import carry_out
 from tests.support.fakes.waiting import until
 from tests.support.regions.copies import drop, lock
 from tests.support.regions.replication import move
@@ -123,6 +124,21 @@ async def is_job_started(site):
     jobs = AsyncMock()
     await LeftBuckets(meta=site.meta, kind=site.parts.leaving, jobs=jobs, clock=CLOCK).work()
     return jobs.start.called
+
+
+async def test_each_removal_starts_one_prompt_job_that_keeps_the_copies(world):
+    us, jobs = world.sites[1], AsyncMock()
+    worker = LeftBuckets(meta=us.meta, kind=us.parts.leaving, jobs=jobs, clock=CLOCK)
+    await lock_one_of_two(world)
+    for removals in (1, 2):
+        await leave(world)
+        for _ in range(4):
+            await worker.work()
+        assert jobs.start.call_count == removals
+        job = await carry_out(us.parts.leaving, jobs.start.call_args.args[1])
+        assert (job.done, job.proposed) == (2, [])
+        assert "keeps its copies" in job.result
+        await move(world, "eu", "us")
 
 
 async def test_locks_that_change_after_the_removal_apply(world):
