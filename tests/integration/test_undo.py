@@ -200,6 +200,36 @@ def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
     world.dwctl(*undo, "--check").good()
 
 
+def test_strong_bucket_keeps_what_a_damaged_backup_or_a_customer_key_cannot_replace(world, tmp_path):
+    s3, bucket = world.s3["eu"], world.bucket("damaged")
+    world.dwctl("eu", "geo", "bucket", bucket, "--consistency", "strong").good()
+    until("it is strong", lambda: world.dwctl("us", "geo", "bucket", bucket).good().json["strong"]["state"] == "active")
+    body, secret = os.urandom(9 * MIB), {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+    until("it is written", lambda: s3.put_object(Bucket=bucket, Key="large", Body=body))
+    s3.put_object(Bucket=bucket, Key="secret", Body=BODY, **secret)
+    back_up(world, bucket, tmp_path)
+    undo = ("eu", "undo", bucket, "--since", format_instant(clock.unix_ms()))
+    attacked = {"large": b"pay", "secret": b"pay"}
+    for name, note in attacked.items():
+        s3.put_object(Bucket=bucket, Key=name, Body=note)
+    packs = (path for path in (tmp_path / "vault").rglob("*") if path.is_file())
+    pack = max(packs, key=lambda path: path.stat().st_size)
+    intact = pack.read_bytes()
+    for damaged in (intact[: -3 * MIB] + bytes(2 * MIB) + intact[-MIB:], None):
+        pack.unlink()
+        if damaged:
+            pack.write_bytes(damaged)
+        assert "repository." in str(world.dwctl(*undo, "--overwrite", "--yes"))
+        jobs = world.dwctl("eu", "job", "list", "--all").good().json["jobs"]
+        assert next(job["state"] for job in jobs if job["kind"] == "bucket.undo") == "failed"
+        assert read_bucket(world, "eu", bucket) == read_bucket(world, "us", bucket) == attacked
+        assert "undo.incomplete" in str(world.dwctl(*undo, "--check"))
+    pack.write_bytes(intact)
+    for flags in (("--overwrite", "--yes"), ("--check",)):
+        assert "cannot be recovered, left alone: 1 ('secret')" in world.dwctl(*undo, *flags).good().out
+    assert read_bucket(world, "eu", bucket) == read_bucket(world, "us", bucket) == attacked | {"large": body}
+
+
 def test_forced_undo_survives_a_kill_while_a_region_is_lost(world):
     s3, bucket, keys = world.s3["eu"], world.bucket("killed"), [str(number) for number in range(700)]
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
