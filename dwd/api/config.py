@@ -5,7 +5,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import Annotated
 
-from pydantic import BeforeValidator, Field, IPvAnyNetwork, TypeAdapter, ValidationError
+from pydantic import BeforeValidator, Field, IPvAnyNetwork, TypeAdapter, ValidationError, model_validator
 
 from dwd.base import limits
 from dwd.base.errors import InvalidArgument
@@ -50,7 +50,9 @@ class S3(Section):
     """The S3 API."""
 
     region: str = Field(
-        default="us-east-1", pattern=r"^[a-z0-9-]{1,32}$", description="Region name that clients use to sign requests."
+        default="us-east-1",
+        pattern=r"^[a-z0-9-]{1,32}$",
+        description="Region name that S3 reports. If you set it, clients must sign their requests for it.",
     )
     domain: str = Field(
         default="",
@@ -137,20 +139,26 @@ class S3(Section):
         ),
     )
     any_region: bool = Field(
-        default=False,
-        description="Accept signatures and new buckets for any region name, such as auto, as MinIO does by default.",
+        default=True,
+        description="Accept signatures and new buckets for any region name. Defaults to false if region is set.",
     )
     signature_v2: Annotated[SignatureV2, BeforeValidator(_parse_signature_v2)] = Field(
         default=SignatureV2.AUTO,
         description=(
             "Accept Signature Version 2 presigned URLs and form uploads, which boto3 and aws-cli 1 create by "
             "default. Version 2 uses SHA-1 and does not limit a URL's lifetime. auto: accept, except in FIPS mode "
-            "and for buckets under a compliance framework. true: always accept. false: never accept."
+            "and for buckets under a compliance framework. true: always accept, and for MinIO-compatible buckets also "
+            "in the Authorization header. false: never accept."
         ),
     )
     header_line_bytes_max: Size = Field(
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Maximum length of a request header line."
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _enforce_configured_region(cls, values: object) -> object:
+        return {"any_region": False, **values} if isinstance(values, dict) and "region" in values else values
 
 
 class Gateway(Section):

@@ -8,14 +8,16 @@ be verified. Such a request must not have a body with signed chunks.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from dwd.api.s3.core.head import RequestHead, bucket_of_host
 from dwd.api.s3.core.post_policy import read_form_claim, verify_form
-from dwd.api.s3.core.sigv2 import is_presigned_v2, read_query_claim, verify_presigned_v2
-from dwd.api.s3.core.sigv4 import is_signed, parse_credentials, verify
+from dwd.api.s3.core.query_headers import PAYLOAD_HASH
+from dwd.api.s3.core.sigv2 import is_presigned_v2, read_header_claim, read_query_claim, verify_presigned_v2
+from dwd.api.s3.core.sigv4 import check_skew, is_signed, parse_credentials, verify
 from dwd.api.s3.core.verification import ChunkSigning
+from dwd.api.s3.minio.headers import EMPTY_SHA256, with_assumed_payload
 from dwd.api.s3.options import GatewayOptions
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
@@ -38,11 +40,23 @@ class Identity:
     payload: str
     signing: ChunkSigning | None
 
+    def with_headers(self, headers: Mapping[str, str]) -> Identity:
+        """Returns this identity with other request headers for policy conditions."""
+        return replace(self, caller=_attach_request_facts(self.caller, replace(self.caller.facts, headers=headers)))
+
 
 class Authenticator:
-    """Verifies SigV4 requests for one region, and SigV2 requests if the options allow them."""
+    """Verifies SigV4 requests, and SigV2 requests if the options allow them."""
 
-    def __init__(self, credentials: Credentials, clock: Clock, options: GatewayOptions, middleware: Middleware) -> None:
+    def __init__(
+        self,
+        credentials: Credentials,
+        clock: Clock,
+        options: GatewayOptions,
+        middleware: Middleware,
+        is_minio_compatible: Callable[[str], bool] = lambda _bucket: False,
+    ) -> None:
+        self._is_minio_compatible = is_minio_compatible
         self._middleware = middleware
         self._credentials = credentials
         self._clock = clock
@@ -50,6 +64,7 @@ class Authenticator:
         self._own_region = options.region
         self._domains = options.domains
         self._takes_version_2 = options.signature_v2
+        self._takes_version_2_header = options.signature_v2_header
         self._keys = SigningKeys()
 
     async def authenticate(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
@@ -64,13 +79,18 @@ class Authenticator:
             return await self._authenticate_v2(head, sender, now_ms, request)
         if not is_signed(head):
             return await self.admit_anonymous(head, sender, request)
-        claim = parse_credentials(head, now_seconds=now_seconds, region=self._region)
+        if self._takes_version_2_header and self._follows_minio(head, "AWS "):
+            return await self._authenticate_v2(head, sender, now_ms, request)
+        assumed = EMPTY_SHA256 if PAYLOAD_HASH not in head.headers and self._follows_minio(head, ALGORITHM) else None
+        claim = parse_credentials(head, now_seconds=now_seconds, region=self._region, default_payload=assumed)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
         verify(head, claim, key)
         _record_caller(request, credential, presigned=claim.presigned)
         if claim.presigned and self._credentials.is_revoked(claim.signature):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
+        if assumed:
+            head = with_assumed_payload(head)
         return Identity(
             caller=_attach_request_facts(
                 credential.caller,
@@ -84,7 +104,7 @@ class Authenticator:
                     signed_at=claim.stamp,
                 ),
             ),
-            payload=claim.payload,
+            payload=head.headers[PAYLOAD_HASH] if assumed else claim.payload,
             signing=ChunkSigning(key=key, stamp=claim.stamp, scope=claim.scope, seed=claim.signature),
         )
 
@@ -132,15 +152,28 @@ class Authenticator:
 
     async def _authenticate_v2(self, head: RequestHead, sender: Sender, now_ms: int, request: Request) -> Identity:
         self._check_sigv2_allowed(request)
-        claim = read_query_claim(head, now_seconds=now_ms // 1_000)
+        if presigned := is_presigned_v2(head):
+            claim = read_query_claim(head, now_seconds=now_ms // 1_000)
+        else:
+            claim = read_header_claim(head)
+            check_skew(claim.stamp, now_ms // 1_000)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
         verify_presigned_v2(head, claim, credential.secret, host_bucket=host_bucket)
-        _record_caller(request, credential, presigned=True)
+        _record_caller(request, credential, presigned=presigned)
+        auth_type = "REST-QUERY-STRING" if presigned else "REST-HEADER"
         facts = _build_request_facts(
-            head, sender, now_ms, self._own_region, auth_type="REST-QUERY-STRING", version="AWS"
+            head, sender, now_ms, self._own_region, auth_type=auth_type, version="AWS", signed_at=claim.stamp
         )
         return Identity(caller=_attach_request_facts(credential.caller, facts), payload=claim.payload, signing=None)
+
+    def _follows_minio(self, head: RequestHead, scheme: str) -> bool:
+        """Returns whether the Authorization header has this scheme, and MinIO's rules apply to it.
+
+        They also apply to ListBuckets, which names no bucket, but which the clients of compatible buckets need.
+        """
+        has_scheme = head.headers.get("authorization", "").startswith(scheme)
+        return has_scheme and (not head.bucket or self._is_minio_compatible(head.bucket))
 
     def _check_sigv2_allowed(self, request: Request) -> None:
         """Sets `request.signature_v2`, and raises if the options disable SigV2.

@@ -11,8 +11,11 @@ from dwd.base.errors import Busy, DwError
 from dwd.objects.s3protocol.xml_write import element
 
 
-def error_reply(error: DwError, target: str, record: AccessRecord) -> Reply:
-    """Builds the error response, and stores the error codes in `record`."""
+def error_reply(error: DwError, target: str, record: AccessRecord, *, region: str = "") -> Reply:
+    """Builds the error response, and stores the error codes in `record`.
+
+    `region` is the one that signatures must name, if any. It goes into a header, since a reply to HEAD has no body.
+    """
     answer, content_type = s3_error(error), XML_TYPE
     if record.operation == Operation.STS.value:
         answer, document = error_response(error, record.request_id)
@@ -21,9 +24,10 @@ def error_reply(error: DwError, target: str, record: AccessRecord) -> Reply:
     else:
         document = error_document(error, answer, resource=target.partition("?")[0], request_id=record.request_id)
     record.error, record.s3_error = error.code, answer.code
-    return Reply(
-        status=answer.status, headers={"Content-Type": content_type, **error_headers(error, answer)}, body=document
-    )
+    headers = {"Content-Type": content_type, **error_headers(error, answer)}
+    if region and answer.status >= 400:
+        headers["x-amz-bucket-region"] = region
+    return Reply(status=answer.status, headers=headers, body=document)
 
 
 def build_overload_response(request_id: str) -> bytes:

@@ -65,6 +65,8 @@ class GatewayOptions:
     """Whether SSE-C keys are accepted over plain HTTP, where eavesdroppers can read them."""
     signature_v2: bool = True
     """Whether presigned URLs and upload forms may use the legacy AWS Signature Version 2."""
+    signature_v2_header: bool = False
+    """Whether MinIO-compatible buckets also accept version 2 in the Authorization header."""
     bucket_log_seconds: float = 60.0
     """How long a bucket's access log lines are buffered before they are written as one log object."""
     backlog: int = 4_096

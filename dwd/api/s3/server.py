@@ -15,6 +15,7 @@ import secrets
 import socket
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import lru_cache
 from itertools import chain
 
@@ -34,6 +35,7 @@ from dwd.api.s3.exchange import Exchange, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import build_middleware_request, run_request
 from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
+from dwd.api.s3.minio.headers import drop_empty_headers
 from dwd.api.s3.minio.keys import normalize_head, require_unambiguous
 from dwd.api.s3.minio.listing_metadata import wants_metadata
 from dwd.api.s3.minio.options import check_options
@@ -92,7 +94,9 @@ class S3Server:
         self._clock = clock
         self._options = options or GatewayOptions()
         self._middleware = middleware or Middleware()
-        self._authenticator = Authenticator(credentials, clock, self._options, self._middleware)
+        self._authenticator = Authenticator(
+            credentials, clock, self._options, self._middleware, objects.is_minio_compatible
+        )
         self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
         self._executor = start_thread_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()
@@ -294,6 +298,10 @@ class S3Server:
             self._authenticator.admit_anonymous if operation is Operation.STS else self._authenticator.authenticate
         )
         identity = identity or await identify(head, record.sender, request)
+        if not all(head.headers.values()) and self._objects.is_minio_compatible(head.bucket):
+            request.headers = drop_empty_headers(head.headers)
+            head = replace(head, headers=request.headers, sent_headers=head.sent_headers or head.headers)
+            identity = identity.with_headers(drop_empty_headers(identity.caller.facts.headers))
         record.caller, record.facts = identity.caller.user, identity.caller.facts
         if self._rates is not None:
             try:
@@ -301,13 +309,7 @@ class S3Server:
             except Busy:
                 request.refused = True
                 raise
-        if head.bucket:
-            _check_bucket_name(head.bucket)
-        if head.key:
-            KEY.check(head.key)
-        check_headers(head.headers)
-        reject_unsupported_headers(head.headers)
-        check_options(head, operation)
+        _check_head(head, operation)
         if operation is not Operation.POST_OBJECT and operation is not Operation.STS:  # their form names the sender
             await self._middleware.admit(request)
         if self.other_regions is not None and (home := self.other_regions.home_of(head)):
@@ -359,7 +361,7 @@ class S3Server:
 
     def _build_refusal(self, error: DwError, target: str, record: AccessRecord) -> Reply:
         self._refusals.note(error, caller=record.caller, request=record.request_id)
-        return error_reply(error, target, record)
+        return error_reply(error, target, record, region="" if self._options.any_region else self._options.region)
 
     def _reject_malformed(self) -> web.StreamResponse:
         """Returns the error response for invalid HTTP or oversized headers."""
@@ -386,6 +388,16 @@ def _record_shed(record: AccessRecord) -> Busy:
     telemetry.count_shed()
     record.is_shed = True
     return Busy("s3.slow_down", "Please reduce your request rate.")
+
+
+def _check_head(head: RequestHead, operation: Operation) -> None:
+    if head.bucket:
+        _check_bucket_name(head.bucket)
+    if head.key:
+        KEY.check(head.key)
+    check_headers(head.headers)
+    reject_unsupported_headers(head.headers)
+    check_options(head, operation)
 
 
 def _check_header_size(request: web.BaseRequest, options: GatewayOptions) -> None:

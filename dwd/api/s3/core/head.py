@@ -36,7 +36,7 @@ class RequestHead:
     headers: Mapping[str, str]
     """The headers by lowercase name. A repeated header's values are joined by commas, as signing requires."""
     sent_headers: Mapping[str, str] | None = None
-    """The headers that the client sent. Set only if x-amz-* query parameters were merged into `headers`."""
+    """The headers that the client sent. Set only if `headers` has gained query parameters or lost empty ones."""
     sent_key: str = ""
     """The key as the client wrote it, if MinIO compatibility has rewritten `key`. Otherwise empty."""
 

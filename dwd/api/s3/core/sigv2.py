@@ -1,4 +1,4 @@
-"""Verifies presigned URLs of AWS Signature Version 2. No other Signature Version 2 request is handled here.
+"""Verifies AWS Signature Version 2, in presigned URLs and in the Authorization header.
 
 boto3, awscli and s3cmd still create such URLs by default for us-east-1 and other old regions.
 
@@ -12,12 +12,14 @@ from __future__ import annotations
 
 import base64
 import hmac
+from contextlib import suppress
 
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.routing import SUB_RESOURCES
 from dwd.base.errors import Unauthenticated
 from dwd.base.frozen import frozen
 from dwd.base.numbers import parse_number
+from dwd.objects.s3protocol.dates import format_sigv4_date, parse_http_date
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 
 _SIGNED_PARAMETERS = SUB_RESOURCES | frozenset(
@@ -35,12 +37,15 @@ _SIGNED_PARAMETERS = SUB_RESOURCES | frozenset(
 
 @frozen
 class QueryClaim:
-    """The credentials in a version 2 presigned URL. They are untrusted until `verify_presigned_v2` succeeds."""
+    """The credentials of a version 2 request. They are untrusted until `verify_presigned_v2` succeeds."""
 
     access_key: str
     signature: str
     expires: str
+    """The time in the string to sign: a URL's expiry, or the Date header."""
     payload: str
+    stamp: str = ""
+    """The signing time, as YYYYMMDDTHHMMSSZ. A presigned URL has none."""
 
 
 def is_presigned_v2(head: RequestHead) -> bool:
@@ -60,6 +65,26 @@ def read_query_claim(head: RequestHead, *, now_seconds: int) -> QueryClaim:
         signature=head.query["Signature"],
         expires=expires,
         payload=head.headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD),
+    )
+
+
+def read_header_claim(head: RequestHead) -> QueryClaim:
+    """Parses `Authorization: AWS KEY:SIGNATURE`. The caller checks the claim's `stamp`. Raises Unauthenticated."""
+    headers, stamp = head.headers, ""
+    access_key, _, signature = headers["authorization"].removeprefix("AWS ").rpartition(":")
+    if not access_key or not (access_key + signature).isprintable():
+        raise Unauthenticated("s3.access_denied", "The Authorization header must have the form AWS KEY:SIGNATURE")
+    if (seconds := parse_http_date(headers.get("x-amz-date", headers.get("date", "")))) is not None:
+        with suppress(ValueError, OverflowError):
+            stamp = format_sigv4_date(seconds)
+    if not stamp:
+        raise Unauthenticated("s3.access_denied", "AWS authentication requires a valid Date or x-amz-date header")
+    return QueryClaim(
+        access_key=access_key,
+        signature=signature,
+        expires="" if "x-amz-date" in headers else headers["date"],
+        payload=headers.get("x-amz-content-sha256", UNSIGNED_PAYLOAD),
+        stamp=stamp,
     )
 
 

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Mapping
+from dataclasses import replace
 
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.query_headers import PAYLOAD_HASH, parse_query_headers
@@ -33,6 +34,8 @@ from dwd.objects.s3protocol.signing import (
 
 SKEW_SECONDS_MAX = 15 * 60
 EXPIRES_SECONDS_MAX = 7 * 24 * 3600
+REGION_CHARACTERS_MAX = 255
+"""Bounds the cache of signing keys, in which a client chooses the region."""
 
 _SIGNATURE_DIGITS = 64
 
@@ -64,10 +67,18 @@ def is_signed(head: RequestHead) -> bool:
     return "authorization" in head.headers or _is_presigned(head)
 
 
-def parse_credentials(head: RequestHead, *, now_seconds: int, region: str | None, sts_payload: str = "") -> Claim:
+def parse_credentials(
+    head: RequestHead,
+    *,
+    now_seconds: int,
+    region: str | None,
+    sts_payload: str = "",
+    default_payload: str | None = None,
+) -> Claim:
     """Parses a signed request's credentials and checks their format and times. `region=None` accepts any region.
 
     A request to STS does not state the hash of its body, so the caller passes the hash as `sts_payload`.
+    `default_payload` replaces a missing x-amz-content-sha256 header.
 
     Raises InvalidArgument for malformed credentials, or Unauthenticated for a bad time or an unsigned x-amz-* header.
     """
@@ -80,12 +91,14 @@ def parse_credentials(head: RequestHead, *, now_seconds: int, region: str | None
                 "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, "
                 "Signature query string parameter or the Authorization header should be specified",
             )
-        claim = _parse_header_claim(header, head, sts_payload)
-        _check_skew(claim, now_seconds)
+        claim = _parse_header_claim(header, head, sts_payload, default_payload)
+        check_skew(claim.stamp, now_seconds)
     else:
         claim = _parse_query_claim(head, sts_payload)
         _check_expiry(claim, head.query["X-Amz-Expires"], now_seconds)
-    if region is not None and claim.region != region:
+    if len(claim.region) > REGION_CHARACTERS_MAX or not claim.region.isprintable():
+        raise _malformed_error("the region is not a valid name", presigned=presigned)
+    if region is not None and claim.region != region and not _asks_for_region(head):
         kind = "s3.query_malformed" if presigned else "s3.authorization_malformed"
         raise InvalidArgument(
             kind,
@@ -104,6 +117,9 @@ def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
         return
     # Some clients leave characters bare that AWS encodes, and sign what they sent.
     if path != head.raw_path and _signature_matches(head.method, head.raw_path, tail, claim, key):
+        return
+    if "expect" in claim.signed_headers and "expect" not in head.headers:  # proxies answer it, and then remove it
+        verify(replace(head, headers={**head.headers, "expect": "100-continue"}), claim, key)
         return
     raise Unauthenticated(
         "s3.signature_does_not_match",
@@ -131,6 +147,11 @@ def build_canonical_tail(head: RequestHead, claim: Claim) -> str:
     return f"{query}\n{''.join(lines)}\n{';'.join(claim.signed_headers)}\n{claim.payload}"
 
 
+def _asks_for_region(head: RequestHead) -> bool:
+    """Returns whether this is GetBucketLocation, which clients sign before they know the region."""
+    return head.method == "GET" and not head.key and head.pairs == (("location", ""),)
+
+
 def _is_presigned(head: RequestHead) -> bool:
     return "X-Amz-Algorithm" in head.query or "X-Amz-Signature" in head.query
 
@@ -140,7 +161,7 @@ def _signature_matches(method: str, path: str, tail: str, claim: Claim, key: byt
     return hmac.compare_digest(compute_signature(key, text), claim.signature)
 
 
-def _parse_header_claim(header: str, head: RequestHead, sts_payload: str) -> Claim:
+def _parse_header_claim(header: str, head: RequestHead, sts_payload: str, default_payload: str | None) -> Claim:
     algorithm, _, rest = header.partition(" ")
     if algorithm != ALGORITHM:
         raise _unsupported_error()
@@ -152,7 +173,7 @@ def _parse_header_claim(header: str, head: RequestHead, sts_payload: str) -> Cla
         credential, signed, signature = fields["Credential"], fields["SignedHeaders"], fields["Signature"]
     except KeyError as missing:
         raise _malformed_error(f"missing {missing.args[0]}") from None
-    payload = sts_payload or head.headers.get("x-amz-content-sha256")
+    payload = sts_payload or head.headers.get(PAYLOAD_HASH, default_payload)
     if payload is None:
         raise InvalidArgument("s3.invalid_request", "Missing required header for this request: x-amz-content-sha256")
     stamp, service = _read_timestamp(head.headers), "sts" if sts_payload else "s3"
@@ -214,13 +235,14 @@ def _read_timestamp(headers: Mapping[str, str]) -> str:
     return format_sigv4_date(seconds)
 
 
-def _check_skew(claim: Claim, now_seconds: int) -> None:
-    signed_at = parse_sigv4_date(claim.stamp) or 0
+def check_skew(stamp: str, now_seconds: int) -> None:
+    """Raises Unauthenticated s3.request_time_too_skewed unless the signing time is close to the present."""
+    signed_at = parse_sigv4_date(stamp) or 0
     if abs(now_seconds - signed_at) > SKEW_SECONDS_MAX:
         raise Unauthenticated(
             "s3.request_time_too_skewed",
             "The difference between the request time and the current time is too large.",
-            request_time=claim.stamp,
+            request_time=stamp,
             max_allowed_skew_milliseconds=SKEW_SECONDS_MAX * 1_000,
         )
 

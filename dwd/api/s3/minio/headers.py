@@ -1,0 +1,35 @@
+"""Interprets missing and empty request headers as MinIO does.
+
+Invariant: policies see the same headers as handlers, so an empty header cannot satisfy a condition and then be dropped.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import replace
+
+from dwd.api.s3.core.head import RequestHead
+from dwd.api.s3.core.query_headers import PAYLOAD_HASH
+from dwd.api.s3.core.routing import Operation, route
+from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
+
+EMPTY_SHA256 = hashlib.sha256().hexdigest()
+_KEPT = ("x-amz-meta-", "x-amz-server-side-encryption", "x-amz-object-lock-", "content-md5")
+"""Empty metadata is a value. The others ask for protection, which must not be lost silently."""
+
+
+def drop_empty_headers(headers: Mapping[str, str]) -> dict[str, str]:
+    """Returns the headers without the optional ones that are empty."""
+    return {
+        name: value for name, value in headers.items() if value or name.startswith(_KEPT) or name == "x-amz-copy-source"
+    }
+
+
+def with_assumed_payload(head: RequestHead) -> RequestHead:
+    """Adds x-amz-content-sha256 to a request that lacks it, and whose signature covers the hash of an empty body.
+
+    `curl --upload-file` signs that way, so an object's data counts as unsigned. Any other body must really be empty.
+    """
+    is_upload = route(head) in {Operation.PUT_OBJECT, Operation.UPLOAD_PART}
+    return replace(head, headers={**head.headers, PAYLOAD_HASH: UNSIGNED_PAYLOAD if is_upload else EMPTY_SHA256})
