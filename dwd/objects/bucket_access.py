@@ -36,7 +36,7 @@ from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access, require_expected_owner
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import require_control_version, store_document
-from dwd.objects.grantees import is_user, public_blocked_error, resolve_requested_acl
+from dwd.objects.grantees import is_ignored_acl, is_user, public_blocked_error, resolve_requested_acl
 from dwd.objects.values import Caller
 from dwd.runtime.turns import run_in_steps
 
@@ -117,8 +117,10 @@ async def get_bucket_acl(context: Context, caller: Caller, bucket: str, *, deadl
 
 async def set_acl(context: Context, caller: Caller, bucket: str, wish: AclSpec, *, deadline: float) -> None:
     row = await authorize_bucket(context, caller, Action.PUT_BUCKET_ACL, bucket, deadline=deadline)
-    owner = row.owner
-    new_acl = await resolve_requested_acl(context, await context.rules.load_rules(row), wish, owner, deadline=deadline)
+    owner, rules = row.owner, await context.rules.load_rules(row)
+    if is_ignored_acl(context, bucket, rules.ownership, wish):
+        return
+    new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
     private = new_acl == canned_acl(Canned.PRIVATE, owner, owner)
     await store_document(
         context,

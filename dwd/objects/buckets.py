@@ -44,7 +44,7 @@ from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERS
 from dwd.objects.core.names import NEW_BUCKET_NAME
 from dwd.objects.documents import read_document, require_control_version, store_document
 from dwd.objects.encryption import NOT_ENCRYPTED, Encryption, EncryptionMode
-from dwd.objects.grantees import resolve_requested_acl
+from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.new_objects import grants_to_others
 from dwd.objects.setting_history import AT_REST, record_setting_change
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
@@ -76,6 +76,8 @@ async def create_bucket(
         Action.CREATE_BUCKET, decide_cluster_access(build_access_request(caller, Action.CREATE_BUCKET, bucket))
     )
     owner = _choose_owner(context, caller)
+    if acl is not None and not CLASSIC_BUCKETS.effective_value(context.meta.view.topology()):
+        acl = None if is_ignored_acl(context, bucket, ownership or Ownership.ENFORCED, acl) else acl
     _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)
     await context.gate.await_open(deadline=deadline)
     NEW_BUCKET_NAME.check(bucket)

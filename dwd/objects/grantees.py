@@ -39,6 +39,11 @@ async def resolve_requested_acl(
     return acl
 
 
+def is_ignored_acl(context: Context, bucket: str, ownership: Ownership, acl: AclSpec) -> bool:
+    """Returns whether the ACL is accepted without effect: a canned one, in a MinIO-compatible bucket without ACLs."""
+    return acl.canned is not None and ownership is Ownership.ENFORCED and context.rules.is_minio_compatible(bucket)
+
+
 async def is_user(context: Context, name: str, *, deadline: float) -> bool:
     """Returns whether the user exists. Queries the control Raft group if this node's replica has no such user."""
     if context.meta.view.user(name) is not None:

@@ -25,7 +25,7 @@ from dwd.objects.context import Context
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, decode_options
 from dwd.objects.documents import cached_document, require_control_version
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
-from dwd.objects.grantees import resolve_requested_acl
+from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.values import Caller, ObjectHeaders
 
 
@@ -51,6 +51,9 @@ async def authorize_new_object(
         at.require(Action.PUT_OBJECT_RETENTION, key)
     if headers.lock is not None and headers.lock.hold:
         at.require(Action.PUT_OBJECT_LEGAL_HOLD, key)
+    if wish is not None:
+        rules = at.rules or await context.rules.load_rules(at.row)
+        wish = None if is_ignored_acl(context, at.row.name, rules.ownership, wish) else wish
     if at.caller.rights is not None and grants_to_others(wish, at.row.owner):
         at.require(Action.PUT_OBJECT_ACL, key)
     if encryption is not None or headers.kms is not None or at.row.at_rest.named_key:

@@ -22,7 +22,7 @@ from dwd.objects.authorisation import BucketAccess, add_node_facts, build_access
 from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
-from dwd.objects.grantees import resolve_requested_acl
+from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.new_objects import encode_access, is_owner_full_control
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.objects.version_ids import latest_version_selector, resolve_requested_version
@@ -54,6 +54,8 @@ async def set_acl(
     rules = await context.rules.load_rules(access.row)
     if rules.ownership is Ownership.ENFORCED and is_owner_full_control(wish, rules.owner):
         return  # already in effect; clients that copy ACLs with objects send this
+    if is_ignored_acl(context, bucket, rules.ownership, wish):
+        return
     owner = decode_object(decode_headers(row.headers).access, rules.owner).owner
     new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
     before = decode_headers(row.headers)

@@ -45,8 +45,8 @@ _MINIO_OPTIONS = frozenset(
 _KNOWN = _ACTIONS | {"ID", "Status", "Prefix", "Filter"}
 
 
-def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
-    """Parses and validates a LifecycleConfiguration.
+def read_lifecycle(data: bytes, *, as_minio: bool = False) -> Work[tuple[Rule, ...]]:
+    """Parses and validates a LifecycleConfiguration. With `as_minio`, a rule without a filter covers the bucket.
 
     Raises InvalidArgument s3.malformed_xml, s3.invalid_argument, s3.invalid_request.
     """
@@ -55,6 +55,8 @@ def read_lifecycle(data: bytes) -> Work[tuple[Rule, ...]]:
     for child in tree.children:
         if child.name != "Rule":
             raise malformed_xml_error("a LifecycleConfiguration can contain only Rule elements")
+        if as_minio and not any(part.name in {"Filter", "Prefix"} for part in child.children):
+            child.children.append(Element("Filter"))
         rules.append(_parse_rule(child, len(rules)))
         if not len(rules) % RULES_A_PIECE:
             yield

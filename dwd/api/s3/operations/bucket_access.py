@@ -36,6 +36,8 @@ async def handle_put_policy(exchange: Exchange) -> Reply:
     body = exchange.body()
     check_policy_size(body.length or 0)
     document = await body.read_all(POLICY_BYTES_MAX)
+    if exchange.objects.is_minio_compatible(exchange.head.bucket):
+        document = document.lstrip()
     set_policy = bind_new_keywords(exchange.access.set_policy, may_unblock=True)
     await set_policy(exchange.caller, exchange.head.bucket, bytes(document), deadline=exchange.deadline())
     return Reply(status=204)

@@ -61,7 +61,8 @@ async def handle_get_lifecycle(exchange: Exchange) -> Reply:
 
 async def handle_put_lifecycle(exchange: Exchange) -> Reply:
     small_objects = parse_transition_minimum(exchange.head.headers.get(SMALL_OBJECTS))
-    rules = await exchange.parse_body(read_lifecycle, LIFECYCLE_BYTES_MAX)
+    as_minio = exchange.objects.is_minio_compatible(exchange.head.bucket)
+    rules = await exchange.parse_body(partial(read_lifecycle, as_minio=as_minio), LIFECYCLE_BYTES_MAX)
     await exchange.store_document(LIFECYCLE, encode_rules(Rules(rules=rules, small_objects=small_objects)))
     return Reply(headers={SMALL_OBJECTS: small_objects.value} if small_objects.value else {})
 

@@ -22,6 +22,7 @@ from dwd.api.s3.core.post_policy import SizeRange, check_policy
 from dwd.api.s3.core.tagging import OBJECT_TAGS_MAX, encode_tags, read_tags
 from dwd.api.s3.core.versions import new_version_headers
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
+from dwd.api.s3.minio.headers import drop_empty_headers
 from dwd.api.s3.minio.keys import normalize_key, require_unambiguous
 from dwd.api.s3.minio.options import check_fields
 from dwd.api.s3.operations.write_headers import parse_upload_headers
@@ -123,6 +124,8 @@ async def handle(exchange: Exchange) -> Reply:
     if key != form.key:
         await require_unambiguous(exchange, head.bucket, form.key)
     headers = await _convert_fields_to_headers(form)
+    if exchange.objects.is_minio_compatible(head.bucket):
+        headers = drop_empty_headers(headers)
     reject_unsupported_headers(headers)
     upload = replace(exchange, head=replace(head, key=key, headers=headers))
     plan = PayloadPlan(framing=Framing.PLAIN, length=None, sha256=None, declared=read_digests(headers), trailers=False)
