@@ -21,6 +21,7 @@ from dwd.base.clock import Rng
 from dwd.base.errors import AlreadyExists, Busy, Conflict, Corrupt, DwError, StorageFailed, VersionRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, ClusterId, DeviceId, hex_id, parse_hex_id
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.runtime.files import Files
 from dwd.runtime.journal.segments import JOURNAL_ID_BYTES
 from dwd.runtime.system_errors import Meaning, classify_errno, translate_os_error
@@ -81,7 +82,7 @@ def read_marker(files: Files, path: Path, cluster: ClusterId) -> Marker:
 
 def format_device(files: Files, path: Path, cluster: ClusterId, rng: Rng) -> Marker:
     """Formats an empty or new directory as a device with a new ID. Raises AlreadyExists if it is not empty."""
-    if files.exists(path) and [name for name in files.list(path) if name != "lost+found"]:
+    if files.exists(path) and not SYSTEM_ENTRIES.issuperset(files.list(path)):
         raise AlreadyExists("blocks.device_not_empty", f"{path} is not empty", hint="choose an empty directory")
     marker = Marker(cluster=cluster, device=DeviceId(rng.bits(ID_BITS) or 1), journal=rng.token_bytes(JOURNAL_ID_BYTES))
     files.make_directory(path / "volumes")

@@ -9,6 +9,7 @@ from pathlib import Path
 from dwd.base.errors import StorageFailed
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, hex_id
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.blocks.devices.marker import MARKER, Marker, read_marker
 from dwd.node.blocks.devices import KnownDevice
 from dwd.node.data_dir.starts import StartTokens
@@ -78,7 +79,7 @@ class Inspection:
 def inspect_directory(files: Files, path: Path, cluster: ClusterId, starts: StartTokens) -> Inspection:
     """Inspects a device directory, and blocks if the disk hangs. Raises OSError and the errors of `read_marker`."""
     exists = files.exists(path)
-    names = set(files.list(path) if exists else ()) - {"lost+found"}
+    names = set(files.list(path) if exists else ()) - SYSTEM_ENTRIES
     return Inspection(
         path=path,
         marker=read_marker(files, path, cluster) if MARKER in names else None,

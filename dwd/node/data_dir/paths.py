@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dwd.base.errors import Conflict, DwError, StorageFailed, VersionRefused
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
 from dwd.base.releases import SERIES, require_not_later
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.data_marker import read_marker, write_marker
 from dwd.runtime.config.paths import Paths
@@ -68,7 +69,7 @@ def check_owner(files: Files, paths: Paths, *, cluster: ClusterId, node: NodeId)
     Raises VersionRefused for data of another node or a later series, StorageFailed for unknown files, and Corrupt.
     """
     if not files.exists(paths.data_marker):
-        unknown = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"})
+        unknown = sorted(set(files.list(paths.data)) - {paths.lock.name, "devices"} - SYSTEM_ENTRIES)
         if unknown:
             raise StorageFailed(
                 "node.data_unknown",

@@ -23,6 +23,7 @@ from dwd.base.escaping import quote_for_shell
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome, encode_event
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, hex_id
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.units import format_duration, format_instant
 from dwd.base.user_files import read_secret
 from dwd.blocks.devices.marker import lock_directory, read_marker
@@ -214,7 +215,7 @@ def _find_later_writes(settings: Settings, used: Path, tolerated_seconds: float)
 
 def _prepare_directories(files: Files, paths: Paths, manifest: Manifest) -> None:
     if files.exists(paths.data_marker) or (files.exists(paths.data) and not files.exists(paths.data / RESTORING)):
-        harmless = {paths.lock.name, "devices", "lost+found", f".{RESTORING}.new"}
+        harmless = {paths.lock.name, "devices", *SYSTEM_ENTRIES, f".{RESTORING}.new"}
         if not harmless.issuperset(files.list(paths.data)):
             check_owner(files, paths, cluster=manifest.cluster, node=manifest.node)
     for directory in (paths.identity, paths.data):

@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from dwd.base.errors import AlreadyExists, Corrupt, PermissionDenied
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.versions import is_hidden_version
 from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
 from dwd.features.backup.repository.reader import Reader, read_named_key_states
@@ -91,7 +92,7 @@ def create_empty_directory(directory: Path) -> None:
     """Creates the directory if it is missing. Raises AlreadyExists if it is not empty, or StorageFailed."""
     try:
         directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
-        if any(directory.iterdir()):
+        if any(entry.name not in SYSTEM_ENTRIES for entry in directory.iterdir()):
             raise AlreadyExists("backup.not_empty", f"{directory} is not empty", hint="choose a new directory")
     except OSError as error:
         raise translate_os_error(error, f"creating {directory}") from error

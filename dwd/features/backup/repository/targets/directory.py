@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import BinaryIO, TypeVar
 
 from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import make_missing_error
 from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page, refuse_virtual_page
@@ -112,7 +113,7 @@ class DirectoryTarget:
 
         def is_wanted(path: str) -> bool:
             leads_on = path > after or (path.endswith("/") and after.startswith(path))
-            return leads_on and path > done and path != "lost+found/"
+            return leads_on and path > done and path.removesuffix("/") not in SYSTEM_ENTRIES
 
         def scan(directory: Path) -> list[str]:
             try:
