@@ -25,6 +25,7 @@ from dwd.base.units import KIB
 from dwd.net.http.limiter import Permit
 from dwd.net.http.protocol import GuardedProtocol, create_tracked_request
 from dwd.net.http.proxies import Sender
+from dwd.net.http.sockets import get_peer_host
 
 DRAIN_BYTES_MAX = 256 * KIB
 """The largest rejected body that is read and discarded to keep the connection open. A larger body closes it."""
@@ -110,7 +111,7 @@ class _Protocol(GuardedProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         name, tls = transport.get_extra_info("peername"), transport.get_extra_info("ssl_object")
         self.sender = replace(
-            self._place.proxied or Sender(address=name[0] if isinstance(name, tuple) else ""),
+            self._place.proxied or Sender(address=get_peer_host(name) if isinstance(name, tuple) else ""),
             tls_version=(tls.version() or "").removeprefix("TLSv") if tls is not None else "",
         )
         super().connection_made(transport)

@@ -18,7 +18,8 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
     """Opens `copies` listening sockets for each address of the host, and returns them grouped by address.
 
     The kernel spreads connections over the sockets of an address. The first socket is bound without SO_REUSEPORT, so
-    that binding fails if another process listens on the port, even one that allows sharing. Raises OSError.
+    that binding fails if another process listens on the port, even one that allows sharing. The host `::` includes
+    IPv4. Raises OSError.
     """
     addresses = await asyncio.get_running_loop().getaddrinfo(
         host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
@@ -30,7 +31,7 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
                 sock = cleanup.enter_context(socket.socket(family, kind, protocol))
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 if family == socket.AF_INET6:
-                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, host != "::")
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
                 sock.bind(sockets[-1].getsockname() if copy else address)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copies > 1)
@@ -38,6 +39,12 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
                 sockets.append(sock)
         _ = cleanup.pop_all()
     return sockets
+
+
+def get_peer_host(address: tuple[object, ...]) -> str:
+    """Returns the IP address in a socket address. An IPv4 client of a listener on `::` gets its IPv4 form."""
+    host = str(address[0])
+    return host.removeprefix("::ffff:") if "." in host else host
 
 
 def measure_backlog(listening: socket.socket) -> tuple[int, int]:

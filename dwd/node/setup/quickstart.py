@@ -21,6 +21,7 @@ from pathlib import Path
 from dwd.base.client_variables import CONTEXT_VARIABLE, format_shell_exports, s3_variables
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Conflict, InvalidArgument
+from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.user_files import read_text
 from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki import identity
@@ -30,6 +31,7 @@ from dwd.node.config.load import load
 from dwd.node.config.settings import Settings
 from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
+from dwd.runtime.config.values import Address
 from dwd.runtime.private_files import write_private
 from dwd.runtime.system_errors import translate_os_error
 
@@ -65,7 +67,7 @@ def prepare_store(
         raise translate_os_error(error, f"creating a store in {folder}") from error
     settings = load(config, environment)
     for key, address in listen.items():
-        if address != str(getattr(settings.listen, key)):
+        if _parse_address(address) != getattr(settings.listen, key):
             hint = f"omit --{key}, or change listen.{key} in {config}"
             raise Conflict("quickstart.other_address", f"the store in {folder} uses a different address", hint=hint)
     if not identity.exists(settings.node.identity_dir):
@@ -116,7 +118,9 @@ def write_key_files(folder: Path, settings: Settings, key: AccessKey) -> None:
 
 def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
     """Validates the initial settings, and writes them only if a daemon could start with them."""
-    if portable.is_dir(folder) and any(path.name not in {f".{CONFIG}.new", "lost+found"} for path in folder.iterdir()):
+    if portable.is_dir(folder) and any(
+        path.name not in {f".{CONFIG}.new", *SYSTEM_ENTRIES} for path in folder.iterdir()
+    ):
         hint = "pass a new or empty directory with --dir"
         raise InvalidArgument("quickstart.not_empty", f"{folder} is not empty", hint=hint)
     text = _render_config(folder, listen)
@@ -129,11 +133,20 @@ def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[
     write_private(folder / CONFIG, text.encode())
 
 
+def _parse_address(text: str) -> Address | None:
+    with suppress(ValueError):
+        return Address.parse(text)
+    return None
+
+
 def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
     def quote(value: object) -> str:
         return json.dumps(str(value), ensure_ascii=False)
 
     defaults = Settings().listen
+    grpc, advertise = _parse_address(listen.get("grpc", "")), []
+    if grpc is not None and grpc.is_wildcard:
+        advertise = [f'advertise = "127.0.0.1:{grpc.port}"  # change this before other machines join']
     lines = [
         "# Written once by `dwd quickstart`. `dwd config` explains every key.",
         "[node]",
@@ -143,6 +156,7 @@ def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
         "",
         "[listen]",
         *(f"{key} = {quote(listen.get(key) or getattr(defaults, key))}" for key in ("grpc", "s3", "admin")),
+        *advertise,
         "",
         "[telemetry]",
         'log_level = "warning"',

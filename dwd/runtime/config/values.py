@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 import re
+import socket
 from collections.abc import Callable
 from enum import Enum
 from typing import Annotated, Any, Self, get_args
@@ -57,14 +58,16 @@ class Address:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """Parses `host:port`. Raises ValueError with the reason."""
+        """Parses `host:port`, or `:port` for all local addresses. Raises ValueError with the reason."""
         host, colon, port = text.strip().rpartition(":")
-        if not colon or not host:
+        if not colon:
             raise ValueError("must be host:port")
         number = parse_number(port)
         if number is None or number > PORT_MAX:
             raise ValueError("the port must be a number from 0 to 65535")
-        if host.startswith("[") and host.endswith("]"):
+        if not host:
+            host = _choose_wildcard()
+        elif host.startswith("[") and host.endswith("]"):
             host = str(ipaddress.IPv6Address(host[1:-1]))
         elif ":" in host:
             raise ValueError('an IPv6 address must be in brackets: "[::1]:7400"')
@@ -85,6 +88,16 @@ class Address:
         if not isinstance(value, str):
             raise ValueError("must be a string like 127.0.0.1:7400")  # noqa: TRY004 - pydantic collects ValueError
         return cls.parse(value)
+
+
+def _choose_wildcard() -> str:
+    """Returns the host that means all local addresses: of both families, unless IPv6 is switched off."""
+    try:
+        with socket.socket(socket.AF_INET6) as probe:
+            probe.bind(("::1", 0))
+    except OSError:
+        return "0.0.0.0"  # noqa: S104 - the setting asks for it
+    return "::"
 
 
 @frozen(kw_only=False)
@@ -162,7 +175,7 @@ Label = Annotated[str, TextRules(LABEL)]
 
 def _parse_proxy(value: str) -> str:
     region, _, address = value.partition("=")
-    if not region or not address:
+    if not region or not address or address.startswith(":"):
         raise ValueError("must be REGION=HOST:PORT")
     return f"{region}={Address.parse(address)}"
 

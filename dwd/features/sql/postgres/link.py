@@ -13,6 +13,7 @@ from dwd.features.sql.postgres.core import backend
 from dwd.features.sql.postgres.core.frontend import MESSAGE_BYTES_MAX, OPENING_BYTES_MAX, Inbox, protocol_error
 from dwd.net.http.limiter import Permit
 from dwd.net.http.listener import HANDSHAKE_SECONDS, SHUTDOWN_SECONDS
+from dwd.net.http.sockets import get_peer_host
 
 PIECE_BYTES = 256 * KIB
 """The amount encrypted and written per event loop iteration."""
@@ -47,7 +48,7 @@ class Link(asyncio.Protocol):
         if self._place.left or peer is None:
             self._transport.abort()
             return
-        self.address = self._place.proxied.address if self._place.proxied else str(peer[0])
+        self.address = self._place.proxied.address if self._place.proxied else get_peer_host(peer)
         self._place.cut = lambda _reason: self.abort()
         self._task = self._serve(self)
 
