@@ -28,7 +28,8 @@ from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
 from dwd.net.http.refusal import SLOTS_MAX, RefusalProtocol, RefusalSlots
-from dwd.net.http.sockets import is_silent_for, measure_backlog, open_listening_sockets
+from dwd.net.http.reloading_tls import SwitchingContext
+from dwd.net.http.sockets import get_peer_host, is_silent_for, measure_backlog, open_listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
 from dwd.runtime.observability.metrics import Audience, counter, gauge
@@ -228,11 +229,11 @@ class Listener:
                 if self._refuses_with_tls and is_silent_for(accepted, FLOOD_WAIT_SECONDS):
                     accepted.close()
                 else:
-                    self._start_refusal(accepted, str(address[0]), is_flood=True)
+                    self._start_refusal(accepted, get_peer_host(address), is_flood=True)
                     answers -= 1
                 excess, self._flooded_at = excess - 1, now
                 self._limiter.count_refusal()
-                self._warn("rejecting connections: they arrive too fast", address=str(address[0]))
+                self._warn("rejecting connections: they arrive too fast", address=get_peer_host(address))
         return True
 
     def _accept(self, listening: socket.socket) -> bool:
@@ -246,7 +247,7 @@ class Listener:
                 self._warn("briefly not accepting connections", error=errno.errorcode.get(error.errno or 0, str(error)))
                 self._pause_accepting(listening, PAUSE_SECONDS)
             return False
-        self._admit(accepted, str(address[0]))
+        self._admit(accepted, get_peer_host(address))
         return True
 
     def _admit(self, accepted: socket.socket, address: str) -> None:
@@ -302,13 +303,13 @@ class Listener:
         if has_header:
             async with asyncio.timeout(HANDSHAKE_SECONDS):
                 return await read_proxy_header(accepted)
-        if self._health_checkers is not None and self._health_checkers.trusts(accepted.getpeername()[0]):
+        if self._health_checkers is not None and self._health_checkers.trusts(get_peer_host(accepted.getpeername())):
             await _skip_proxy_header(accepted)
         return None
 
     async def _attach_protocol(self, accepted: socket.socket, make: Callable[[], asyncio.BaseProtocol]) -> None:
         """Gives the socket to a new protocol, after the TLS handshake if there is one. Raises OSError."""
-        tls = self._tls
+        tls = self._tls.current if isinstance(self._tls, SwitchingContext) else self._tls
         if tls is None or (self._plain_too and await _peek(accepted, 1) != TLS_HANDSHAKE):
             _ = await asyncio.get_running_loop().connect_accepted_socket(make, accepted)
         else:
@@ -325,7 +326,7 @@ class Listener:
         except OSError:
             return False
         _no_descriptor.add(1, listener=self._limiter.name)
-        self._warn("rejecting connections: out of file descriptors", address=str(address[0]))
+        self._warn("rejecting connections: out of file descriptors", address=get_peer_host(address))
         accepted.setblocking(False)
         self._close_gracefully(accepted)
         RESERVED.refill()

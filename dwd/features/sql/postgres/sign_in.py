@@ -62,7 +62,7 @@ class Authenticator:
                 raise frontend.protocol_error("the client requested encryption twice")
             requested.add(opening)
             if opening.tls and self._options.tls is not None:
-                await link.start_tls(self._options.tls.context)
+                await link.start_tls(self._options.tls.context.current)
             else:
                 await link.send(backend.DECLINE)
 
