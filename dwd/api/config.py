@@ -201,6 +201,13 @@ class Rest(Section):
             "terminates TLS. Otherwise such tokens are rejected, because they could be intercepted."
         ),
     )
+    published_on_loopback: bool = Field(
+        default=False,
+        description=(
+            "Accept tokens and console sessions over plain HTTP from any client that addresses this node as localhost. "
+            "Use this in a container whose admin port is published only on the host's 127.0.0.1."
+        ),
+    )
     public_bucket_metrics: bool = Field(
         default=False,
         description=(

@@ -112,7 +112,10 @@ class Site:
         headers = incoming.head.headers
         browsers.require_host(headers.get("host", ""), self._options, secure=incoming.secure)
         if not incoming.private and not incoming.head.raw_path.startswith(STATIC):
-            hint = "set [tls] admin_certificate, set [rest] tls_proxy behind a proxy, or use an SSH tunnel"
+            hint = (
+                "set [tls] admin_certificate, set [rest] tls_proxy behind a proxy, or use an SSH tunnel; "
+                "if a container publishes this port only on 127.0.0.1, set DWD_REST_PUBLISHED_ON_LOOPBACK=true"
+            )
             raise PermissionDenied("console.tls_needed", "this plain HTTP connection is not secure", hint=hint)
         browsers.require_origin(incoming.head.method, headers, secure=incoming.secure)
 

@@ -23,6 +23,8 @@ class RestOptions:
     tls: ssl.SSLContext | None = None
     tls_proxy: bool = False
     """Whether a proxy terminates TLS. If so, tokens are accepted over plain HTTP from any address."""
+    published_on_loopback: bool = False
+    """Whether a container engine forwards this port from its host's loopback address."""
     proxies: TrustedProxies | None = None
     """The proxies that are trusted to report the client's address in X-Forwarded-For, for access policies."""
     tcp_proxies: TrustedProxies | None = None

@@ -44,7 +44,7 @@ from dwd.net.http.limiter import ConnectionLimiter
 from dwd.net.http.listener import Listener
 from dwd.net.http.protocol import BUSY_RESPONSE
 from dwd.net.http.proxies import Sender
-from dwd.net.http.sockets import is_loopback
+from dwd.net.http.sockets import get_peer_host, is_loopback
 from dwd.net.keys.api_tokens import parse_bearer_token_id
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Interface, Request
@@ -110,6 +110,8 @@ class RestServer:
         """The ids of the requests for blobs that are in progress."""
         self.mounts: dict[str, Mount] = {}
         """The handlers of path prefixes, by first segment, such as "/ui"."""
+        self.home = ""
+        """The path to which `/` redirects, if any."""
         self.port = self._options.port
         self._limiter = ConnectionLimiter("admin", self._options.gate, clock)
         self.requests = RequestLimiter(
@@ -204,6 +206,9 @@ class RestServer:
         request, record = ticket.request, ticket.record
         try:
             path, query = split_target(request.raw_path)
+            if path == "/" and self.home and request.method in {"GET", "HEAD"} and "authorization" not in headers:
+                record.operation = "console"
+                return Reply(status=302, headers={"Location": self.home})
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
                 record.operation = "console"
                 await self._acquire_request_slot(ticket, headers)
@@ -296,9 +301,14 @@ class RestServer:
 
     def _is_local(self, sender: Sender, host: str) -> bool:
         """Whether the client is on this machine. False behind a proxy, or if Host is not loopback (DNS rebinding)."""
-        name = host_name(host)
         is_proxied = self._options.tls_proxy or self._options.tcp_proxies
-        return not is_proxied and is_loopback(sender.address) and (name == "localhost" or is_loopback(name))
+        return not is_proxied and is_loopback(sender.address) and _names_loopback(host)
+
+    def _is_private(self, sender: Sender, host: str) -> bool:
+        """Returns whether a secret that the client sends is safe from being read on a network."""
+        if sender.tls_version or self._options.tls_proxy or is_loopback(sender.address):
+            return True
+        return self._options.published_on_loopback and _names_loopback(host)
 
     def _build_mount_request(
         self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
@@ -306,7 +316,8 @@ class RestServer:
         sender = sender_of(request)
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
-        private = secure or is_loopback(sender.address) or _is_tunnel(request, sender, headers.get("host", ""))
+        host = headers.get("host", "")
+        private = self._is_private(sender, host) or _is_tunnel(request, sender, host)
         console = self._build_request(Interface.CONSOLE, head, record)
         return MountRequest(head=head, body=body, record=record, request=console, secure=secure, private=private)
 
@@ -330,7 +341,7 @@ class RestServer:
         self, operation: Operation, head: RequestHead, sender: Sender, request: Request
     ) -> Principal:
         """Authenticates and rate-limits the caller. Failed attempts count against the source address."""
-        private = bool(sender.tls_version) or self._options.tls_proxy or is_loopback(sender.address)
+        private = self._is_private(sender, head.headers.get("host", ""))
         request.credential = parse_bearer_token_id(head.headers.get("authorization", ""))
         await self._context.middleware.check_before_auth(request)
         try:
@@ -390,6 +401,11 @@ def _build_overload_error() -> Busy:
     return Busy("rest.busy", "this node has reached its limit of concurrent requests", hint="retry later")
 
 
+def _names_loopback(host: str) -> bool:
+    name = host_name(host)
+    return name == "localhost" or is_loopback(name)
+
+
 def _is_tunnel(request: web.BaseRequest, sender: Sender, host: str) -> bool:
     """Returns whether the request came through a tunnel, such as a forwarded port.
 
@@ -397,4 +413,4 @@ def _is_tunnel(request: web.BaseRequest, sender: Sender, host: str) -> bool:
     translation can give a remote client the same source address, but that client's browser does not ask for localhost.
     """
     own = request.get_extra_info("sockname")
-    return isinstance(own, tuple) and own[0] == sender.address and host_name(host) == "localhost"
+    return isinstance(own, tuple) and get_peer_host(own) == sender.address and host_name(host) == "localhost"

@@ -46,6 +46,7 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
         hosts=frozenset({host.lower(), public}),
         idle_seconds=settings.console.idle_minutes * 60,
     )
+    rest.home = f"{ROOT}/"
     rest.mounts[ROOT] = Console(
         ConsoleContext(
             options=options,

@@ -73,6 +73,7 @@ def _build_options(node_context: NodeContext, tls: ReloadingTls | None) -> RestO
         port=address.port,
         tls=tls.context if tls else None,
         tls_proxy=settings.rest.tls_proxy,
+        published_on_loopback=settings.rest.published_on_loopback,
         proxies=None if settings.s3.proxy_protocol else TrustedProxies(settings.s3.trusted_proxies),
         tcp_proxies=TrustedProxies(settings.s3.trusted_proxies, proxy_protocol=True)
         if settings.rest.proxy_protocol
