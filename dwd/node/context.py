@@ -26,6 +26,7 @@ from dwd.runtime.config.fd_budget import FdBudget
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 from dwd.runtime.passes import PassDirectory, Passes
+from dwd.runtime.wal_index import require_shared_mappings
 
 
 @frozen
@@ -83,6 +84,7 @@ def load_context(
     if claim.fresh:
         starts.drop_tokens(paths.data)
     try:
+        require_shared_mappings(paths.data)
         epochs = Epochs(files, paths.recovery, clock)
         if not although_fenced:
             epochs.require_unfenced()

@@ -15,6 +15,7 @@ import apsw
 from dwd.base.errors import StorageFailed
 from dwd.base.units import MIB
 from dwd.runtime.files import Files
+from dwd.runtime.wal_index import convert_wal_index
 
 READ_BYTES = 4 * MIB
 CHECKPOINT_PAGES = 1_000
@@ -41,6 +42,7 @@ def reload_wal(files: Files, database: Path) -> None:
     The database file needs no reload. SQLite keeps each page in the WAL until a checkpoint has synced it to the
     database file, so a failed checkpoint loses nothing.
     """
+    convert_wal_index(database)
     if files.exists(wal := Path(f"{database}-wal")):
         reload_from_disk(files, wal)
 

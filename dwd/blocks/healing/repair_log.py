@@ -31,6 +31,7 @@ from dwd.base.units import DAY_MS, HOUR_MS
 from dwd.runtime import changes
 from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
+from dwd.runtime.wal_index import convert_wal_index, create_wal_index
 from dwd.runtime.worker import UNTIL_CHANGE, Progress
 
 SCHEMA_VERSION = 1
@@ -199,7 +200,9 @@ def _translate_error(error: apsw.Error, what: str) -> DwError:
 
 def _open(path: str, vfs: str) -> apsw.Connection:
     """Opens the log. An unreadable log is replaced by an empty one, because nothing depends on it."""
+    convert_wal_index(Path(path))
     for is_retry in (False, True):
+        create_wal_index(Path(path))
         try:
             db = apsw.Connection(path, vfs=vfs or None)
             db.execute("PRAGMA journal_mode = WAL")

@@ -37,6 +37,7 @@ from dwd.runtime.failed_syncs import skip_closing_checkpoint
 from dwd.runtime.pinned_package import read_package_file
 from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
+from dwd.runtime.wal_index import create_wal_index
 
 PAGE_BYTES = 4_096
 SCHEMA_VERSION = 1
@@ -169,6 +170,7 @@ def connect(path: Path, *, vfs: str, create: bool = False) -> apsw.Connection:
     """Opens the connection for the database's only writer."""
     flags = apsw.SQLITE_OPEN_READWRITE | (apsw.SQLITE_OPEN_CREATE if create else 0)
     connection = apsw.Connection(str(path), flags=flags, vfs=vfs or None, statementcachesize=STATEMENTS_CACHED)
+    create_wal_index(path)
     connection.set_busy_timeout(BUSY_MS)
     for pragma in (
         f"page_size = {PAGE_BYTES}",
@@ -194,6 +196,7 @@ def connect_reader(path: Path, *, vfs: str, guest: bool = False) -> apsw.Connect
     """
     flags = apsw.SQLITE_OPEN_READONLY if guest else apsw.SQLITE_OPEN_READWRITE
     connection = apsw.Connection(str(path), flags=flags, vfs=vfs or None, statementcachesize=STATEMENTS_CACHED)
+    create_wal_index(path)
     connection.set_busy_timeout(BUSY_MS)
     skip_closing_checkpoint(connection)
     for pragma in ("query_only = ON", f"cache_size = -{READER_CACHE_KIB}", "trusted_schema = OFF"):

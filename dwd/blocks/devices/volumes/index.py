@@ -45,6 +45,7 @@ from dwd.runtime.failed_syncs import install_checkpoint_hook, reload_wal, skip_c
 from dwd.runtime.os_files import OsFiles
 from dwd.runtime.sqlite_errors import find_exhaustion_errno
 from dwd.runtime.system_errors import build_shortage_error
+from dwd.runtime.wal_index import create_wal_index, require_shared_mappings
 
 FORMATS = (2,)
 """The index format versions that this release can open.
@@ -160,7 +161,9 @@ class FragmentIndex:
         self.live_bytes = 0
         self._uses: dict[int, VolumeUse] | None = None
         self._recent: OrderedDict[FragmentKey, Place] = OrderedDict()
+        require_shared_mappings(Path(path).parent)
         reload_wal(OsFiles(), Path(path))
+        create_wal_index(Path(path))
         with _translate_errors():
             self._db = apsw.Connection(path, vfs=vfs or None)
             try:
