@@ -7,6 +7,7 @@ code 2 for invalid files, and 7 for a certificate that no node would accept.
 
 from __future__ import annotations
 
+import os
 import re
 import time
 from dataclasses import field
@@ -19,6 +20,7 @@ from dwctl.tables import format_utc
 from dwd.base.errors import DwError, InvalidArgument, PermissionDenied, Unauthenticated
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
+from dwd.base.key_modes import FIXED_MODES_HINT, is_exposed
 from dwd.base.user_files import read_keys
 
 if TYPE_CHECKING:
@@ -252,13 +254,13 @@ def _read(path: Path, *, private: bool = False) -> bytes:
             f"cannot read {path}: {error.strerror}",
             hint="run `dwctl context list` to see where the files are, and run dwctl as the user who owns them",
         ) from error
-    if mode & 0o077 and (private or b"PRIVATE KEY-----" in content):
+    if is_exposed(mode, os.environ) and (private or b"PRIVATE KEY-----" in content):
         raise PermissionDenied(
             "context.key_readable",
             f"{path} is readable by other users (mode {mode & 0o777:o}), who could use it to act as this operator",
             hint=(
                 f"run chmod 600 {quote_for_shell(path)}; "
-                "if others may have read it, revoke this operator and add it again"
+                f"if others may have read it, revoke this operator and add it again; {FIXED_MODES_HINT}"
             ),
         )
     return content

@@ -7,8 +7,11 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
+from dwd.base.errors import DwError
 from dwd.runtime.system_errors import translate_os_error
 
 PRIVATE = 0o600
@@ -28,7 +31,8 @@ def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tup
         with os.fdopen(descriptor, "wb") as stream:
             if owner is not None:
                 os.fchown(stream.fileno(), *owner)
-            os.fchmod(stream.fileno(), mode)
+            with suppress(PermissionError):  # the mount has fixed modes
+                os.fchmod(stream.fileno(), mode)
             stream.write(content)
             stream.flush()
             os.fsync(stream.fileno())
@@ -40,6 +44,27 @@ def write_private(path: Path, content: bytes, *, mode: int = PRIVATE, owner: tup
             os.close(parent)
     except OSError as error:
         raise translate_os_error(error, f"writing {path}") from error
+
+
+def make_private(paths: Iterable[Path]) -> list[Path]:
+    """Restricts regular files to this user where it can, and returns those that it changed.
+
+    With `fsGroup`, Kubernetes opens all files to the pod's group at every start. A file of a pod's former user ID
+    cannot be changed, so it is replaced by a copy.
+    """
+    changed = []
+    for path in paths:
+        with suppress(OSError, DwError):  # whoever reads a key checks its mode
+            status = path.lstat()
+            if not stat.S_ISREG(status.st_mode) or not status.st_mode & 0o077:
+                continue
+            if os.geteuid() in {0, status.st_uid}:
+                path.chmod(PRIVATE)
+            else:
+                write_private(path, path.read_bytes())
+            if path.stat().st_mode != status.st_mode:
+                changed.append(path)
+    return changed
 
 
 def rewrite(path: Path, content: bytes) -> None:

@@ -19,6 +19,7 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import field, replace
 from functools import lru_cache
 from pathlib import Path
@@ -37,6 +38,7 @@ from dwd.base.errors import (
 from dwd.base.escaping import quote_for_shell
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, NodeId, hex_id, parse_hex_id
+from dwd.base.key_modes import FIXED_MODES_HINT, is_exposed
 from dwd.net.keys.node_encryption import NodeKeyPair, key_pair_of
 from dwd.net.pki.credentials import Credential, check_key_matches
 from dwd.net.pki.peers import check_cluster_id, check_validity, load_certificate, parse_identity
@@ -90,7 +92,8 @@ def create(directory: Path, identity: Identity) -> None:
         )
     try:
         directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
-        directory.chmod(PRIVATE_DIRECTORY)
+        with suppress(PermissionError):  # a mount point may belong to root
+            directory.chmod(PRIVATE_DIRECTORY)
     except OSError as error:
         raise StorageFailed("identity.not_written", f"cannot write {directory}: {error.strerror}") from error
     write_private(directory / AUTHORITY_FILE, identity.credential.authority, mode=0o644)
@@ -260,11 +263,11 @@ def _read(path: Path, *, secret: bool) -> bytes:
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             mode = os.fstat(descriptor).st_mode
-            if secret and mode & 0o077:
+            if secret and is_exposed(mode, os.environ):
                 raise PermissionDenied(
                     "identity.permissions",
                     f"{path} is readable by other users (mode {mode & 0o777:o})",
-                    hint=f"chmod 600 {quote_for_shell(path)}",
+                    hint=f"chmod 600 {quote_for_shell(path)}; {FIXED_MODES_HINT}",
                 )
             return os.read(descriptor, FILE_BYTES_MAX)
         finally:

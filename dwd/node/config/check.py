@@ -14,6 +14,7 @@ from pathlib import Path
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.escaping import quote_for_shell
+from dwd.base.key_modes import is_exposed
 from dwd.base.user_files import read_keys
 from dwd.net.http.tls import load_chain_and_key, new_server_context
 from dwd.net.keys.fips import OpenSsl, require_fips
@@ -23,6 +24,7 @@ from dwd.node.config.faults import Fault
 from dwd.node.config.settings import Settings
 from dwd.runtime import portable
 from dwd.runtime.config.values import Address
+from dwd.runtime.wal_index import require_shared_mappings
 
 EARLIEST = datetime(2025, 1, 1, tzinfo=UTC)
 LATEST = datetime(2100, 1, 1, tzinfo=UTC)
@@ -79,6 +81,8 @@ def _check_directories(settings: Settings) -> Iterator[Fault]:
             )
         elif not os.access(device.path, os.R_OK | os.W_OK | os.X_OK):
             yield Fault(path=place, message=f"{device.path} is not writable by this user")
+        else:
+            yield from _check_mappings(place, device.path)
 
 
 def _check_creatable(place: str, path: Path) -> Iterator[Fault]:
@@ -95,6 +99,15 @@ def _check_creatable(place: str, path: Path) -> Iterator[Fault]:
     elif not os.access(existing, os.R_OK | os.W_OK | os.X_OK):
         what = f"{path} is not writable" if existing == path else f"{path} cannot be created in {existing}"
         yield Fault(path=place, message=f"{what} by this user")
+    elif place != "node.identity_dir":
+        yield from _check_mappings(place, existing)
+
+
+def _check_mappings(place: str, directory: Path) -> Iterator[Fault]:
+    try:
+        require_shared_mappings(directory)
+    except DwError as error:
+        yield Fault(path=place, message=error.message, hint=error.hint)
 
 
 def _check_identity(settings: Settings, clock: Clock) -> Iterator[Fault]:
@@ -137,7 +150,7 @@ def _check_key_pair(listener: str, certificate: Path, key: Path, clock: Clock) -
     except OSError as error:
         reason = getattr(error, "reason", None) or error
         yield Fault(path=f"tls.{listener}_key", message=f"{key} does not match {certificate}: {reason}")
-    if key.stat().st_mode & 0o007:
+    if is_exposed(key.stat().st_mode & 0o007, os.environ):
         yield Fault(
             path=f"tls.{listener}_key", message=f"{key} is world-readable", hint=f"chmod 640 {quote_for_shell(key)}"
         )

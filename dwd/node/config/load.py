@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import difflib
 import errno
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -18,6 +19,7 @@ from typing import Any, get_args
 from pydantic import BaseModel, ValidationError
 
 from dwd.base.errors import NotFound, StorageFailed
+from dwd.base.key_modes import ALLOW_READABLE_KEYS
 from dwd.base.toml_text import parse_toml
 from dwd.base.user_files import read_text
 from dwd.node.config.accepted import find_violated_rule
@@ -33,6 +35,10 @@ ENV_CONFIG = "DWD_CONFIG"
 """The variable that gives the path of the settings file. It is not a setting."""
 FILE_BYTES_MAX = 1 << 20
 _ECHO_CHARS_MAX = 80
+_SERVICE_LINK = re.compile(
+    r"\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)"
+)
+"""Matches NAME=VALUE of the variables that the kubelet sets for a Service, whose name may begin with dwd."""
 _SUPERVISOR_KEYS = {"node": ("name", "data_dir", "identity_dir"), "listen": ("grpc",), "telemetry": ("log_format",)}
 
 Place = tuple[str | int, ...]
@@ -136,7 +142,9 @@ def _apply_environment(tree: Tree, env: Mapping[str, str], origins: dict[str, st
     }
     faults = []
     for variable, value in sorted(env.items()):
-        if not variable.startswith(ENV_PREFIX) or variable in {ENV_CONFIG, *QUICKSTART_VARIABLES}:
+        if not variable.startswith(ENV_PREFIX) or variable in {ENV_CONFIG, ALLOW_READABLE_KEYS, *QUICKSTART_VARIABLES}:
+            continue
+        if _SERVICE_LINK.match(f"{variable}={value}"):
             continue
         if variable not in known:
             hint = _suggest_nearest(variable, [*known, *QUICKSTART_VARIABLES])

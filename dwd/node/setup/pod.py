@@ -25,8 +25,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.setup.initialise import initialise
 from dwd.node.setup.join import join
 from dwd.runtime import portable
-from dwd.runtime.private_files import PRIVATE
-from dwd.runtime.system_errors import translate_os_error
+from dwd.runtime.private_files import make_private
 
 POLL_SECONDS = 1.0
 TOKEN_SECONDS = 300.0
@@ -49,7 +48,7 @@ class Preparation:
         node, stateful_set = self.settings.node, self.settings.kubernetes.stateful_set
         is_first_pod = ordinal_of(stateful_set, node.name) == 0
         join_secret, operator_dir = JoinSecret(self.api, stateful_set), node.identity_dir.parent / "operator"
-        _make_private(node.identity_dir, operator_dir)
+        make_private((*node.identity_dir.glob("*"), *operator_dir.glob("*")))
         if not identities.exists(node.identity_dir):
             if is_first_pod and not (await join_secret.read()).cluster:
                 initialise(
@@ -125,17 +124,3 @@ def _read_first_key(file: Path) -> dict[str, str]:
         "AWS_SECRET_ACCESS_KEY": key["secret_key"],
         "AWS_DEFAULT_REGION": key["region"],
     }
-
-
-def _make_private(*folders: Path) -> None:
-    """Restricts the files to their owner, because dwd refuses keys that others can read.
-
-    Some storage drivers open all files to the pod's group at each mount.
-    """
-    try:
-        for folder in folders:
-            for file in folder.glob("*"):
-                if portable.is_file(file) and file.stat().st_mode & 0o077:
-                    file.chmod(PRIVATE)
-    except OSError as error:
-        raise translate_os_error(error, "restricting the permissions of the keys") from error

@@ -30,6 +30,7 @@ from dwd.node import standby
 from dwd.node.config.faults import build_config_error
 from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import load_peers, paths_of
+from dwd.node.identity.permissions import restrict_keys
 from dwd.node.upgrade.examination import find_port_conflicts, make_examiner
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.config.sections import LogFormat
@@ -64,6 +65,7 @@ async def supervise(
     paths, address = paths_of(settings), supervisor_address(_require_grpc_address(settings))
     if faults := find_port_conflicts(config):
         raise build_config_error(config, faults)
+    restrict_keys(paths)
     identity = identities.load(paths.identity, clock=clock, although_expired=True)
     link = ActiveLink(paths.slot, release_dir)
     with link.lock_for_writing(), lock_against_removal(Path(sys.prefix)):
