@@ -17,7 +17,12 @@ tls:
   issuerRef: {name: company, kind: ClusterIssuer}
   dnsNames: [s3.example.org, "*.s3.example.org"]
 service: {type: LoadBalancer, port: 443, annotations: {example.org/internal: "true"}}
+postgres: {enabled: true}
+regions: {enabled: true, serviceType: LoadBalancer, annotations: {example.org/internal: "true"}}
+runAsUser: 1000680000
 networkPolicy:
+  postgres: [{podSelector: {matchLabels: {app: grafana}}}]
+  regions: [{ipBlock: {cidr: 10.1.0.0/16}}]
   clients: []
   operators: [{podSelector: {matchLabels: {app: toolbox}}}]
   monitors: [{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}]

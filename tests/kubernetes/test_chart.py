@@ -25,6 +25,7 @@ from tests.kubernetes.control_plane import CHART, PROGRAMS, Refused, needs
 EVERY_VALUE = ("--values", str(Path(__file__).with_name("every-value.yaml")))
 LEAST = ("--set", "replicas=1,zoneLabel=,tls.source=none,upgrades.managed=false,antiAffinity=preferred")
 GIVEN_SECRET = ("--set", "tls.source=secret,tls.secretName=mine,networkPolicy.enabled=false")
+IN_MESH = ("--set", "tls.source=none,postgres.enabled=true")
 OF_OPERATORS = {"Certificate", "ServiceMonitor", "PrometheusRule"}
 """Kubernetes knows these kinds only where their operators are installed."""
 
@@ -58,7 +59,7 @@ def test_the_schema_knows_every_value_and_takes_the_defaults():
 
 
 @needs("helm")
-@pytest.mark.parametrize("words", [(), EVERY_VALUE, LEAST], ids=["default", "every value", "least"])
+@pytest.mark.parametrize("words", [(), EVERY_VALUE, LEAST, IN_MESH], ids=["default", "every value", "least", "mesh"])
 def test_the_daemon_takes_the_settings_of_the_chart(words, tmp_path):
     found = rendered(*words)
     (tmp_path / "dwd.toml").write_text(found["ConfigMap/dwd"]["data"]["dwd.toml"])
@@ -101,8 +102,49 @@ def test_a_cluster_file_reaches_the_pods_unchanged_and_restarts_none(tmp_path, e
 @needs("helm")
 def test_an_empty_list_of_peers_opens_no_port():
     _, *rules = rendered(*EVERY_VALUE)["NetworkPolicy/dwd"]["spec"]["ingress"]
-    assert sorted(rule["ports"][0]["port"] for rule in rules if rule["from"]) == ["admin", "grpc"]
-    assert len(rules) == 2
+    assert sorted(rule["ports"][0]["port"] for rule in rules if rule["from"]) == [
+        "admin",
+        "grpc",
+        "postgres",
+        "regions",
+    ]
+    assert len(rules) == 4
+
+
+@needs("helm")
+def test_every_port_has_a_service_in_both_address_families():
+    objects = rendered(*EVERY_VALUE)
+    services = [value["spec"] for value in objects.values() if value["kind"] == "Service"]
+    (daemon,) = objects["StatefulSet/dwd"]["spec"]["template"]["spec"]["containers"]
+    targets = {port["targetPort"] for service in services for port in service["ports"]}
+    assert targets == {port["name"] for port in daemon["ports"]}
+    assert [service["ipFamilyPolicy"] for service in services] == ["PreferDualStack"] * 5
+    assert objects["Service/dwd-regions-2"]["spec"]["selector"] == {"statefulset.kubernetes.io/pod-name": "dwd-2"}
+    assert "ipFamilyPolicy" not in rendered()["Service/dwd"]["spec"]
+
+
+@needs("helm")
+@pytest.mark.parametrize(("words", "user"), [((), 1000680000), (("--set=runAsUser=auto",), None)])
+def test_the_user_is_chosen_or_left_to_the_platform(words, user):
+    objects = rendered(*EVERY_VALUE, *words)
+    node, job = (objects[name]["spec"]["template"]["spec"] for name in ("StatefulSet/dwd", "Job/dwd-apply"))
+    assert [repr(node["securityContext"].get(key)) for key in ("runAsUser", "runAsGroup", "fsGroup")] == [
+        repr(user)
+    ] * 3
+    assert job["securityContext"].get("runAsUser") == user
+
+
+@needs("helm")
+def test_the_values_of_an_earlier_chart_give_the_same_pods():
+    assert (
+        rendered("--set=runAsUser=null,regions=null,postgres=null")["StatefulSet/dwd"] == rendered()["StatefulSet/dwd"]
+    )
+
+
+@needs("helm")
+def test_any_tag_is_taken_when_upgrades_are_not_managed():
+    pod = rendered(*LEAST, "--set=image.tag=1.3.0-1")["StatefulSet/dwd"]["spec"]["template"]["spec"]
+    assert pod["containers"][0]["image"] == "dwd:1.3.0-1"
 
 
 @needs("helm")
@@ -124,7 +166,9 @@ def test_prometheus_gets_the_rules_and_the_labels_that_they_need():
     [
         ("replica=3", "replica"),
         ("apply.file=x", "apply.kubectlImage"),
-        ("image.tag=latest", "tag"),
+        ("image.tag=latest", "upgrades.managed=false"),
+        ("runAsUser=0", "runAsUser"),
+        ("regions=null,networkPolicy.regions[0].ipBlock.cidr=10.0.0.0/8", "needs regions.enabled"),
         ("image.tag=1.0.0", "tag"),
         ("tls.source=cert-manager", "issuerRef"),
         ("config.listen.s3=:80", "config.listen.s3 is set by the chart"),

@@ -3,7 +3,8 @@
 image:
   # Repository of the image built from deploy/docker/Dockerfile. Each tag is a release, like 1.1.0.
   repository: dwd
-  # Empty: the chart's appVersion. While upgrades.managed is true, this applies only to a new cluster.
+  # Empty: the chart's appVersion. While upgrades.managed is true, this applies only to a new cluster, and must be
+  # a release number.
   tag: ""
   pullPolicy: IfNotPresent
   # Names of image pull Secrets.
@@ -21,7 +22,7 @@ region: local
 zoneLabel: topology.kubernetes.io/zone
 # DNS domain of the Kubernetes cluster.
 clusterDomain: cluster.local
-# Listen on IPv6 as well as on IPv4.
+# Listen on IPv6 as well as on IPv4. The Services get both families where Kubernetes has them.
 ipv6: false
 
 # Sections and keys of dwd.toml, like {s3: {default_profile: rs-4-2}}. A change restarts the pods one by one.
@@ -60,6 +61,16 @@ service:
   port: 7480
   annotations: {}
 
+# Accept PostgreSQL clients on port 7432 of the Service, with the certificate of S3. Also set networkPolicy.postgres.
+postgres:
+  enabled: false
+
+# Accept other regions on port 7410. Each of the first three pods gets a Service. Also set networkPolicy.regions.
+regions:
+  enabled: false
+  serviceType: ClusterIP
+  annotations: {}
+
 upgrades:
   # `dwctl upgrade` changes the release, with canary and rollback, and Helm does not change the image tag.
   # False: Helm changes the tag, and the pods get no permission to change their StatefulSet.
@@ -83,6 +94,10 @@ networkPolicy:
   operators: []
   # Access to REST, the console and /metrics. Add Prometheus here.
   monitors: []
+  # Access to the PostgreSQL port.
+  postgres: []
+  # Access to the port for other regions, like [{ipBlock: {cidr: 10.1.0.0/16}}].
+  regions: []
 
 # For the Prometheus Operator. Set `labels` to match the selectors of your Prometheus.
 serviceMonitor:
@@ -93,6 +108,8 @@ prometheusRule:
   enabled: false
   labels: {}
 
+# User and group ID of the pods and their volumes. Choose it before you install. auto: OpenShift assigns them.
+runAsUser: 7400
 # required: no two nodes share a machine. preferred: nodes may share a machine (for testing only).
 antiAffinity: required
 # The limits decide how many processes and SQL queries a node runs (docs/how-to/serve-s3.md#use-more-cores).

@@ -24,6 +24,11 @@
 {{ ternary "http" "https" (eq .Values.tls.source "none") }}
 {{- end -}}
 
+{{/* Empty if the platform assigns the ID. The value is missing after --reuse-values from an earlier chart. */}}
+{{- define "dwd.user" -}}
+{{- if ne (toString .Values.runAsUser) "auto" }}{{ .Values.runAsUser | default 7400 | int64 }}{{ end -}}
+{{- end -}}
+
 {{- define "dwd.host" -}}
 {{ include "dwd.name" . }}.{{ .Release.Namespace }}.svc
 {{- end -}}

@@ -12,6 +12,17 @@
 {{- $key := "/etc/dwd-tls/tls.key" -}}
 {{- $_ := set $own "tls" (dict "s3_certificate" $certificate "s3_key" $key "admin_certificate" $certificate "admin_key" $key) -}}
 {{- end -}}
+{{- if (.Values.regions).enabled -}}
+{{- $_ := set $own.listen "regions" (printf "%s:7410" $any) -}}
+{{- end -}}
+{{- if (.Values.postgres).enabled -}}
+{{- $_ := set $own "postgres" (dict "enabled" true "listen" (printf "%s:7432" $any)) -}}
+{{- with $own.tls -}}
+{{- $_ := merge . (dict "postgres_certificate" .s3_certificate "postgres_key" .s3_key) -}}
+{{- else -}}
+{{- $_ := set $own.postgres "tls_proxy" true -}}
+{{- end -}}
+{{- end -}}
 {{- range $section, $keys := $own -}}
 {{- range $key, $_ := $keys -}}
 {{- if hasKey (get $.Values.config $section | default dict) $key -}}

@@ -59,7 +59,9 @@ spec:
       restartPolicy: Never
       securityContext:
         runAsNonRoot: true
-        runAsUser: 7400
+        {{- with include "dwd.user" . }}
+        runAsUser: {{ . }}
+        {{- end }}
         seccompProfile: {type: RuntimeDefault}
       imagePullSecrets: [{{ range .Values.image.pullSecrets }}{name: {{ quote . }}}, {{ end }}]
       nodeSelector: {{ toJson .Values.nodeSelector }}

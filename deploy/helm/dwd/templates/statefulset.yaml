@@ -9,6 +9,11 @@
 {{- if eq .name "dwd" }}{{ $tag = splitList ":" .image | last }}{{ end -}}
 {{- end -}}
 {{- end -}}
+{{- range list .Values.image.tag $tag | compact -}}
+{{- if not (regexMatch "^[0-9]+[.][0-9]+[.][0-9]+$" .) -}}
+{{- fail (printf "`dwctl upgrade` needs an image tag like 1.3.0, not %s; retag the image, or set upgrades.managed=false" .) -}}
+{{- end -}}
+{{- end -}}
 {{- end -}}
 {{- /* The pre-flight check uses the daemon's mounts in an ephemeral container, where Kubernetes forbids subPath. */ -}}
 {{- range .Values.extraVolumeMounts -}}
@@ -92,9 +97,11 @@ spec:
       terminationGracePeriodSeconds: {{ add .Values.stop.noticeSeconds .Values.stop.drainSeconds 25 }}
       securityContext:
         runAsNonRoot: true
-        runAsUser: 7400
-        runAsGroup: 7400
-        fsGroup: 7400
+        {{- with include "dwd.user" . }}
+        runAsUser: {{ . }}
+        runAsGroup: {{ . }}
+        fsGroup: {{ . }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       {{- with .Values.image.pullSecrets }}
@@ -158,6 +165,12 @@ spec:
             - {name: grpc, containerPort: 7400}
             - {name: s3, containerPort: 7480}
             - {name: admin, containerPort: 7490}
+            {{- if (.Values.regions).enabled }}
+            - {name: regions, containerPort: 7410}
+            {{- end }}
+            {{- if (.Values.postgres).enabled }}
+            - {name: postgres, containerPort: 7432}
+            {{- end }}
           {{- $scheme := include "dwd.scheme" . | upper }}
           # Not /health/started: a restart does not help a node that waits for a quorum.
           startupProbe:
