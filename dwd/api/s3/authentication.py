@@ -10,10 +10,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 
 from dwd.api.s3.core.head import RequestHead, bucket_of_host
 from dwd.api.s3.core.post_policy import read_form_claim, verify_form
 from dwd.api.s3.core.query_headers import PAYLOAD_HASH
+from dwd.api.s3.core.signed_method import check_signed_method
 from dwd.api.s3.core.sigv2 import is_presigned_v2, read_header_claim, read_query_claim, verify_presigned_v2
 from dwd.api.s3.core.sigv4 import check_skew, is_signed, parse_credentials, verify
 from dwd.api.s3.core.verification import ChunkSigning
@@ -85,7 +87,11 @@ class Authenticator:
         claim = parse_credentials(head, now_seconds=now_seconds, region=self._region, default_payload=assumed)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         key = self._keys.key(credential.secret, claim.date, claim.region)
-        verify(head, claim, key)
+        try:
+            verify(head, claim, key)
+        except Unauthenticated:
+            check_signed_method(head, partial(verify, claim=claim, key=key))
+            raise
         _record_caller(request, credential, presigned=claim.presigned)
         if claim.presigned and self._credentials.is_revoked(claim.signature):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
@@ -159,7 +165,12 @@ class Authenticator:
             check_skew(claim.stamp, now_ms // 1_000)
         credential = await self._find_credential(claim.access_key, head.headers, request)
         host_bucket = bucket_of_host(head.headers.get("host", ""), self._domains)
-        verify_presigned_v2(head, claim, credential.secret, host_bucket=host_bucket)
+        check_signature = partial(verify_presigned_v2, claim=claim, secret=credential.secret, host_bucket=host_bucket)
+        try:
+            check_signature(head)
+        except Unauthenticated:
+            check_signed_method(head, check_signature)
+            raise
         _record_caller(request, credential, presigned=presigned)
         auth_type = "REST-QUERY-STRING" if presigned else "REST-HEADER"
         facts = _build_request_facts(

@@ -161,6 +161,7 @@ BY_CODE = {
     "s3.request_time_too_skewed": S3Error("RequestTimeTooSkewed", 403),
     "s3.request_timeout": S3Error("RequestTimeout", 400),
     "s3.signature_does_not_match": S3Error("SignatureDoesNotMatch", 403),
+    "s3.signed_for_other_method": S3Error("SignatureDoesNotMatch", 403),
     "s3.unexpected_content": S3Error("UnexpectedContent", 400),
     "s3.slow_down": S3Error("SlowDown", 503),
     "s3.failed_over": S3Error("ServiceUnavailable", 503),
