@@ -181,6 +181,7 @@ class NodeRegions:
         self._isolation = objects.regions.lease = Isolation(meta.view, clock)
         usage = RemoteUsage(meta=meta, links=links, clock=clock)
         objects.quotas.abroad, objects.regions.copies = usage.read_remote_usage, usage
+        objects.regions.removals = usage
         objects.regions.disks = self.context.failover.gate
         objects.regions.uploads = UploadLister(meta=meta, links=current, clock=clock)
         ReadThroughServer(objects, sender.make_replicator).serve(current)

@@ -94,6 +94,14 @@ class Copies(Protocol):
         ...
 
 
+class Removals(Protocol):
+    """Asks other regions about their changes to a bucket's regions."""
+
+    async def was_removed_by_peer(self, region: Region, bucket: str, *, deadline: float) -> bool:
+        """Returns whether a reachable peer removed `region` from the bucket within RETURN_MS."""
+        ...
+
+
 class Disks(Protocol):
     """Detects regions whose disks were rolled back to an older state."""
 
@@ -215,6 +223,7 @@ class RegionPorts:
     lease: Lease | None = None
     first_check: asyncio.Event | None = None
     """An event that is set once this node has asked the other regions whether its disks were rolled back."""
+    removals: Removals | None = None
 
     async def await_first_check(self, clock: Clock, *, deadline: float) -> None:
         """Waits for the startup check for rolled-back disks. Raises Unavailable geo.starting at the deadline."""

@@ -1,14 +1,16 @@
 """Remembers which regions were recently removed from a bucket, so that they can return with their copies.
 
 For RETURN_MS after such a change, no tombstone of the bucket is collected. The returning region therefore still learns
-of every deletion. Only the region that made the change knows its time for certain, so the records are not replicated.
+of every deletion. Only the region that made the change knows its time for certain, so other regions ask it.
 """
 
 from __future__ import annotations
 
+from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.regions import Federation, Region
 from dwd.base.replication import RETURN_MS, Replication
+from dwd.meta.client import MetaClient
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
 from dwd.objects.context import Context
@@ -25,7 +27,7 @@ async def record_removals(
     context: Context, federation: Federation, bucket: str, before: Replication, after: Replication
 ) -> None:
     """Records the full replicas that a change of settings removes, and forgets old removals."""
-    records, now = _removals(context), context.clock.unix_ms()
+    records, now = _removals(context.meta, context.clock), context.clock.unix_ms()
     for record in records.read_local(context.meta.view):
         if record.value.unix_ms + RETURN_MS <= now:
             await records.remove(record.name)
@@ -34,10 +36,18 @@ async def record_removals(
             await records.put(f"{bucket}/{region.number}", RegionRemoval(unix_ms=now))
 
 
-async def was_removed_recently(context: Context, bucket: str, region: Region) -> bool:
-    """Returns whether this region removed `region` from the bucket within RETURN_MS."""
-    record = await _removals(context).find(f"{bucket}/{region.number}")
-    return record is not None and context.clock.unix_ms() < record.value.unix_ms + RETURN_MS
+async def was_removed_recently(context: Context, bucket: str, region: Region, *, deadline: float) -> bool:
+    """Returns whether this region or a reachable peer removed `region` from the bucket within RETURN_MS."""
+    if await was_removed_here(context.meta, context.clock, bucket, region.number):
+        return True
+    peers = context.regions.removals
+    return peers is not None and await peers.was_removed_by_peer(region, bucket, deadline=deadline)
+
+
+async def was_removed_here(meta: MetaClient, clock: Clock, bucket: str, region: int) -> bool:
+    """Returns whether this region removed the region with that number from the bucket within RETURN_MS."""
+    record = await _removals(meta, clock).find(f"{bucket}/{region}")
+    return record is not None and clock.unix_ms() < record.value.unix_ms + RETURN_MS
 
 
 def list_regions_without(view: ControlView, bucket: str) -> list[str]:
@@ -46,5 +56,5 @@ def list_regions_without(view: ControlView, bucket: str) -> list[str]:
     return [peer.name for peer in peers if not view.replication(bucket).is_stored_in(peer)]
 
 
-def _removals(context: Context) -> Records[RegionRemoval]:
-    return Records("region-removal", RegionRemoval, meta=context.meta, clock=context.clock)
+def _removals(meta: MetaClient, clock: Clock) -> Records[RegionRemoval]:
+    return Records("region-removal", RegionRemoval, meta=meta, clock=clock)

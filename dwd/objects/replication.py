@@ -98,15 +98,13 @@ async def refuse_stale_copies(
         for member in federation.charter.members()
         if after.is_stored_in(member) and not before.is_stored_in(member)
     ):
-        if await was_removed_recently(context, bucket, region):
-            continue
         try:
             finding = (
                 "has" if await require_port(context.regions.copies).lie_in(region, bucket, deadline=deadline) else ""
             )
         except (Unavailable, DeadlineExceeded):
             finding = "is unreachable and may have"
-        if finding:
+        if finding and not await was_removed_recently(context, bucket, region, deadline=deadline):
             raise SafetyRefused(
                 "geo.stale_copies",
                 (
@@ -114,7 +112,7 @@ async def refuse_stale_copies(
                     "bucket; it would serve objects that were deleted over a week ago"
                 ),
                 hint=(
-                    "within five days, add it through the region that removed it; or delete the copies with "
+                    "within five days, add it while the region that removed it is up; or delete the copies with "
                     f"`dwctl geo drop-copies {bucket}` in {region.name}; or add it with "
                     f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, and in "
                     "that region delete the objects that `dwctl geo dead-letters list` shows"

@@ -19,6 +19,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.rows import Usage
 from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.read_through import open_seeding
+from dwd.objects.removed_regions import was_removed_here
 from dwd.regions.membership.ports import Ask, Links
 from dwd.regions.replication.object_replicator import LOCAL_SECONDS
 from dwd.regions.replication.shard_config import try_get_replication
@@ -34,6 +35,8 @@ class CensusAnswer:
     """The usage of each bucket. A bucket is omitted unless the region has one with the requested name and ID."""
 
     buckets: tuple[Usage, ...]
+    removed_from: tuple[str, ...] = ()
+    """The buckets from which this region recently removed `AskCensus.returning`."""
 
 
 @frozen
@@ -42,10 +45,15 @@ class AskCensus(Ask[CensusAnswer]):
 
     buckets: tuple[str, ...]
     identities: tuple[int, ...]
+    returning: tuple[int, ...] = ()
+    """The number of a region that is to return to the buckets, if any."""
 
 
 class RemoteUsage:
-    """Asks other regions for their bucket usage, and reports this region's usage to them. Implements `Copies`."""
+    """Asks other regions for their bucket usage, and reports this region's usage to them.
+
+    Implements `Copies` and `Removals`.
+    """
 
     def __init__(self, *, meta: MetaClient, links: Links, clock: Clock) -> None:
         self._meta, self._links, self._clock = meta, links, clock
@@ -83,6 +91,19 @@ class RemoteUsage:
         answer = await (self._report_usage(region, ask) if is_local else self._links.ask(region, ask, deadline=soon))
         return any(report.objects or report.bytes for report in answer.buckets)
 
+    async def was_removed_by_peer(self, region: Region, bucket: str, *, deadline: float) -> bool:
+        """Returns whether a reachable peer removed `region` from the bucket within RETURN_MS."""
+        view, soon = self._meta.view, min(deadline, self._clock.monotonic() + COUNT_SECONDS)
+        ask = AskCensus(buckets=(bucket,), identities=(view.shared_bucket_id(bucket),), returning=(region.number,))
+        peers, confirmed = federation.peers() if (federation := view.federation()) else (), set[str]()
+
+        async def ask_peer(peer: Region) -> None:
+            with suppress(DwError):
+                confirmed.update((await self._links.ask(peer, ask, deadline=soon)).removed_from)
+
+        await for_each_concurrent(peers, ask_peer, at_once=len(peers))
+        return bucket in confirmed
+
     def _is_stored_locally(self, bucket: str) -> bool:
         settings, federation = try_get_replication(self._meta.view, bucket), self._meta.view.federation()
         return settings is not None and federation is not None and settings.is_stored_in(federation.own)
@@ -108,6 +129,9 @@ class RemoteUsage:
             )
         named = zip(ask.buckets, ask.identities, strict=True)
         names = {name for name, identity in named if identity and self._meta.view.shared_bucket_id(name) == identity}
+        if ask.returning:
+            recent = [name for name in names if await was_removed_here(self._meta, self._clock, name, ask.returning[0])]
+            return CensusAnswer(buckets=(), removed_from=tuple(recent))
         return CensusAnswer(
             buckets=tuple((await self._read_local_usage(names, self._clock.monotonic() + LOCAL_SECONDS)).values())
         )

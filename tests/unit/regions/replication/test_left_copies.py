@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock, patch
 
 import pytest
 
-from dwd.base.errors import Conflict, DwError
+from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.formats import classification as classes
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Lock, LockMode
@@ -30,7 +30,7 @@ from tests.support.fakes.regions import BUCKET, SHARD, USER, federation
 from tests.support.fakes.solo_job import carry_out
 from tests.support.fakes.waiting import until
 from tests.support.regions.copies import drop, lock
-from tests.support.regions.replication import move
+from tests.support.regions.replication import configure, move
 
 pytestmark = pytest.mark.slow
 SIZES = "SELECT size FROM entries WHERE NOT deleted ORDER BY size"
@@ -83,6 +83,26 @@ async def test_region_returns_to_an_old_bucket_with_its_copies_and_learns_of_del
         await move(world, "eu", "us")
         await world.converge()
         assert us.rows(SIZES) == [(1,)]
+
+
+@pytest.mark.slow
+async def test_region_returns_to_an_old_bucket_through_any_region(tmp_path, monkeypatch):
+    monkeypatch.setattr(replication, "RECENT_MS", -DAY_MS)
+    async with federation(tmp_path, "eu", "us", "ap") as world:
+        eu, us, ap = world.sites
+        await eu.put("kept", b"1")
+        for through in (ap, us):
+            await eu.put("gone", b"22")
+            await world.converge()
+            await move(world, "ap", "eu")
+            await eu.delete("gone")
+            world.wires.cut("eu", "us", "ap")
+            with pytest.raises(SafetyRefused, match="stale copies"):
+                await configure(through, everywhere=True)
+            world.wires.heal()
+            await configure(through, everywhere=True)
+            await until(lambda: not any(site.meta.view.replication(BUCKET).regions for site in world.sites))
+            await until(lambda: us.rows(SIZES) == [(1,)])
 
 
 @pytest.fixture
