@@ -10,7 +10,8 @@ is the tombstone of an access key. The HMAC key is the secret of an access key t
 from __future__ import annotations
 
 import hmac
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from hashlib import sha256
 from typing import TYPE_CHECKING
@@ -23,7 +24,7 @@ from dwd.base.errors import Busy, Conflict, Corrupt, InvalidArgument, NoSpace, V
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.json_form import from_json
-from dwd.meta.core.control.iam.entities import STS_USER
+from dwd.meta.core.control.iam.entities import DIGEST_KEY_PREFIX, STS_USER
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.replication.accounts import DISABLED, USER
 from dwd.meta.core.control.replication.commands import Account, AccountKind, MergeAccount
@@ -44,7 +45,7 @@ DIGESTS_SPARED = 8
 _PAGE_CHARACTERS, _DIGEST_CHARACTERS = 2, 16
 _KIND = "key.deleted"
 _DISABLED = "\ndisabled\n"
-_PAGE_PREFIX, _KEY_PREFIX = "deleted/", "deleted/key/"
+_PAGE_PREFIX = "deleted/"
 _ENTRIES = "entries"
 _NO_OWNER = f"{10**18 - 1} {STS_USER}"
 """No user has this creation time, so the key stays disabled. Cluster files ignore the keys under this user name."""
@@ -77,6 +78,17 @@ class DeletedKeys:
         except (Busy, Conflict, Corrupt, NoSpace, VersionRefused) as error:
             _log.warning("cannot remember a deleted key; remove it from cluster files", key=key_id, error=error.message)
 
+    @asynccontextmanager
+    async def keep_digest_keys(self, user: str) -> AsyncIterator[None]:
+        """Wraps the deletion of a user, and shares again the HMAC keys that were stored under that name."""
+        rows = [self._view.access_key(account.name).key for account in self._view.list_key_accounts(DIGEST_KEY_PREFIX)]
+        yield
+        if user == STS_USER and (federation := self._view.federation()):
+            await self._context.meta.refresh_view(deadline=self._context.deadline())
+            for row in filter(None, rows):
+                secret = decrypt_secret(self._ring.for_purpose(PURPOSE), row.access_key, row.sealed_secret)
+                await self._share_key(AccessKey(id=row.access_key, secret=secret), federation.own.number)
+
     async def _try_add(self, key_id: str, secret: str, *, revoke: bool) -> None:
         name, federation = _choose_page(key_id), self._view.federation()
         old = await self._pages.find(name)
@@ -92,7 +104,7 @@ class DeletedKeys:
         page = replace(page, entries=_append(entries, key_id, digests, revoke=revoke), dot=dot)
         await self._pages.put(name, page, expected=old.revision if old else ABSENT, secret=key)
         if federation:
-            await self._share_key(AccessKey(id=_KEY_PREFIX + page.key_name, secret=key.hex()), own)
+            await self._share_key(AccessKey(id=DIGEST_KEY_PREFIX + page.key_name, secret=key.hex()), own)
             await self._merge(account, edit_notes(shared, {_ENTRIES: ",".join(page.entries), DISABLED: "yes"}, dot))
 
     async def _share_key(self, key: AccessKey, own: RegionId) -> None:
@@ -111,7 +123,7 @@ class DeletedKeys:
 
 
 def require_ordinary_key(key_id: str) -> None:
-    if key_id.startswith(_KEY_PREFIX):
+    if key_id.startswith(DIGEST_KEY_PREFIX):
         message = "the cluster needs this key to recognize revoked secrets"
         raise InvalidArgument("key.bad_id", message, hint="leave it as it is: it grants no access")
 
@@ -159,7 +171,7 @@ def _find_key(view: ControlView, ring: Keyring, key_id: str, key_name: str) -> b
     for row in view.records(f"{_KIND}/{_choose_page(key_id)}"):
         if from_json(_Page, row.body).key_name == key_name:
             return ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
-    if shared := view.access_key(_KEY_PREFIX + key_name).key:
+    if shared := view.access_key(DIGEST_KEY_PREFIX + key_name).key:
         return bytes.fromhex(decrypt_secret(ring.for_purpose(PURPOSE), shared.access_key, shared.sealed_secret))
     return None
 

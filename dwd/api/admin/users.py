@@ -137,7 +137,8 @@ async def delete_user(context: AdminContext, name: str) -> None:
     if not context.meta.view.buckets(name):
         for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
             await DeletedKeys(context).add(key, revoke=True)
-    await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
+    async with DeletedKeys(context).keep_digest_keys(name):
+        await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
 
 
 async def read_user(context: AdminContext, name: str) -> UserView:

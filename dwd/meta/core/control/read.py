@@ -12,7 +12,7 @@ from dwd.meta.core.control import api_tokens, authorities, documents, keys, oper
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import GetEvent, ListEvents
 from dwd.meta.core.control.iam import table as iam
-from dwd.meta.core.control.iam.entities import STS_USER, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DIGEST_KEY_PREFIX, STS_USER, Attributes, Entity
 from dwd.meta.core.control.job_rows import OVER, JobRow, JobState, decode_arguments, decode_plan
 from dwd.meta.core.control.queries import JobAnswer, JobsAnswer, ListJobs
 from dwd.meta.core.control.records import table as records
@@ -293,7 +293,8 @@ def access_key(reader: Reader, key: str) -> queries.AccessKeyAnswer:
 
 def access_keys(reader: Reader, name: str) -> queries.AccessKeysAnswer:
     rows = reader.rows(_KEY + " WHERE user = ? ORDER BY created, access_key", (name,))
-    return queries.AccessKeysAnswer(keys=tuple(_decode_access_key(row) for row in rows))
+    keys = (_decode_access_key(row) for row in rows if not row[0].startswith(DIGEST_KEY_PREFIX))
+    return queries.AccessKeysAnswer(keys=tuple(keys))
 
 
 def read_key_with_attributes(reader: Reader, name: str) -> tuple[queries.AccessKeyAnswer, Attributes, Attributes]:

@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from dwd.api.admin import deleted_keys, users
 from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.rest.authentication import Authenticator, ControlTokens
@@ -18,6 +19,7 @@ from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
 from dwd.objects.access.facts import RequestFacts
+from dwd.objects.iam.issuer import ensure_sealing_key
 from dwd.regions.accounts import sender
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
@@ -205,3 +207,22 @@ async def test_revocations_reach_another_region_in_a_bounded_number_of_accounts(
     assert handler.count_revocations("app") == 3
     entries = (KeyEntry(user=USER, secret=f"secret {number}") for number in range(4))
     assert [handler.drop_revoked("app", entry, None) is None for entry in entries] == [True, True, True, False]
+
+
+async def test_ending_all_sessions_keeps_the_digest_keys_of_both_regions(regions) -> None:
+    both, eu, us = regions
+    both.wires.cut("eu", "us")
+    for name, site in (("app-eu", eu), ("app-us", us)):
+        await site.key(USER, id=name, secret="leaked secret")
+        await site.admin("DeleteAccessKey", id=name)
+    both.wires.heal()
+    await both.converge()
+    sealing = await ensure_sealing_key(us.node.meta, us.context.keyring(), soon())
+    assert [key.access_key for key in (await users.read_user(us.context, "_sts")).keys] == [sealing.id]
+    await us.admin("DeleteAccessKey", id=sealing.id)
+    await us.admin("DeleteUser", name="_sts")
+    await both.converge()
+    for name, site in (("app-eu", us), ("app-us", eu)):
+        view, ring = site.node.meta.view, site.context.keyring()
+        assert deleted_keys.is_revoked(view, ring, name, "leaked secret")
+        assert not deleted_keys.is_revoked(view, ring, name, "fresh secret")

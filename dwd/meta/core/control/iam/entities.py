@@ -24,6 +24,8 @@ ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
 CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
 MINIO_USER, MINIO_USER_VERSION = "minio-compatible", 20
 YES = "yes"
+DIGEST_KEY_PREFIX = "deleted/key/"
+"""Starts the IDs of the access keys that carry HMAC keys for revoked secrets. They are no credentials."""
 STS_USER = "_sts"
 """The internal user whose keys encrypt session tokens. It owns the buckets that role sessions create."""
 BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
