@@ -8,15 +8,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import field, replace
 
+from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId
 from dwd.base.limits import CALL_SECONDS
+from dwd.base.units import DAY_MS
 from dwd.base.writers import LIFECYCLE_RULE
+from dwd.meta import events
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.batches import split_into_batches
@@ -51,6 +55,8 @@ class ActionExecutor:
     bucket: BucketRow
     rules: str
     group: GroupId
+    warned_days: dict[str, int] = field(default_factory=dict, compare=False)
+    """For each storage class, the last day on which shared data was reported."""
 
     async def execute_page(self, page: Page) -> None:
         """Executes the page's expirations, transitions and upload aborts.
@@ -102,6 +108,22 @@ class ActionExecutor:
             )
             receipt = await self._propose_if_rules_unchanged(command)
             _ACTIONS.add(receipt.count, action="moved")
+            if receipt.more:
+                await self._report_shared_data(storage_class)
+
+    async def _report_shared_data(self, storage_class: str) -> None:
+        bucket, day = self.bucket.name, self.clock.unix_ms() // DAY_MS
+        if self.warned_days.get(storage_class) != day:
+            event = RecordEvent(
+                kind="bucket.transition_incomplete",
+                text=f"Objects in bucket {bucket} changed to {storage_class}, but data that they share with copies "
+                "did not move; to move it, upload them again",
+                about=(subjects.bucket(bucket),),
+                severity=Severity.WARNING,
+                key=f"transition {bucket} {storage_class} {day}",
+            )
+            await events.record(self.meta, event, deadline=self.clock.monotonic() + CALL_SECONDS)
+            self.warned_days[storage_class] = day
 
     async def _abort_uploads(self, due: Sequence[DueUpload]) -> None:
         for action in due:

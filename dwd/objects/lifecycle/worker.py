@@ -8,7 +8,7 @@ again before it changes it (dwd.objects.lifecycle.executor).
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import structlog
 
@@ -64,6 +64,7 @@ class _ScanState:
     at: Pass | None
     noted_at: float
     """When `at` was last saved, on the monotonic clock."""
+    warned_days: dict[str, int] = field(default_factory=dict)
 
 
 class LifecycleWorker:
@@ -184,7 +185,12 @@ class LifecycleWorker:
         _SCANNED.add(page.scanned)
         try:
             await ActionExecutor(
-                meta=self._meta, clock=self._clock, bucket=row, rules=ruled.digest, group=group
+                meta=self._meta,
+                clock=self._clock,
+                bucket=row,
+                rules=ruled.digest,
+                group=group,
+                warned_days=scan.warned_days,
             ).execute_page(page)
         except Conflict as error:
             if error.code != "meta.bucket_stale":

@@ -743,6 +743,7 @@ class MoveVersions:
     """Changes the storage class of up to MOVED_MAX versions, and marks their blocks for transition.
 
     It skips versions that have changed, and blocks that other objects share. Receipt.count is the number moved.
+    Receipt.more tells that it skipped such blocks.
     """
 
     bucket: str

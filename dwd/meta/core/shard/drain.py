@@ -144,6 +144,13 @@ def _set_manifest_class(shard: Shard, job: int, target: str, progress: int) -> t
     return len(row_extents), True
 
 
+def is_first_block_shared(shard: Shard, manifest: int) -> bool:
+    """Returns whether a manifest's first block has other references, as it does after a copy in parts."""
+    lists = (_find_part_list(shard, manifest, part) for part in (0, 1))
+    blocks = [extent.block for list_id in lists for extent in _read_extents(shard, list_id, 0)]
+    return bool(blocks) and references.has_other_references(shard, blocks[0], blocks.count(blocks[0]))
+
+
 def _mark_row_used_by_sibling(shard: Shard, job: int, manifest: int, progress: int) -> tuple[int, bool]:
     """Marks one list row's blocks as used by the sibling shard. `progress` is `part << 32 | block position`."""
     part, position = divmod(progress, 1 << 32)

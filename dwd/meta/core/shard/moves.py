@@ -7,14 +7,16 @@ moves those to the standard class, where they stay after the restore ends. For o
 
 from __future__ import annotations
 
+from collections import Counter
+
 from dwd.base.errors import InvalidArgument
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import classes, deferred_moves, drain, extents, references, shared_versions, versions
-from dwd.meta.core.shard.commands import MOVED_MAX, ClassCommand, Moved, MoveVersions, SettleBlocks
+from dwd.meta.core.shard.commands import MOVED_MAX, REVERT_VERSION, ClassCommand, Moved, MoveVersions, SettleBlocks
 from dwd.meta.core.shard.objects import Present
 from dwd.meta.core.shard.state import Shard, check_metadata
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 
 
 def apply(shard: Shard, command: ClassCommand, at: At) -> Receipt:
@@ -32,10 +34,25 @@ def _transition_versions(shard: Shard, command: MoveVersions, at: At) -> Receipt
     for target in command.versions:
         shard.check_key_writable(command.bucket, target.key.encode(), command.bucket_epoch)
         check_metadata(size=0, etag="", headers=target.headers, checksum="")
-    moved = sum(
-        change_storage_class(shard, command.bucket, target, command.storage_class, at) for target in command.versions
-    )
-    return Receipt(index=at.index, stamp=at.stamp, count=moved)
+    moved = [
+        one for one in command.versions if change_storage_class(shard, command.bucket, one, command.storage_class, at)
+    ]
+    more = has_version(shard.tx, REVERT_VERSION) and any(_has_copies(shard, command.bucket, one) for one in moved)
+    return Receipt(index=at.index, stamp=at.stamp, count=len(moved), more=more)
+
+
+def _has_copies(shard: Shard, bucket: str, one: Moved) -> bool:
+    """Returns whether anything but the versions of its key references a version's data."""
+    key = one.key.encode()
+    if (version := versions.find(shard.tx, bucket, key, one.version)) is None:
+        return False
+    content = version.content
+    holders = len(shared_versions.read_classes(shard.tx, bucket, key, content)) or 1
+    if content.manifest is not None:
+        row = shard.tx.row("SELECT 1 FROM manifests WHERE manifest = ? AND refs > ?", (content.manifest, holders))
+        return row is not None or drain.is_first_block_shared(shard, content.manifest)
+    counts = Counter(extents.decode_block_ids(content.blocks) if content.blocks else ())
+    return any(references.has_other_references(shard, name, own * holders) for name, own in counts.items())
 
 
 def change_storage_class(

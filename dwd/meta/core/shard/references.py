@@ -83,6 +83,14 @@ def set_storage_class(shard: Shard, names: Iterable[BlockId], storage_class: str
     return all_changed
 
 
+def has_other_references(shard: Shard, name: BlockId, own: int) -> bool:
+    """Returns whether the block has more than `own` references, or belongs to another shard."""
+    if member := members.find(shard.tx, name):
+        return member.refs > own
+    row = blocks.find_by_original_id(shard.tx, name)
+    return row is None or row[blocks.REFS] > own
+
+
 def hold_for_other_shards(shard: Shard, name: BlockId) -> None:
     """Holds a reference to a local block on behalf of other shards. It does nothing for another shard's block."""
     convert_to_foreign(shard, name)

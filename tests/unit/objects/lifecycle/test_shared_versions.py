@@ -7,23 +7,26 @@ from types import SimpleNamespace
 
 import pytest
 
-from dwd.base.units import format_instant
+from dwd.base.units import DAY_MS, format_instant
 from dwd.base.versions import Versioning
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.job import UndoKind
+from dwd.meta.core.control.events.commands import ListEvents
 from dwd.meta.core.shard.commands import Drain, Moved, MoveVersions
 from dwd.meta.core.shard.queries import BucketBlocks, ListVersions
 from dwd.meta.core.shard.shared_versions import COLDER
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT, decode_headers, encode_headers
 from dwd.objects.core.lifecycle_actions import CHEAPER
+from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, When, encode_rules
 from dwd.objects.lifecycle.restores import RestoreWorker
+from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.restore import build_restore_command
 from dwd.objects.values import CompletedPart, CopySource
 from tests.support.fakes.meta_nodes import CLOCK, SHARD, soon
 from tests.support.fakes.regions import later
 from tests.support.fakes.solo_job import SoloJob
-from tests.support.fakes.tier_node import ADMIN, tier_node
+from tests.support.fakes.tier_node import ADMIN, finish, tier_node
 
 pytestmark = pytest.mark.slow
 BODY = bytes(range(256)) * 200
@@ -140,3 +143,22 @@ async def test_tiered_object_is_undone_in_place_and_returns_there_after_its_last
         assert await settle(site) == expected
     await site.objects.delete_version(ADMIN, "bkt", "k", site.first, deadline=soon())
     assert await settle(site) == "GLACIER"
+
+
+@pytest.mark.parametrize("copy", ["", "whole", "in parts"])
+async def test_rule_warns_once_of_data_that_another_key_shares(site, copy):
+    source, where = CopySource(bucket="bkt", key="k"), ("bkt", "copy")
+    if copy == "whole":
+        await site.objects.copy(ADMIN, source, *where, deadline=soon())
+    elif copy:
+        upload = await site.objects.create_upload(ADMIN, *where, headers=DEFAULT, checksum_kind=None, deadline=soon())
+        await site.objects.copy_part(ADMIN, source, None, *where, upload.upload_id, 1, deadline=soon())
+    await delete_and_undo(site)
+    moves = (Move(when=When(days=1), storage_class="GLACIER"),)
+    rules = Rules(rules=(Rule(id="r", enabled=True, filter=Filter(larger_than=1), moves=moves),))
+    await site.objects.set_document(ADMIN, "bkt", LIFECYCLE, encode_rules(rules), deadline=soon())
+    clock = SimpleNamespace(monotonic=CLOCK.monotonic, unix_ms=lambda: CLOCK.unix_ms() + 3 * DAY_MS)
+    await finish(LifecycleWorker(meta=site.meta, clock=clock))
+    assert decode_headers((await read_row(site, 0)).headers).storage_class == "GLACIER"
+    kinds = [event.kind for event in (await site.meta.read(ListEvents(), deadline=soon())).events]
+    assert kinds.count("bucket.transition_incomplete") == bool(copy)
