@@ -43,6 +43,7 @@ from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
 from dwd.api.s3.redirects import find_region_redirect
+from dwd.api.s3.refused_requests import describe_refusal, is_refusal
 from dwd.api.s3.reply_writer import send
 from dwd.api.s3.request_limiter import RequestLimiter, Ticket
 from dwd.api.s3.socket_body import SocketBody
@@ -193,7 +194,7 @@ class S3Server:
         ticket = Ticket(request, record)
         try:
             if not await self.requests.admit(ticket, headers, record.method):
-                reply = self._build_refusal(_record_shed(record), request.raw_path, record)
+                reply = self._build_refusal(_record_shed(record), request.raw_path, headers, record)
             elif self.queue.applies(self.requests.slots_in_use) and self.admission() is Admission.OPEN:
                 reply = await self._queue_and_reply(ticket, headers, body)
             else:
@@ -224,7 +225,7 @@ class S3Server:
         request, record = ticket.request, ticket.record
         async with self.queue.hold_slot("large" if ticket.transfers else request.method) as ticket.turn:
             if request.transport is None:  # the client gave up, and may have sent something newer since
-                return self._build_refusal(_record_shed(record), request.raw_path, record)
+                return self._build_refusal(_record_shed(record), request.raw_path, headers, record)
             return await self._build_reply(request, headers, body, record)
 
     async def _build_reply(
@@ -235,10 +236,10 @@ class S3Server:
             _check_header_size(request, self._options)
             return await self._route_request(request.raw_path, headers, body, record)
         except DwError as error:
-            return self._build_refusal(error, request.raw_path, record)
+            return self._build_refusal(error, request.raw_path, headers, record)
         except Exception as error:  # noqa: BLE001  # whatever it is, this client gets an answer and others go on
             telemetry.log_unexpected_error(record.request_id, error)
-            return self._build_refusal(DwError("gateway.failed", "internal error"), request.raw_path, record)
+            return self._build_refusal(DwError("gateway.failed", "internal error"), request.raw_path, headers, record)
 
     def _require_in_service(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
         is_closed = self.admission() is Admission.CLOSED
@@ -253,7 +254,7 @@ class S3Server:
         try:
             return await self._route_request(target, headers, body, record)
         except DwError as error:
-            return self._build_refusal(error, target, record)
+            return self._build_refusal(error, target, headers, record)
 
     async def _route_request(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
@@ -281,9 +282,13 @@ class S3Server:
                 identity = await self._authenticator.authenticate(head, record.sender, request)
             if identity is None or self._main_server.suspects(request):
                 return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
-        return await run_request(
-            self._middleware, request, self._run_operation(head, operation, body, record, request, identity)
-        )
+        try:
+            return await run_request(
+                self._middleware, request, self._run_operation(head, operation, body, record, request, identity)
+            )
+        except DwError:
+            record.credential = request.credential
+            raise
 
     async def _run_operation(
         self,
@@ -359,15 +364,19 @@ class S3Server:
             telemetry.count_rate_limited()
             raise error
 
-    def _build_refusal(self, error: DwError, target: str, record: AccessRecord) -> Reply:
+    def _build_refusal(self, error: DwError, target: str, headers: dict[str, str], record: AccessRecord) -> Reply:
         self._refusals.note(error, caller=record.caller, request=record.request_id)
-        return error_reply(error, target, record, region="" if self._options.any_region else self._options.region)
+        reply = error_reply(error, target, record, region="" if self._options.any_region else self._options.region)
+        if is_refusal(reply.status, record):
+            refusal = describe_refusal(error, reply.status, target, headers, record, self._clock.unix_ms())
+            self._middleware.refusals.add(refusal)
+        return reply
 
     def _reject_malformed(self) -> web.StreamResponse:
         """Returns the error response for invalid HTTP or oversized headers."""
         error = InvalidArgument("s3.bad_http", "The request is not valid HTTP, or its headers are too large.")
         record = AccessRecord(request_id=self._generate_id(), method="")
-        reply = self._build_refusal(error, "", record)
+        reply = self._build_refusal(error, "", {}, record)
         response = web.Response(
             status=reply.status,
             body=bytes(reply.body),

@@ -134,6 +134,8 @@ class AccessRecord:
     bytes_out: int = 0
     trace: Recording | None = None
     """The trace that is being recorded, or None if the request is not traced."""
+    credential: str = field(default="", repr=False)
+    """The access key ID that the client sent. It is set only if the request fails."""
 
 
 def count_shed() -> None:

@@ -17,6 +17,7 @@ import structlog
 
 from dwd.base.errors import Busy, DwError, PermissionDenied
 from dwd.net.middleware.guard import Guard
+from dwd.net.middleware.refusal_log import RefusalLog
 from dwd.net.middleware.request import ALWAYS_RECORDED, CHANGES, Audit, Effect, Request
 
 BROKEN_OFF = "doors.broken_off"
@@ -91,6 +92,7 @@ class Middleware:
         If it is empty, the workers report each request separately.
         """
         self.suspects = Suspects()
+        self.refusals = RefusalLog()
         self.witness: AuditHook | None = None
         self.guard: Guard | None = None
 

@@ -23,6 +23,7 @@ from dwd.base.slo.objectives import Objective
 from dwd.blocks.reports import Report
 from dwd.meta.core.load_sketch import Traffic
 from dwd.net.http.proxies import Sender
+from dwd.net.middleware.refusal_log import Refusal
 from dwd.net.pki.credentials import Credential
 from dwd.net.rpc.bulk.tickets import BulkMode
 from dwd.node.config.settings import Settings
@@ -117,6 +118,7 @@ class WorkerReport(_Message):
     """The numbers of total and bad requests that the worker counted for each service level objective (SLO)."""
     requests: bytes
     """An encoded batch of the requests that the worker has finished. The daemon passes them to its middleware."""
+    refusals: tuple[Refusal, ...] = ()
     silent: frozenset[NodeId] = frozenset()
     """The nodes that have not answered the worker."""
     more: bool

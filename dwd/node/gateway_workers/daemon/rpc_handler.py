@@ -97,6 +97,8 @@ class WorkerRpcHandler:
             self._network.channels.suspect(node)
         self._databases.meter.merge(found.traffic)
         self._server.meter.merge_counts(found.counts)
+        for refusal in found.refusals:
+            self._middleware.refusals.add(refusal)
         for request in decode_finished(found.requests):
             self._middleware.finish(request)
 

@@ -208,8 +208,10 @@ class Gateway:
             traffic=traffic,
             counts=self._server.meter.take(),
             requests=self._middleware.finished.pop_batch(),
+            refusals=tuple(self._middleware.refusals.drain()),
             silent=silent,
-            more=bool(store.reports or store.leftovers or self._middleware.finished) or full,
+            more=bool(store.reports or store.leftovers or self._middleware.finished or self._middleware.refusals)
+            or full,
             active=self._server.active,
             leaving=self._leaving,
             is_idle=self._idle_heartbeats >= IDLE_HEARTBEATS,
