@@ -25,6 +25,12 @@ OUTBOX_VERSION = 19
 
 At earlier versions, notifications are derived from the change feed, which is a shard's log of changed objects.
 """
+MINIO_WEBHOOK = "webhook:minio"
+"""The access key ID that marks a remote as a receiver of MinIO's events. Its secret is the bearer token.
+
+A rule cannot select this format, or any bucket owner could have an S3 remote's secret sent as a token.
+"""
+MINIO_WEBHOOK_VERSION = 21
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
 """A suffix that marks rules written since OUTBOX_VERSION.

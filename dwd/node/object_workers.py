@@ -6,6 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from dwd.base.clock import Clock
+from dwd.base.notifications import MINIO_WEBHOOK
 from dwd.blocks.healing.class_worker import ClassWorker
 from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.catalogue import BlockCatalogue
@@ -75,6 +76,12 @@ def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | N
         if row is None or not row.endpoint:
             return None
         secret = decrypt_remote_keys(ring, remote, row.sealed_keys)[0] if row.source is KeySource.STORED else ""
-        return Webhook(name=name, url=f"{row.endpoint}/{path}", authority=row.authority, secret=secret)
+        return Webhook(
+            name=name,
+            url=f"{row.endpoint}/{path}",
+            authority=row.authority,
+            secret=secret,
+            as_minio=row.access_key == MINIO_WEBHOOK,
+        )
 
     return find_webhook

@@ -17,6 +17,9 @@ from dwd.api.admin.storage_classes import forget_tiers, require_unused_tiers
 from dwd.api.admin.version_wait import propose
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.notifications import MINIO_WEBHOOK, MINIO_WEBHOOK_VERSION
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
 from dwd.meta.core.control.rows import KeySource, RemoteRow
@@ -73,6 +76,8 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     Raises Conflict meta.remote_in_use if the endpoint would change while the old server still stores blocks.
     """
     check_remote(spec)
+    if spec.access_key == MINIO_WEBHOOK and context.meta.version(CONTROL_GROUP) < MINIO_WEBHOOK_VERSION:
+        raise version_needed_error("MinIO's event format", MINIO_WEBHOOK_VERSION)
     spec = replace(spec, endpoint=normalize_endpoint(spec.endpoint) if spec.endpoint else "")
     existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
     if existing is not None and not spec.endpoint:

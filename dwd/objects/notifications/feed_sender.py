@@ -27,6 +27,7 @@ from dwd.meta.core.shard.outbox.commands import Subscription
 from dwd.meta.core.shard.outbox.rows import Details
 from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
 from dwd.meta.core.shard.rows import Change
+from dwd.objects.notifications.core.minio_records import encode_minio_message
 from dwd.objects.notifications.core.records import ObjectEvent, encode_event_message
 from dwd.objects.notifications.outboxes import TOLD, read_subscriptions
 from dwd.objects.notifications.webhook import Poster, Webhook
@@ -142,8 +143,7 @@ class FeedSender:
                 if (event := self._build_matching_event(change, rules.get(change.bucket, ())))
             ]
             if events:
-                await self._poster.post(webhook, encode_event_message(events, self._region))
-                TOLD.add(len(events))
+                await self._post(webhook, events)
             has_sent, more = bool(events), page.more
             cursor.index = page.next_after
             cursor.latest = max(cursor.latest, *(change.stamp for change in page.changes), Stamp(0))
@@ -191,6 +191,14 @@ class FeedSender:
             index, stamp = receipt.index, receipt.stamp
             await self._save_cursor(group, encode_feed_position(index, stamp))
         return _FeedCursor(index=index, stamp=stamp, latest=stamp, kept=index, kept_at=self._clock.monotonic())
+
+    async def _post(self, webhook: Webhook, events: Sequence[ObjectEvent]) -> None:
+        if webhook.as_minio:
+            for event in events:
+                await self._poster.post(webhook, encode_minio_message(event, self._region))
+        else:
+            await self._poster.post(webhook, encode_event_message(events, self._region))
+        TOLD.add(len(events))
 
     async def _save_cursor(self, group: GroupId, value: bytes) -> Receipt:
         command = SetCursor(bucket=NO_BUCKET, name=self._cursor, value=value)

@@ -23,10 +23,14 @@ from dwd.base.notifications import KIND, OUTBOX_VERSION, Rule, decode_rules
 from dwd.meta.client import MetaClient
 from dwd.meta.core.shard.outbox.commands import PeekQueue, RemoveEvents
 from dwd.meta.core.shard.outbox.rows import ORDINAL_BITS, decode_details
+from dwd.meta.core.shard.queries import HeadObject
+from dwd.objects.core.headers import decode_headers
+from dwd.objects.notifications.core.minio_records import encode_minio_message
 from dwd.objects.notifications.core.records import ObjectEvent, encode_event_message
 from dwd.objects.notifications.feed_sender import FeedSender
 from dwd.objects.notifications.outboxes import DROPPED, TOLD
 from dwd.objects.notifications.webhook import Poster, Webhook
+from dwd.objects.values import ObjectHeaders
 from dwd.runtime.delivery import Destination
 
 PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX = 1.0, 300.0
@@ -139,7 +143,7 @@ class Sender:
         head = await self._meta.read_group(group, query, deadline=self._new_deadline())
         if not head.events:
             return False
-        events = [
+        events = queued = [
             ObjectEvent(bucket, row.key, row.position >> ORDINAL_BITS, row.stamp, decode_details(row.details))
             for row in head.events
         ]
@@ -147,11 +151,10 @@ class Sender:
             await self._meta.refresh_view(deadline=self._new_deadline())
             events = self._filter_permitted(bucket, events)
         try:
-            if events:
-                await self._poster.post(webhook, encode_event_message(events, self._region))
+            sent = await self._post(webhook, events) if events else 0
         except Unavailable as error:
             status, now = error.fields.get("status"), self._clock.monotonic()
-            if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and len(events) > 1:
+            if status == HTTPStatus.REQUEST_ENTITY_TOO_LARGE and len(events) > 1 and not webhook.as_minio:
                 self._message_events, self._smaller_until = len(events) // 2, now + SMALLER_SECONDS
                 return True
             if status in _REFUSALS:
@@ -159,16 +162,47 @@ class Sender:
                 self.refusal = error
             raise
         self._pauses.pop((group, bucket), None)
-        TOLD.add(len(events))
-        if withheld := len(head.events) - len(events):
+        TOLD.add(sent)
+        unsent = events[sent] if sent < len(events) else None
+        done = next((index for index, event in enumerate(queued) if event is unsent), len(queued))
+        if withheld := done - sent:
             DROPPED.add(withheld)
             _log.error(
                 "events dropped: they may belong to the new owner of the bucket name", bucket=bucket, events=withheld
             )
-        last = head.events[-1]
+        last = head.events[done - 1]
         command = RemoveEvents(bucket=bucket, webhook=self._name, position=last.position, key=last.key)
         await self._meta.shard(group, command, deadline=self._new_deadline())
-        return head.more
+        return head.more or unsent is not None
+
+    async def _post(self, webhook: Webhook, events: Sequence[ObjectEvent]) -> int:
+        """Posts events from the start of the list, and returns how many were accepted. Raises if none was."""
+        if not webhook.as_minio:
+            await self._poster.post(webhook, encode_event_message(events, self._region))
+            return len(events)
+        until = self._clock.monotonic() + TURN_SECONDS
+        for sent, event in enumerate(events):
+            try:
+                await self._poster.post(
+                    webhook, encode_minio_message(event, self._region, await self._read_headers(event))
+                )
+            except Unavailable:
+                if not sent:
+                    raise
+                return sent
+            if self._clock.monotonic() >= until:
+                return sent + 1
+        return len(events)
+
+    async def _read_headers(self, event: ObjectEvent) -> ObjectHeaders | None:
+        """Returns the metadata of the event's object, or None if it has since been deleted or replaced."""
+        if not event.details.etag or self._meta.view.bucket(event.bucket) is None:
+            return None
+        query = HeadObject(bucket=event.bucket, key=event.key, version=event.details.version)
+        row = (await self._meta.read(query, deadline=self._new_deadline())).object
+        if row is None or row.etag != event.details.etag or row.modified > event.stamp:
+            return None
+        return decode_headers(row.headers)
 
     def _filter_permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
         """Drops events that could reveal a new bucket owner's objects to the former owner.

@@ -37,6 +37,8 @@ class Webhook:
     url: str
     authority: bytes = b""
     secret: str = field(default="", repr=False)
+    as_minio: bool = False
+    """Whether it gets MinIO's event format, with `secret` as a bearer token instead of a signature."""
 
     @property
     def remote(self) -> str:
@@ -85,7 +87,9 @@ class HttpPoster:
     @asynccontextmanager
     async def _send_request(self, webhook: Webhook, body: bytes) -> AsyncIterator[aiohttp.ClientResponse]:
         headers = {"Content-Type": "application/json"}
-        if webhook.secret:
+        if webhook.as_minio:
+            headers["Authorization"] = f"Bearer {webhook.secret}"
+        elif webhook.secret:
             headers[SIGNATURE] = "sha256=" + hmac.digest(webhook.secret.encode(), body, "sha256").hex()
         try:
             async with posted(

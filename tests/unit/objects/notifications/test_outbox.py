@@ -299,3 +299,23 @@ async def test_nothing_is_told_by_damaged_rules_or_those_of_a_former_owner(node:
         await node.meta.shard(SHARD, stale, deadline=soon())
         await put(node, "k")
     assert ((await delivered(node)).told, await queued(node)) == ([], {})
+
+
+async def test_minio_receiver_gets_each_event_once_when_it_refuses_every_third_request(node: ObjectNode) -> None:
+    class Limited(Hook):
+        requests = 0
+
+        async def post(self, webhook: Webhook, body: bytes) -> None:
+            self.requests += 1
+            self.away = not self.requests % 3
+            await super().post(webhook, body)
+
+    for number, key in enumerate("abcda"):
+        if key == "c":
+            await node.service.set_versioning(ADMIN, "bkt", Versioning.SUSPENDED, deadline=soon())
+        headers = ObjectHeaders(user={"n": str(number)})
+        await node.service.put(ADMIN, "bkt", key, BytesBody(b"same"), headers=headers, deadline=soon())
+    await finish(worker(node, hook := Limited(), webhook_of=lambda name: Webhook(name=name, url="", as_minio=True)))
+    assert (hook.names(), hook.requests) == ([(f"s3:{PUT}", key) for key in "abcda"], 7)
+    assert [one["s3"]["object"]["userMetadata"].get("X-Amz-Meta-N") for one in hook.told] == [None, *"1234"]
+    assert await queued(node) == {}
