@@ -34,7 +34,8 @@ MINIO_COMPATIBLE = Setting(
     affects=(
         "With on, S3 follows MinIO where it differs from AWS. Buckets without CORS rules allow every origin, and "
         "PutBucketPolicy can make a bucket public. The key /a means a, so first rename existing objects whose keys "
-        "start with a slash. If on for the cluster, AssumeRole also accepts a placeholder role."
+        "start with a slash. If on for the cluster, AssumeRole also accepts a placeholder role. Canned ACLs "
+        "are accepted, and grant nothing."
     ),
 )
 OUTBOX_BYTES_MAX = Setting(
