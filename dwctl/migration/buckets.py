@@ -24,7 +24,7 @@ _ENABLED = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfigu
 _SUSPENDED = _ENABLED.replace("Enabled", "Suspended")
 _COMPATIBLE = "objects.minio_compatible"
 _TARGETS = {
-    "notification.xml": ("<Event>", "its notifications; configure them again with dwd's targets"),
+    "notification.xml": ("<Event>", "its notifications; configure them again as in docs/notifications.md"),
     "replication.xml": ("<Rule>", "its replication; see `dwctl bucket mirror` and `dwctl region`"),
 }
 
@@ -153,7 +153,7 @@ class BucketPlanner:
             if error.retryable:
                 raise
             why = f"the export has no policy for it, and asking {self._remote} failed: {error.message}"
-            self._plan.notes.append(f"bucket {name} is private, because {why}")
+            self._plan.add_loss(f"bucket {name} is private, because {why}")
             return ""
 
     def _plan_policy(self, name: str, document: str, current: str) -> None:
@@ -175,9 +175,9 @@ class BucketPlanner:
         if checked.public:
             plan.notes.append(f"bucket {name} is public, as in MinIO; where {_COMPATIBLE} is off, also to users")
         limits = dict.fromkeys(["versions and ACLs need actions of their own", *describe_stricter_access(document)])
-        plan.notes.append(f"under the policy of bucket {name}, {'; '.join(limits)}")
+        plan.add_risk(f"under the policy of bucket {name}, {'; '.join(limits)}")
         if translated.denies:
-            plan.notes.append(f"the Deny in the policy of bucket {name} also applies to users, unlike in MinIO")
+            plan.add_loss(f"the Deny in the policy of bucket {name} also applies to users, unlike in MinIO")
         request = client.configuration_pb.SetBucketPolicyRequest(
             bucket=name, document=translated.document, allow_public=checked.public
         )

@@ -88,7 +88,8 @@ class IdentityPlanner:
         if outside:
             hint = "create roles for them with `dwctl role create`"
             self._plan.omissions.append(f"the rights of {join_first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
-        self._plan.notes += [f"under {', '.join(names)}, {what}" for what, names in self._narrowed.items()]
+        for what, names in self._narrowed.items():
+            self._plan.add_risk(f"under {', '.join(names)}, {what}")
         if undated := sorted(key.id for key in export.service_accounts if not key.is_expiry_known):
             self._plan.omissions.append(
                 f"any expiry of the keys {', '.join(undated)}, so they would never expire; "
@@ -97,6 +98,8 @@ class IdentityPlanner:
         self._check_unexported_users()
 
     def _check_unexported_users(self) -> None:
+        if self._root not in self._holders:
+            self._plan.add_risk("MinIO's root password is not exported; if applications use it, import it as a key")
         self._plan.conflicts += [
             f"--keep-user: there is no user {name} here" for name in self._kept - self._users.keys()
         ]
@@ -217,7 +220,7 @@ class IdentityPlanner:
                 f"user {name} is disabled, because policy {join_first_few(unsafe)} would not limit it; {advice}"
             )
         elif enabled and not existing.enabled:
-            plan.notes.append(f"user {target} is disabled here, and stays so")
+            plan.add_risk(f"user {target} is disabled here, and stays so")
         must_disable = existing.enabled and (not enabled or bool(unsafe))
         if must_disable or not existing.no_new_buckets:
             request = client.pb.SetUserRequest(
@@ -261,7 +264,8 @@ class IdentityPlanner:
     def _plan_existing_key(self, key: Key, stored: admin_pb2.AccessKey, *, is_off: bool) -> None:
         plan, client = self._plan, self._client
         if not stored.enabled:
-            plan.notes += [] if is_off else [f"key {key.id} is disabled here, and stays so"]
+            if not is_off:
+                plan.add_risk(f"key {key.id} is disabled here, and stays so")
         elif is_off:
             plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
         elif differing := self._find_key_difference(key, stored):

@@ -40,6 +40,10 @@ class Plan:
     notes: list[str] = field(default_factory=list)
     omissions: list[str] = field(default_factory=list)
     """The items that cannot be migrated. The migration runs only if the operator passes --accept-omissions."""
+    losses: list[str] = field(default_factory=list)
+    """The notes about access that applications lose. Like omissions, they need --accept-omissions."""
+    risks: list[str] = field(default_factory=list)
+    """The notes about single kinds of request that may be newly refused. The confirmation prompt repeats them."""
     conflicts: list[str] = field(default_factory=list)
     """Existing resources that differ from the export. They block the migration."""
     _active_version: int | None = field(default=None, init=False)
@@ -59,6 +63,14 @@ class Plan:
         request = self.client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
         return self.client.ask(self.client.configuration.CheckDocument, request)
 
+    def add_loss(self, note: str) -> None:
+        self.notes.append(note)
+        self.losses.append(note)
+
+    def add_risk(self, note: str) -> None:
+        self.notes.append(note)
+        self.risks.append(note)
+
     def add_note_once(self, note: str) -> None:
         if note not in self.notes:
             self.notes.append(note)
@@ -77,13 +89,16 @@ class Plan:
         return Counter(noun for noun, _ in self.steps)
 
     def lines(self) -> list[str]:
+        marked = {*self.risks, *self.losses}
         added = [
             counted(count, noun, noun.replace("policy", "policie") + "s")
             for noun, count in self.count_additions().items()
         ]
         return [
             f"add {', '.join(added)}" if added else "nothing to add: the users, policies and buckets are here",
-            *(f"note: {text}" for text in self.notes),
+            *(f"note: {text}" for text in self.notes if text not in marked),
+            *(f"MAY LOSE ACCESS: {text}" for text in self.risks),
+            *(f"LOSES ACCESS: {text}" for text in self.losses),
             *(f"NOT CARRIED: {text}" for text in self.omissions),
             *(f"CONFLICT: {text}" for text in self.conflicts),
         ]

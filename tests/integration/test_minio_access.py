@@ -245,3 +245,12 @@ def test_older_export_with_a_root_named_admin_keeps_its_keys_and_policy(minio: S
     assert node.dwctl("user", "show", "minio-admin").good().json["minio_compatible"]
     repeated = node.dwctl(*command, "--dry-run").good().json
     assert (repeated["additions"], repeated["conflicts"]) == ({}, [])
+
+
+def test_move_stops_when_users_would_lose_access(minio: SingleMinIO, node: Node) -> None:
+    generate_buckets(minio, Random(1))
+    command = ("migrate", "minio", *minio.export(), "--remote=minio")
+    assert "would lose access: the Deny" in node.dwctl(*command, "--yes").json["error"]["message"]
+    assert "may lose access: MinIO's root" in node.dwctl(*command, "--accept-omissions").json["error"]["message"]
+    assert node.dwctl("bucket", "list").good().json["buckets"] == []
+    node.dwctl(*command, "--yes", "--accept-omissions").good()
