@@ -5,7 +5,7 @@ The data takes the warmest class among those versions, so none is stored worse t
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from dwd.base.header_format import FORMAT_WITH_MORE, decode_header_parts
 from dwd.base.versions import NULL_VERSION
@@ -23,14 +23,19 @@ SEARCHED_MAX = 1_000
 
 def read_classes(reader: Reader, bucket: str, key: bytes, content: Present) -> dict[int, str]:
     """Returns the class that each version with this data needs, by version ID. It is empty for unshared data."""
+    return dict(_iter_classes(reader, bucket, key, content))
+
+
+def _iter_classes(reader: Reader, bucket: str, key: bytes, content: Present) -> Iterator[tuple[int, str]]:
     if not (_is_shared(reader, content) and has_version(reader, REVERT_VERSION)):
-        return {}
+        return
     rows = reader.rows(
         "SELECT stamp, is_null, headers FROM (SELECT stamp, is_null, headers, blocks, manifest FROM versions"
         " WHERE bucket = ? AND key = ? ORDER BY stamp DESC LIMIT ?) WHERE blocks IS ? AND manifest IS ?",
         (bucket, key, SEARCHED_MAX, content.blocks, content.manifest),
     )
-    return {NULL_VERSION if is_null else stamp: _decode_needed_class(headers) for stamp, is_null, headers in rows}
+    for stamp, is_null, headers in rows:
+        yield NULL_VERSION if is_null else stamp, _decode_needed_class(headers)
 
 
 def choose_class(needed: Iterable[str]) -> str:
@@ -44,10 +49,14 @@ def schedule_move(tx: Tx, bucket: str, key: bytes, version: int, deleted: Presen
 
     Call it before releasing the version's data.
     """
-    needed = read_classes(tx, bucket, key, deleted)
-    needed.pop(version, None)
-    if choose_class(needed.values()):
-        tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, max(needed), -at.stamp))
+    others = []
+    for other, needed in _iter_classes(tx, bucket, key, deleted):
+        if other != version:
+            if needed not in COLDER:
+                return
+            others.append(other)
+    if others:
+        tx.run("INSERT OR REPLACE INTO restores VALUES (?, ?, ?, ?)", (bucket, key, max(others), -at.stamp))
 
 
 def _is_shared(reader: Reader, content: Present) -> bool:

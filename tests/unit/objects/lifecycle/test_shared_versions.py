@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -162,3 +163,11 @@ async def test_rule_warns_once_of_data_that_another_key_shares(site, copy):
     assert decode_headers((await read_row(site, 0)).headers).storage_class == "GLACIER"
     kinds = [event.kind for event in (await site.meta.read(ListEvents(), deadline=soon())).events]
     assert kinds.count("bucket.transition_incomplete") == bool(copy)
+
+
+async def test_deletion_stops_reading_versions_at_the_first_warm_one(site, monkeypatch):
+    for _ in range(3):
+        await delete_and_undo(site)
+    monkeypatch.setattr("dwd.meta.core.shard.shared_versions._decode_needed_class", decode := Mock(return_value=""))
+    await site.objects.delete_version(ADMIN, "bkt", "k", site.first, deadline=soon())
+    assert decode.call_count == 1
