@@ -27,6 +27,8 @@ def play(folder: Path) -> None:
     console.rule("Lowering two limits, because this cluster is small and new")
     run("settings set security.learning_time 0s")
     run("settings set security.mass_delete.limit 100")
+    console.rule("Locking out generated keys too, as PCI-DSS demands")
+    run("settings set security.strict_lockout on")
     owner, key = attack.employ("ann")
     staff = [attack.employ(f"staff{number}")[1] for number in range(SPRAYED)]
     bucket = attack.fill(key, OBJECTS)

@@ -71,7 +71,7 @@ def require_loopback(endpoint: str) -> tuple[str, int]:
 class Attack:
     """`s3` is that part of a cluster.json, and `dwctl` runs a verb there and returns its JSON.
 
-    The cluster must have its default limits. Whatever does not go as it should ends the program.
+    The cluster must have its default limits and strict lockouts. Any unexpected result ends the program.
     """
 
     def __init__(self, s3: dict[str, Any], dwctl: Callable[..., Any], say: Callable[[str], object]) -> None:

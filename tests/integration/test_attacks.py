@@ -19,6 +19,7 @@ FLOOD = 3_000
 
 
 def attack_on(cluster: Cluster) -> Attack:
+    cluster.dwctl("settings", "set", "security.strict_lockout", "on").good()
     return Attack(cluster.document["s3"], lambda *words: cluster.dwctl(*words).good().json, print)
 
 
@@ -40,6 +41,7 @@ def test_guesser_is_locked_out_at_all_nodes_until_an_operator_lets_it_in(cluster
         (lockout,) = cluster.dwctl("security", "unlock", GUESSER).good().json["lockouts"]
         assert (lockout["account"], lockout["until_unix_ms"] - lockout["since_unix_ms"]) == (f"user/{user}", 1_800_000)
     finally:
+        cluster.dwctl("settings", "unset", "security.strict_lockout").good()
         cluster.dwctl("user", "delete", user, "--yes").good()
 
 

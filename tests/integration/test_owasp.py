@@ -368,6 +368,7 @@ def test_a07_api2_signature_holds_only_for_its_own_request(target: Target) -> No
 
 def test_a07_api2_guesser_is_locked_out_and_the_owner_is_not(target: Target) -> None:
     key, _ = target.keys["victim"]
+    target.cluster.dwctl("settings", "set", "security.strict_lockout", "on").good()
     guesses = ((key, f"guess {number}") for number in count())
     until("it is locked out", lambda: b"locked" in target.s3(next(guesses), "GET", PRIVATE, source=FAR).body)
     assert told(target.s3("victim", "GET", PRIVATE, source=FAR)) == (403, "InvalidAccessKeyId")

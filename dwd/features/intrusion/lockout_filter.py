@@ -10,13 +10,15 @@ from dwd.base.errors import Busy, Unauthenticated
 from dwd.base.units import format_time
 from dwd.base.validation.rates import Rate, Rates
 from dwd.features.intrusion.core.cidr import host_and_network_of
-from dwd.features.intrusion.core.detectors import Action
+from dwd.features.intrusion.core.detectors import Action, Detector
 from dwd.features.intrusion.core.directory import Directory
+from dwd.features.intrusion.core.local_guesses import Link, LocalGuesses
 from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Allowance, Lockout, Lockouts, Subject, is_on_allow_list
 from dwd.features.intrusion.core.settings import Policy
 
 LOCKED_OUT = "security.locked_out"
 SLOWED = "security.slowed"
+_GUESSING = Detector.BRUTE_FORCE
 
 
 class LockoutFilter:
@@ -24,7 +26,8 @@ class LockoutFilter:
 
     def __init__(self, directory: Directory, policy: Policy, clock: Clock) -> None:
         self._directory, self._policy, self._clock = directory, policy, clock
-        self._lockouts = Lockouts()
+        self._lockouts, self._guesses = Lockouts(), LocalGuesses()
+        self._stored: Sequence[Lockout] = ()
         self._allowances: Sequence[Allowance] = ()
         self._rate_limiter = _build_rate_limiter(policy)
         self._next_end_ms = math.inf
@@ -35,11 +38,26 @@ class LockoutFilter:
         """Replaces the policy, the lockouts and the allow-list that this filter applies."""
         if policy.slow_rate != self._policy.slow_rate:
             self._rate_limiter = _build_rate_limiter(policy)
-        active = [lockout for lockout in lockouts if policy.watching and self._clock.unix_ms() < lockout.until_ms]
+        self._stored = tuple(lockouts)
+        renewed = self._guesses.apply_renewals(self._stored)
+        active = [lockout for lockout in renewed if policy.watching and self._clock.unix_ms() < lockout.until_ms]
         self._policy, self._lockouts, self._allowances = policy, Lockouts(active), allowances
         self.suspects = frozenset(lockout.subject.credential for lockout in active if lockout.subject.credential)
         self._next_end_ms = min((lockout.until_ms for lockout in active), default=math.inf)
         self.on_follow(self.suspects)
+
+    def count_guess(self, credential: str, address: str, link: Link | None) -> bool:
+        """Counts a wrong secret for an existing credential. Returns false if it only repeats an earlier guess."""
+        policy, now_ms = self._policy, self._clock.unix_ms()
+        if policy.is_strict:
+            return True
+        if link is not None and not self._guesses.count_link(credential, address, link, policy.limits[_GUESSING], now_ms):
+            return False
+        known = self._directory.credential(credential)
+        may_lock = known is not None and not known.is_generated and policy.answers[_GUESSING] is Action.LOCK
+        if may_lock and self._guesses.count_guess(credential, address, policy.limits[_GUESSING], now_ms):
+            self.update(policy, self._stored, self._allowances)
+        return True
 
     def seconds_to_expiry(self) -> float:
         return (self._next_end_ms - self._clock.unix_ms()) / 1000
@@ -51,7 +69,7 @@ class LockoutFilter:
         """
         return self._next_end_ms <= self._clock.unix_ms()
 
-    def admit(self, credential: str, address: str, *, proved: bool) -> None:
+    def admit(self, credential: str, address: str, *, proved: bool, link: Link | None = None) -> None:
         """Applies the lockouts to a request. Raises Unauthenticated or Busy.
 
         It is called before the credential is verified, and again afterwards with `proved` set.
@@ -60,6 +78,8 @@ class LockoutFilter:
         verification, so that an attacker without the secret cannot use up the key's allowed rate.
         """
         for lockout in self._find_lockouts(credential, address):
+            if link is not None and self._spares_link(lockout, address, link):
+                continue
             if lockout.answer is Action.LOCK:
                 raise self._find_address_block(credential, address) or _build_lockout_error("the key", lockout)
             of_guesses = bool(lockout.subject.place)
@@ -79,6 +99,12 @@ class LockoutFilter:
         return self._find_address_block(credential, address) or (
             _build_lockout_error("the key", lock) if lock else None
         )
+
+    def _spares_link(self, lockout: Lockout, address: str, link: Link) -> bool:
+        if self._policy.is_strict or lockout.detector is not _GUESSING:
+            return False
+        limit, now_ms = self._policy.limits[_GUESSING], self._clock.unix_ms()
+        return self._guesses.may_try_link(lockout.subject.credential, address, link, limit, now_ms)
 
     def _find_lockouts(self, credential: str, address: str) -> Iterator[Lockout]:
         """Yields the credential's lockouts that apply to the address."""

@@ -11,9 +11,10 @@ from collections.abc import Callable
 from dwd.features.intrusion.core.activity import ActivityCounts, Overwrites
 from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.directory import Directory
+from dwd.features.intrusion.core.local_guesses import Link
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED, LockoutFilter
 from dwd.net.middleware.chain import Middleware
-from dwd.net.middleware.request import Effect, Request
+from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.runtime import changes
 from dwd.runtime.observability.metrics import Audience, counter
 
@@ -62,11 +63,15 @@ class IntrusionMiddleware:
 
     def check_before_auth(self, request: Request) -> None:
         if request.credential in self._filter.suspects:
-            self._filter.admit(request.credential, request.address, proved=False)
+            self._filter.admit(
+                request.credential, request.address, proved=False, link=_read_link(request)
+            )
 
     def check(self, request: Request) -> None:
         if request.credential in self._filter.suspects:
-            self._filter.admit(request.credential, request.address, proved=True)
+            self._filter.admit(
+                request.credential, request.address, proved=True, link=_read_link(request)
+            )
 
     def observe(self, request: Request) -> None:
         if not self.watching:
@@ -118,5 +123,17 @@ class IntrusionMiddleware:
         """
         if request.code in GUESSES and (address := host_and_network_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
+            if exists and not self._filter.count_guess(
+                request.credential, request.address, _read_link(request)
+            ):
+                return
             self.activity.record_failure(address, request.credential, exists=exists)
             changes.notify()
+
+
+def _read_link(request: Request) -> Link | None:
+    """Returns the presigned URL, or None if the request could be authenticated by anything else."""
+    if request.door is not Interface.S3 or "authorization" in request.headers or request.action == "PostObject":
+        return None
+    signatures = [request.query[name] for name in ("X-Amz-Signature", "Signature") if name in request.query]
+    return Link(signature=signatures[0], host=request.headers.get("host", "")) if len(signatures) == 1 else None

@@ -13,10 +13,12 @@ The slash after ACCOUNT keeps a prefix lookup from also matching longer account 
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache
 
 from dwd.base.clock import Clock
+from dwd.base.errors import DwError
 from dwd.base.ids import stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.limits import CALL_SECONDS
@@ -24,12 +26,15 @@ from dwd.features.intrusion.core.detectors import Detector
 from dwd.features.intrusion.core.directory import Credential, KnownNetworks
 from dwd.features.intrusion.core.lockouts import GUESSERS_MAX, MISUSERS_MAX, Allowance, Lockout
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.core.control.queries import AccessKeyAnswer
 from dwd.meta.core.control.records.commands import ListRecords, SetRecord, SetRecords
-from dwd.meta.core.control.rows import ApiTokenRow, Standing, TokenRole
+from dwd.meta.core.control.rows import AccessKeyRow, ApiTokenRow, Standing, TokenRole
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import Records
+from dwd.net.keys.access_keys import PURPOSE, decrypt_secret, is_generated_id, looks_generated
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
+from dwd.net.keys.keyring import Keyring
 
 LOCKOUTS = "security.lockout/"
 ALLOWED = ("security.allowed", "security.allowed-sql")
@@ -51,7 +56,8 @@ class IntrusionStore:
     replica. Writes raise the errors of a Raft proposal.
     """
 
-    def __init__(self, meta: MetaClient, clock: Clock) -> None:
+    def __init__(self, meta: MetaClient, clock: Clock, keyring: Callable[[], Keyring] | None = None) -> None:
+        self._keyring = keyring
         self._meta, self._view, self._clock = meta, meta.view, clock
         self.allow_lists = tuple(Records(kind, Allowance, meta=meta, clock=clock) for kind in ALLOWED)
         self._admins: tuple[int, Sequence[AccessKeyAnswer], Sequence[ApiTokenRow]] = (-1, (), ())
@@ -85,7 +91,10 @@ class IntrusionStore:
             return None
         if claimed.startswith(TOKEN_PREFIX):
             return self._convert_token(self._view.api_token(claimed))
-        return _convert_key(self._view.access_key(claimed))
+        answer = self._view.access_key(claimed)
+        if (credential := _convert_key(answer)) is None or answer.key is None:
+            return None
+        return replace(credential, is_generated=self._is_generated(answer.key))
 
     def admins(self) -> Sequence[Credential]:
         """Returns the usable access keys and tokens of administrators."""
@@ -118,15 +127,31 @@ class IntrusionStore:
         self._swept = page.records[-1].path if page.more else ""
         return {row.path: b"" for row in page.records if not _decode_networks(row.body).recent(self._clock.unix_ms())}
 
+    def _is_generated(self, key: AccessKeyRow) -> bool:
+        """Returns whether the cluster generated the key's secret. In doubt, the secret counts as chosen.
+
+        An imported key has the attribute GENERATION. A cluster's first key lacks it even if it was chosen, so the forms
+        of the ID and the secret are checked too.
+        """
+        if self._keyring is None or not is_generated_id(key.access_key):
+            return False
+        if self._view.iam_attributes(Entity.KEY, key.access_key).get(GENERATION):
+            return False
+        try:
+            secret = decrypt_secret(self._keyring().for_purpose(PURPOSE), key.access_key, key.sealed_secret)
+        except DwError:
+            return False
+        return looks_generated(secret)
+
     def _convert_token(self, row: ApiTokenRow | None) -> Credential | None:
         if row is None or row.standing is not Standing.ENABLED or row.expires_unix_ms <= self._clock.unix_ms():
             return None
         made_ms, user = stamp_ms(row.created), self._view.user(row.user) if row.user else None
         if user is not None:
             since_ms = stamp_ms(user.created) if user.admin else 0
-            return Credential(who=f"user/{user.name}", created_ms=made_ms, admin_since_ms=since_ms)
+            return Credential(who=f"user/{user.name}", created_ms=made_ms, admin_since_ms=since_ms, is_generated=True)
         since_ms = made_ms if row.role is TokenRole.ADMIN else 0
-        return Credential(who=f"token/{row.token}", created_ms=made_ms, admin_since_ms=since_ms)
+        return Credential(who=f"token/{row.token}", created_ms=made_ms, admin_since_ms=since_ms, is_generated=True)
 
     def _deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS

@@ -22,6 +22,7 @@ def intrusion_worker(context: FeatureContext) -> IntrusionWorker:
         leaders=GrpcLeaders(context.channels),
         findings=DetectionLog(context.get(AuditContext).recorder, context.get(AuditContext).reader),
         clock=context.clock,
+        keyring=context.keyring,
     )
     worker.follow()
     worker.intrusion.install(context.middleware)

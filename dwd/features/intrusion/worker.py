@@ -34,6 +34,7 @@ from dwd.features.intrusion.middleware import GUESSES, IntrusionMiddleware
 from dwd.features.intrusion.store import IntrusionStore
 from dwd.meta.client import MetaClient
 from dwd.meta.core.audit.commands import VERSION
+from dwd.net.keys.keyring import Keyring
 from dwd.net.middleware.request import Request
 from dwd.runtime import changes
 from dwd.runtime.observability.metrics import Audience, counter
@@ -75,10 +76,17 @@ class IntrusionWorker:
     idle_seconds = 1.0
 
     def __init__(
-        self, *, meta: MetaClient, leader: Callable[[], NodeId], leaders: Leaders, findings: DetectionLog, clock: Clock
+        self,
+        *,
+        meta: MetaClient,
+        leader: Callable[[], NodeId],
+        leaders: Leaders,
+        findings: DetectionLog,
+        clock: Clock,
+        keyring: Callable[[], Keyring] | None = None,
     ) -> None:
         self._meta, self.leader, self._leaders, self.findings, self._clock = meta, leader, leaders, findings, clock
-        self.store, self.policy = IntrusionStore(meta, clock), DEFAULTS
+        self.store, self.policy = IntrusionStore(meta, clock, keyring), DEFAULTS
         self._filter = LockoutFilter(self.store, self.policy, clock)
         self.intrusion = IntrusionMiddleware(self._filter, self.store, secrets.token_bytes(SECRET_BYTES))
         self.intrusion.on_canary = self._record_trial_failure
@@ -91,7 +99,8 @@ class IntrusionWorker:
     def follow(self) -> None:
         """Reloads the policy and lockouts from this node's copy of the control group, if it has one."""
         with suppress(Unavailable):
-            now_ms, self.policy = self._clock.unix_ms(), policy_of(self._meta.view.topology())
+            now_ms, topology = self._clock.unix_ms(), self._meta.view.topology()
+            self.policy = policy_of(topology, (row.name for row in topology.settings))
             rehearsed = [lockout for trial in self._trials.values() for lockout in trial.lockouts.list_active(now_ms)]
             self._filter.update(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             # Below that version some node has no monitor, and a lockout would not hold there.

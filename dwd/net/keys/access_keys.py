@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import secrets
 import string
 from dataclasses import field
+from itertools import pairwise
 
 from dwd.base.frozen import frozen
 from dwd.net.keys.keyring import Keyring
@@ -21,6 +23,8 @@ _SECRET_ALPHABET = string.ascii_letters + string.digits
 
 Unlike AWS, dwd omits `/` and `+`, which break tools that put secrets in URLs or commands.
 """
+_STEPS_MIN = 20
+"""The fewest distinct differences between adjacent characters of a random secret. The average is 33."""
 
 
 @frozen
@@ -35,6 +39,21 @@ def new_access_key() -> AccessKey:
     tail = "".join(secrets.choice(_ID_ALPHABET) for _ in range(ID_CHARS - len(ID_PREFIX)))
     secret = "".join(secrets.choice(_SECRET_ALPHABET) for _ in range(SECRET_CHARS))
     return AccessKey(id=ID_PREFIX + tail, secret=secret)
+
+
+def is_generated_id(access_key: str) -> bool:
+    """Returns whether the ID has the form that `new_access_key` gives it."""
+    return len(access_key) == ID_CHARS and re.fullmatch(f"{ID_PREFIX}[{_ID_ALPHABET}]+", access_key) is not None
+
+
+def looks_generated(secret: str) -> bool:
+    """Returns whether the secret has the length, alphabet and variety of those from `new_access_key`."""
+    return (
+        len(secret) == SECRET_CHARS
+        and set(secret) <= set(_SECRET_ALPHABET)
+        and secret not in {secret.lower(), secret.upper()}
+        and len({ord(left) - ord(right) for left, right in pairwise(secret)}) >= _STEPS_MIN
+    )
 
 
 def encrypt_secret(ring: Keyring, key: AccessKey) -> bytes:

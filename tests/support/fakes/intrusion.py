@@ -54,16 +54,18 @@ class Watched:
         self.findings: list[Detection] = []
         self.writes = 0
         """Records that control would have been told to change."""
-        self._policy = policy_of(self)
+        self._policy = policy_of(self, self.settings)
         self._filter = LockoutFilter(self, self._policy, self.clock)
         self.intrusion = IntrusionMiddleware(self._filter, self, b"the same in every run")
         self.intrusion.watching = True
         self.intrusion.install(self.middleware)
 
-    def key(self, user: str, *, admin: bool = False, home: str = "") -> str:
+    def key(self, user: str, *, admin: bool = False, home: str = "", generated: bool = False) -> str:
         """Makes a key. With `home` its user works from there, and then two days pass."""
         made, now_ms = f"KEY{len(self.keys)}", self.clock.unix_ms()
-        self.keys[made] = Credential(who=f"user/{user}", created_ms=now_ms, admin_since_ms=now_ms * admin)
+        self.keys[made] = Credential(
+            who=f"user/{user}", created_ms=now_ms, admin_since_ms=now_ms * admin, is_generated=generated
+        )
         if home:
             self.send(made, home)
             self.passes(1)
@@ -94,7 +96,7 @@ class Watched:
         self.writes += len(round_.learnt) + len(self.lockouts.changes)
         self.lockouts.changes.clear()
         self.findings += [one for one in round_.findings if self.judge.should_record(one, self.clock.monotonic())]
-        self._filter.update(self._policy, self.lockouts.list_active(now_ms), self.allowances)
+        self._filter.update(self._policy, self.lockouts.list_active(0), self.allowances)
 
     def told(self) -> list[str]:
         return [f"{one.detector} {one.answer} {one.subject}" for one in self.findings]

@@ -1,7 +1,8 @@
 """Detects attacks in failed sign-ins: brute force, spraying, enumeration, and guessing from many addresses.
 
 Invariant: failed sign-ins never lock an account out of a known network, which is one from which it recently signed in.
-The setting `security.lock_familiar` turns this protection off.
+The setting `security.lock_familiar` turns this protection off. Failures against a generated secret only alert, unless
+lockouts are strict.
 Source: Microsoft Entra, "smart lockout", for treating known networks separately.
 """
 
@@ -18,6 +19,7 @@ from dwd.features.intrusion.core.detectors import FAMILIAR_TIMES, TABLE, WIDER, 
 from dwd.features.intrusion.core.lockouts import UNFAMILIAR, Subject
 from dwd.features.intrusion.core.windows import Counts, Members
 
+_GENERATED = "a generated secret cannot be guessed, so see `dwctl why refusals` for a misconfigured client"
 _MESSAGES = {
     Detector.SPRAYING: "different keys were tried with wrong secrets",
     Detector.ENUMERATION: "unknown keys were tried",
@@ -39,7 +41,9 @@ class SignInDetectors:
         _ = self.by_address.add(address, failures.count, round_.now_ms)
         for claimed, count in failures.keys.items():
             if (credential := round_.directory.credential(claimed)) is not None:
-                self._count_wrong_secret(round_, Subject(who=credential.who, credential=claimed, place=address), count)
+                spared = _GENERATED if credential.is_generated and not round_.policy.is_strict else ""
+                caller = Subject(who=credential.who, credential=claimed, place=address)
+                self._count_wrong_secret(round_, caller, count, spared)
                 yield
         for unknown in failures.unknown:
             self._count_tried_key(round_, Detector.ENUMERATION, Subject(place=address), unknown)
@@ -47,15 +51,18 @@ class SignInDetectors:
             self._count_failing_address(round_, Subject(place=address))
         yield
 
-    def _count_wrong_secret(self, round_: Round, caller: Subject, count: int) -> None:
+    def _count_wrong_secret(self, round_: Round, caller: Subject, count: int, spared: str) -> None:
+        """Counts failures with an existing key. `spared` is the reason why they must not lock anything, if any."""
         address, network = host_and_network_of(caller.place)
         familiar = round_.known_networks(caller.who).knows(network, round_.now_ms)
         locked = round_.lockouts.find(caller.credential, address, round_.now_ms)
         if round_.is_watched(Detector.BRUTE_FORCE, caller) and not locked:
             limit = round_.policy.limits[Detector.BRUTE_FORCE]
             if familiar and not round_.policy.lock_familiar:
-                spared = "this is a known network for the account"
-                self._count_failures(round_, caller, address, count, limit * FAMILIAR_TIMES, spared)
+                known = "this is a known network for the account"
+                self._count_failures(round_, caller, address, count, limit * FAMILIAR_TIMES, known)
+            elif spared:
+                self._count_failures(round_, caller, address, count, limit, spared)
             else:
                 blocked = not familiar and any(
                     round_.lockouts.find("", cidr, round_.now_ms) for cidr in (address, network)
@@ -64,7 +71,7 @@ class SignInDetectors:
                 # A single address must not get its whole network locked out.
                 self._count_failures(round_, caller, network, min(count, limit), limit * WIDER)
         if not familiar:
-            self._count_tried_key(round_, Detector.SPRAYING, caller, caller.credential)
+            self._count_tried_key(round_, Detector.SPRAYING, caller, caller.credential, spared)
             self._count_failing_address(round_, caller)
 
     def _count_failures(
@@ -78,15 +85,19 @@ class SignInDetectors:
             text = text if limit > 1 else "a sign-in from a blocked address failed"
             round_.report(Detector.BRUTE_FORCE, subject, text, address=caller.place, spared=spared)
 
-    def _count_tried_key(self, round_: Round, detector: Detector, caller: Subject, key: Hashable) -> None:
+    def _count_tried_key(
+        self, round_: Round, detector: Detector, caller: Subject, key: Hashable, spared: str = ""
+    ) -> None:
         """Counts a key that an address has tried, both for the address and for its network.
 
         Nothing is counted once the address is blocked, so that it does not get its whole network blocked too.
         """
         address, network = host_and_network_of(caller.place)
         if round_.is_watched(detector, caller) and not round_.lockouts.find("", address, round_.now_ms):
-            self._count_distinct_and_report(round_, detector, Subject(place=address), key, caller.place)
-            self._count_distinct_and_report(round_, detector, Subject(place=network), key, caller.place, WIDER)
+            self._count_distinct_and_report(round_, detector, Subject(place=address), key, caller.place, spared=spared)
+            self._count_distinct_and_report(
+                round_, detector, Subject(place=network), key, caller.place, WIDER, spared=spared
+            )
 
     def _count_failing_address(self, round_: Round, caller: Subject) -> None:
         """Counts one more failing address, both for this key and overall."""
@@ -97,12 +108,25 @@ class SignInDetectors:
             self._count_distinct_and_report(round_, Detector.DISTRIBUTED, Subject(), caller.place, caller.place, WIDER)
 
     def _count_distinct_and_report(
-        self, round_: Round, detector: Detector, subject: Subject, member: Hashable, address: str, times: int = 1
+        self,
+        round_: Round,
+        detector: Detector,
+        subject: Subject,
+        member: Hashable,
+        address: str,
+        times: int = 1,
+        *,
+        spared: str = "",
     ) -> None:
         window = self._different[detector]
-        total = window.add(subject.name, member, round_.now_ms)
+        name = f"{subject.name} {bool(spared)}"  # failures that only alert must not reset the count of the others
+        total = window.add(name, member, round_.now_ms)
         if total >= round_.policy.limits[detector] * times:
-            window.forget(subject.name)
+            window.forget(name)
             round_.report(
-                detector, subject, f"{total:,} {_MESSAGES[detector]} {format_window(detector)}", address=address
+                detector,
+                subject,
+                f"{total:,} {_MESSAGES[detector]} {format_window(detector)}",
+                address=address,
+                spared=spared,
             )

@@ -13,7 +13,7 @@ from dwd.base.units import format_duration
 from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
 from dwd.features.intrusion.core.directory import Directory, KnownNetworks
 from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_on_allow_list
-from dwd.features.intrusion.core.settings import Policy
+from dwd.features.intrusion.core.settings import SHORT_LOCKOUT_SECONDS, SHORT_LOCKOUT_SECONDS_MAX, Policy
 
 CHANGES_MAX = 50
 """About how many lockouts one round may change. The same limit applies to accounts whose known networks change.
@@ -105,6 +105,10 @@ class Round:
     def _add_lockout(self, subject: Subject, answer: Action, detector: Detector) -> Lockout | None:
         if subject.place and len(self.lockouts.changes) >= CHANGES_MAX:
             return None
+        if detector is Detector.BRUTE_FORCE and self.policy.has_short_lockouts:
+            return self.lockouts.impose(
+                subject, answer, detector, SHORT_LOCKOUT_SECONDS, self.now_ms, SHORT_LOCKOUT_SECONDS_MAX
+            )
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:

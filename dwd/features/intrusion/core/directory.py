@@ -75,6 +75,8 @@ class Credential:
     created_ms: int
     admin_since_ms: int = 0
     """The creation time of the credential's account, or 0 if the account is not an administrator."""
+    is_generated: bool = False
+    """Whether the cluster is known to have generated the secret, which then cannot be guessed."""
 
 
 class Directory(Protocol):

@@ -6,7 +6,7 @@ A lockout names a credential, a place (an address or network), or both:
     key         address     the key is refused at that address, unless its account has used that network before
     key         UNFAMILIAR  the key is refused in every network that its account has not used before
     key         none        the key is refused everywhere
-    none        address     each key gets one try from that address, and all failures get the same error
+    none        address     each chosen secret gets one try from there, and all failures get the same error
 
 Only correctly signed requests can get a key refused everywhere, so an attacker without the secret cannot cause that.
 """
@@ -112,16 +112,24 @@ class Lockouts:
         lockout = self._by_name.get(f"{credential}@{place}")
         return lockout if lockout is not None and now_ms < lockout.until_ms else None
 
-    def impose(self, subject: Subject, answer: Action, detector: Detector, seconds: int, now_ms: int) -> Lockout | None:
+    def impose(
+        self,
+        subject: Subject,
+        answer: Action,
+        detector: Detector,
+        seconds: int,
+        now_ms: int,
+        seconds_max: int = LOCKOUT_SECONDS_MAX,
+    ) -> Lockout | None:
         """Adds and returns a lockout, or returns None if too many lockouts are active.
 
-        A repeated lockout of the same subject lasts twice as long as the previous one, up to LOCKOUT_SECONDS_MAX.
+        A repeated lockout of the same subject lasts twice as long as the previous one, up to `seconds_max`.
         """
         last = self._by_name.get(subject.name)
         if last is None and not self._make_room(subject, now_ms):
             return None
         strikes = last.strikes + 1 if last is not None and now_ms - last.until_ms < REPEAT_MS else 1
-        until_ms = now_ms + 1000 * min(seconds << (strikes - 1), LOCKOUT_SECONDS_MAX)
+        until_ms = now_ms + 1000 * min(seconds << min(strikes - 1, seconds_max.bit_length()), seconds_max)
         lockout = Lockout(
             subject=subject, answer=answer, detector=detector, since_ms=now_ms, until_ms=until_ms, strikes=strikes
         )

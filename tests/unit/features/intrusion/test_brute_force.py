@@ -15,8 +15,8 @@ from tests.support.fakes.intrusion import HOME, WRONG, Watched, knock
 AWAY = "203.0.113.7"
 
 
-def test_sixth_failure_locks_the_key_at_that_address_for_half_an_hour() -> None:
-    watched = Watched()
+def test_sixth_failure_locks_the_key_at_that_address_for_half_an_hour_when_strict() -> None:
+    watched = Watched({"strict_lockout": "on"})
     key = watched.key("ann", home=HOME)
     watched.guess(key, AWAY, 5)
     assert not watched.findings
@@ -29,7 +29,7 @@ def test_sixth_failure_locks_the_key_at_that_address_for_half_an_hour() -> None:
 
 
 def test_failures_decay_and_repeated_lockouts_grow_until_a_quiet_day() -> None:
-    watched = Watched()
+    watched = Watched({"lockout_time": "1800"})
     key = watched.key("ann")
     watched.guess(key, AWAY, 5)
     watched.passes(3_600)
@@ -176,7 +176,7 @@ def test_thousand_addresses_that_each_fail_once_a_minute_are_seen_and_can_be_shu
 
 
 def test_allow_list_lifts_a_lockout_and_stops_the_count_until_it_ends() -> None:
-    watched = Watched()
+    watched = Watched({"strict_lockout": "on"})
     key = watched.key("ann")
     watched.guess(key, AWAY, 6)
     watched.allowances.append(Allowance(target="203.0.0.0/16", detectors=(Detector.RATE,)))
