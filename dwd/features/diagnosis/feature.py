@@ -1,11 +1,14 @@
-"""Finds problems: `dwctl doctor`, `dwctl top` and support bundles."""
+"""Finds problems: `dwctl doctor`, `dwctl top`, refused requests and support bundles."""
 
+from dwd.api.admin.points import EXPLAINERS
 from dwd.api.plugins.access import RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
+from dwd.api.points import CONSOLE_PAGES
 
 FEATURE = Feature(
     name="diagnosis",
     needs=("alerting",),
+    start="dwd.features.diagnosis.wiring:start",
     services=(
         Service(
             name="Diagnosis",
@@ -15,6 +18,8 @@ FEATURE = Feature(
                 "RunChecks": STATUS,
                 "GetOverview": STATUS,
                 "ShowLinks": STATUS,
+                "ListRefusals": STATUS,
+                "GetRefusals": Access(nodes=True, without_control=True),
                 "GetLinks": Access(nodes=True, without_control=True),
                 "GetTraffic": Access(nodes=True, without_control=True),
                 "GetPiece": Access(roles=RUNNING, nodes=True, without_control=True),
@@ -22,6 +27,10 @@ FEATURE = Feature(
                 "Ping": Access(nodes=True, without_control=True),
             },
         ),
+    ),
+    extensions=(
+        EXPLAINERS.add("dwd.features.diagnosis.api.why:FINDERS"),
+        CONSOLE_PAGES.add("dwd.features.diagnosis.pages:PAGES"),
     ),
     audited_fields="part",
 )

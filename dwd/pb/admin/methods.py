@@ -522,6 +522,10 @@ class AdminMethods(ABC):
         'Returns one file of a support bundle. Errors: NotFound (node or file), Unavailable, DeadlineExceeded.\n\nnode: The name or ID of the node. Empty means the responding node.\n\nname: One of "log.jsonl", "machine.json", "metrics.txt", "stacks.txt" or "warnings.jsonl".'
         return self._call('diagnosis', 'Diagnosis', 'GetPiece', {'node': node, 'name': name}, changing=False)
 
+    def get_refusals(self, *, caller: str | None = None) -> diagnosis_pb2.ListRefusalsReply:
+        'Returns the refusals of the responding node. Nodes call this method on each other.\n\ncaller: An access key ID or a user name. Empty means all callers.'
+        return self._call('diagnosis', 'Diagnosis', 'GetRefusals', {'caller': caller}, changing=False)
+
     def get_remote_bucket_policy(self, *, name: str | None = None, bucket: str | None = None) -> remotes_pb2.RemoteBucketPolicy:
         "Asks the remote for a bucket's policy. Errors: InvalidArgument, NotFound, PermissionDenied, Unavailable."
         return self._call('remotes', 'Remotes', 'GetRemoteBucketPolicy', {'name': name, 'bucket': bucket}, changing=False)
@@ -817,6 +821,10 @@ class AdminMethods(ABC):
     def list_recoveries(self) -> consensus_pb2.ListRecoveriesReply:
         'Calls Consensus/ListRecoveries.'
         return self._call('consensus', 'Consensus', 'ListRecoveries', {}, changing=False)
+
+    def list_refusals(self, *, caller: str | None = None) -> diagnosis_pb2.ListRefusalsReply:
+        'Lists the S3 requests that the nodes refused in the last day, by access key and cause.\n\ncaller: An access key ID or a user name. Empty means all callers.'
+        return self._call('diagnosis', 'Diagnosis', 'ListRefusals', {'caller': caller}, changing=False)
 
     def list_regions(self) -> regions_pb2.ListRegionsReply:
         'Lists the regions and checks whether each is reachable. The list is empty if the cluster is not in a federation.'

@@ -86,7 +86,7 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
         hint=(
             "specify a job (j142), an alert (a17), a group or shard number (`dwctl raft status`), a node (`dwctl "
             "node list`), a device (`dwctl device list`), a block id (`dwctl heal status`), a bucket, an object "
-            "(BUCKET/KEY), `control`, `cluster` or `upgrade`"
+            "(BUCKET/KEY), an access key, a user, `refusals`, `control`, `cluster` or `upgrade`"
         ),
     )
 

@@ -23,7 +23,7 @@ from dwd.base.ids import NodeId, hex_id
 from dwd.features.alerting.api.queries import list_worst_alerts
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.context import FeatureContext
-from dwd.features.diagnosis.api import bundle_files, links, sources
+from dwd.features.diagnosis.api import bundle_files, links, refusals, sources
 from dwd.features.diagnosis.api.bundle_files import PIECE_SECONDS
 from dwd.features.diagnosis.api.links import diagnosis_stub_for
 from dwd.features.diagnosis.api.measurer import Measurer
@@ -85,6 +85,12 @@ class DiagnosisServicer(diagnosis_pb2_grpc.DiagnosisServicer):
     async def GetLinks(self, request: pb.GetLinksRequest, context: Context) -> pb.NodeLinks:
         """Tests only this node's connections to its peers."""
         return await links.probe_local_links(self._context)
+
+    async def ListRefusals(self, request: pb.ListRefusalsRequest, context: Context) -> pb.ListRefusalsReply:
+        return await refusals.collect_refusals(self._context, request.caller)
+
+    async def GetRefusals(self, request: pb.ListRefusalsRequest, context: Context) -> pb.ListRefusalsReply:
+        return await refusals.read_local_refusals(self._context, request.caller)
 
     async def Ping(self, request: pb.PingRequest, context: Context) -> pb.PingReply:
         return pb.PingReply()

@@ -25,6 +25,123 @@ else:
 DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
+class ListRefusalsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CALLER_FIELD_NUMBER: _builtins.int
+    caller: _builtins.str
+    """An access key ID or a user name. Empty means all callers."""
+    def __init__(
+        self,
+        *,
+        caller: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["caller", b"caller"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRefusalsRequest: _TypeAlias = ListRefusalsRequest  # noqa: Y015
+
+@_typing.final
+class ListRefusalsReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    REFUSALS_FIELD_NUMBER: _builtins.int
+    MORE_FIELD_NUMBER: _builtins.int
+    MISSING_FIELD_NUMBER: _builtins.int
+    more: _builtins.bool
+    """Whether further refusals were omitted."""
+    @_builtins.property
+    def refusals(self) -> _containers.RepeatedCompositeFieldContainer[Global___RefusedRequests]:
+        """Newest first, except that unknown keys come last."""
+
+    @_builtins.property
+    def missing(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The names of the nodes that could not be queried."""
+
+    def __init__(
+        self,
+        *,
+        refusals: _abc.Iterable[Global___RefusedRequests] | None = ...,
+        more: _builtins.bool = ...,
+        missing: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["missing", b"missing", "more", b"more", "refusals", b"refusals"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRefusalsReply: _TypeAlias = ListRefusalsReply  # noqa: Y015
+
+@_typing.final
+class RefusedRequests(_message.Message):
+    """The requests of one key that were refused for one cause. The details are those of the last request."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ACCESS_KEY_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    COUNT_FIELD_NUMBER: _builtins.int
+    UNIX_MS_FIELD_NUMBER: _builtins.int
+    STATUS_FIELD_NUMBER: _builtins.int
+    S3_CODE_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    ADVICE_FIELD_NUMBER: _builtins.int
+    COMMAND_FIELD_NUMBER: _builtins.int
+    OPERATION_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    NODE_FIELD_NUMBER: _builtins.int
+    REQUEST_ID_FIELD_NUMBER: _builtins.int
+    access_key: _builtins.str
+    """Empty if unsigned. An unknown ID that could be a misplaced secret appears as "(unknown)"."""
+    user: _builtins.str
+    """The owner of the key. Empty if the key is unknown."""
+    count: _builtins.int
+    unix_ms: _builtins.int
+    status: _builtins.int
+    """The HTTP status."""
+    s3_code: _builtins.str
+    """The error code that the client received."""
+    cause: _builtins.str
+    advice: _builtins.str
+    command: _builtins.str
+    """A suggested shell command. Empty if only the client can resolve the cause."""
+    operation: _builtins.str
+    bucket: _builtins.str
+    address: _builtins.str
+    node: _builtins.str
+    request_id: _builtins.str
+    def __init__(
+        self,
+        *,
+        access_key: _builtins.str = ...,
+        user: _builtins.str = ...,
+        count: _builtins.int = ...,
+        unix_ms: _builtins.int = ...,
+        status: _builtins.int = ...,
+        s3_code: _builtins.str = ...,
+        cause: _builtins.str = ...,
+        advice: _builtins.str = ...,
+        command: _builtins.str = ...,
+        operation: _builtins.str = ...,
+        bucket: _builtins.str = ...,
+        address: _builtins.str = ...,
+        node: _builtins.str = ...,
+        request_id: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "address", b"address", "advice", b"advice", "bucket", b"bucket", "cause", b"cause", "command", b"command", "count", b"count", "node", b"node", "operation", b"operation", "request_id", b"request_id", "s3_code", b"s3_code", "status", b"status", "unix_ms", b"unix_ms", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RefusedRequests: _TypeAlias = RefusedRequests  # noqa: Y015
+
+@_typing.final
 class ShowLinksRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

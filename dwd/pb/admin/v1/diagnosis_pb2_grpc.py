@@ -70,6 +70,16 @@ class DiagnosisStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.GetLinksRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.NodeLinks.FromString,
                 _registered_method=True)
+        self.ListRefusals = channel.unary_unary(
+                '/dwd.admin.v1.Diagnosis/ListRefusals',
+                request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.FromString,
+                _registered_method=True)
+        self.GetRefusals = channel.unary_unary(
+                '/dwd.admin.v1.Diagnosis/GetRefusals',
+                request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.FromString,
+                _registered_method=True)
         self.Ping = channel.unary_unary(
                 '/dwd.admin.v1.Diagnosis/Ping',
                 request_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.PingRequest.SerializeToString,
@@ -130,6 +140,20 @@ class DiagnosisServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ListRefusals(self, request, context):
+        """Lists the S3 requests that the nodes refused in the last day, by access key and cause.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetRefusals(self, request, context):
+        """Returns the refusals of the responding node. Nodes call this method on each other.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def Ping(self, request, context):
         """Responds immediately and discards the payload. Nodes call this method on each other.
         """
@@ -174,6 +198,16 @@ def add_DiagnosisServicer_to_server(servicer, server):
                     servicer.GetLinks,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.GetLinksRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.NodeLinks.SerializeToString,
+            ),
+            'ListRefusals': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRefusals,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.SerializeToString,
+            ),
+            'GetRefusals': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetRefusals,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.SerializeToString,
             ),
             'Ping': grpc.unary_unary_rpc_method_handler(
                     servicer.Ping,
@@ -371,6 +405,60 @@ class Diagnosis:
             '/dwd.admin.v1.Diagnosis/GetLinks',
             dwd_dot_admin_dot_v1_dot_diagnosis__pb2.GetLinksRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_diagnosis__pb2.NodeLinks.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRefusals(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Diagnosis/ListRefusals',
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetRefusals(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Diagnosis/GetRefusals',
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_diagnosis__pb2.ListRefusalsReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -47,6 +47,10 @@ class DiagnosisStub:
     """Tests the network routes from every node to the other nodes, using multi-packet messages."""
     GetLinks: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.GetLinksRequest, _diagnosis_pb2.NodeLinks]
     """Returns the network links of the responding node. Nodes call this method on each other."""
+    ListRefusals: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.ListRefusalsRequest, _diagnosis_pb2.ListRefusalsReply]
+    """Lists the S3 requests that the nodes refused in the last day, by access key and cause."""
+    GetRefusals: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.ListRefusalsRequest, _diagnosis_pb2.ListRefusalsReply]
+    """Returns the refusals of the responding node. Nodes call this method on each other."""
     Ping: _grpc.UnaryUnaryMultiCallable[_diagnosis_pb2.PingRequest, _diagnosis_pb2.PingReply]
     """Responds immediately and discards the payload. Nodes call this method on each other."""
 
@@ -69,6 +73,10 @@ class DiagnosisAsyncStub(DiagnosisStub):
     """Tests the network routes from every node to the other nodes, using multi-packet messages."""
     GetLinks: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.GetLinksRequest, _diagnosis_pb2.NodeLinks]  # type: ignore[assignment]
     """Returns the network links of the responding node. Nodes call this method on each other."""
+    ListRefusals: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.ListRefusalsRequest, _diagnosis_pb2.ListRefusalsReply]  # type: ignore[assignment]
+    """Lists the S3 requests that the nodes refused in the last day, by access key and cause."""
+    GetRefusals: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.ListRefusalsRequest, _diagnosis_pb2.ListRefusalsReply]  # type: ignore[assignment]
+    """Returns the refusals of the responding node. Nodes call this method on each other."""
     Ping: _aio.UnaryUnaryMultiCallable[_diagnosis_pb2.PingRequest, _diagnosis_pb2.PingReply]  # type: ignore[assignment]
     """Responds immediately and discards the payload. Nodes call this method on each other."""
 
@@ -130,6 +138,22 @@ class DiagnosisServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_diagnosis_pb2.NodeLinks, _abc.Awaitable[_diagnosis_pb2.NodeLinks]]:
         """Returns the network links of the responding node. Nodes call this method on each other."""
+
+    @_abc_1.abstractmethod
+    def ListRefusals(
+        self,
+        request: _diagnosis_pb2.ListRefusalsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_diagnosis_pb2.ListRefusalsReply, _abc.Awaitable[_diagnosis_pb2.ListRefusalsReply]]:
+        """Lists the S3 requests that the nodes refused in the last day, by access key and cause."""
+
+    @_abc_1.abstractmethod
+    def GetRefusals(
+        self,
+        request: _diagnosis_pb2.ListRefusalsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_diagnosis_pb2.ListRefusalsReply, _abc.Awaitable[_diagnosis_pb2.ListRefusalsReply]]:
+        """Returns the refusals of the responding node. Nodes call this method on each other."""
 
     @_abc_1.abstractmethod
     def Ping(
