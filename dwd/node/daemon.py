@@ -27,9 +27,12 @@ from dwd.node.background import Background
 from dwd.node.collector import MetricsPush, export_traces
 from dwd.node.config.settings import Settings
 from dwd.node.context import NodeContext, load_context
+from dwd.node.data_dir.paths import paths_of
 from dwd.node.data_dir.version_guard import guard_version
 from dwd.node.feature_host import start_workers
 from dwd.node.features import FEATURES
+from dwd.node.identity.permissions import restrict_keys
+from dwd.node.identity.recover_identity import recover_if_expired
 from dwd.node.identity.recoveries import audit_identity_recovery as audit_recovery
 from dwd.node.membership.recovery_record import finish_abandoned_recoveries
 from dwd.node.metadata import Metadata
@@ -175,7 +178,9 @@ class Daemon:
         }
 
     def _claim_node(self) -> NodeContext:
+        restrict_keys(paths_of(self._settings))
         require_nothing_to_restore(self._settings, self._ports.disk.files)
+        recover_if_expired(self._settings, clock=self._ports.clock, files=self._ports.disk.files)
         context = load_context(self._settings, self._ports, self._fail, although_fenced=True)
         self._stack.callback(context.claim.release)
         if not context.epochs.is_fenced_by_restore:

@@ -53,6 +53,19 @@ def days_left(three: Faulty, name: str, skewed: SkewedClock) -> float:
 
 
 @pytest.mark.campaign
+def test_a_cluster_starts_by_itself_when_it_was_off_for_months(three: Faulty) -> None:
+    three.act("stop", *three.names)
+    skewed = SkewedClock(clock)
+    skewed.offset_ms = 200 * 86_400_000
+    three.obey(clock_ms={three.node(name)["id"]: skewed.offset_ms for name in three.names})
+    three.begin(*three.names)
+    for name in three.names:
+        until(f"{name} is ready", lambda name=name: is_ready(three, name))
+        until(f"{name} has renewed its certificate", lambda name=name: days_left(three, name, skewed) > 89)
+    until("the trail has the three recoveries", lambda: recoveries_in_trail(three) >= 3)
+
+
+@pytest.mark.campaign
 def test_a_cluster_whose_certificates_all_ran_out_serves_again(three: Faulty, monkeypatch: pytest.MonkeyPatch) -> None:
     key = {"id": three.document["s3"]["access_key"], "secret": three.document["s3"]["secret_key"]}
     s3 = three.s3("n1", key)

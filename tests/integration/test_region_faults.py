@@ -16,7 +16,7 @@ from dwd.net.pki import identity
 from dwd.regions.replication import send_window
 from tests.support.daemons.clients import Load, content
 from tests.support.daemons.federation import Federation, federation
-from tests.support.daemons.harness import clock, dwd, until
+from tests.support.daemons.harness import clock, until
 from tests.support.testing_daemon import faulty_daemon
 
 pytestmark = pytest.mark.campaign
@@ -187,8 +187,6 @@ def test_a_region_says_what_to_do_and_catches_up_when_its_certificate_has_expire
     until("eu misses it", lambda: "us unhealthy" in world.clusters["eu"].status()["regions"])
     config.write_text(usual)
     until("it has expired", lambda: ends_unix_ms() < clock.unix_ms(), seconds=180)
-    assert "dwd recover-identity" in dwd("run", "--config", str(config)).err
-    dwd("recover-identity", "--clock-is-right", "--config", str(config)).good()
     world.dev("start", "us")
     everywhere(world, written)
     until("the healing is closed", lambda: "us healthy" in world.clusters["eu"].status()["regions"], seconds=180)

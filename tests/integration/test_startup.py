@@ -143,9 +143,9 @@ def test_run_refuses_a_directory_of_strange_files(node: Node, tmp_path: Path) ->
 
 
 @pytest.mark.slow
-def test_run_refuses_an_expired_certificate(node: Node) -> None:
-    """Seen from 100 days on: a node's certificate lasts 90, unless the node runs and renews it."""
-    later = 100 * 86_400
+def test_run_refuses_an_expired_certificate_when_the_clock_is_years_ahead(node: Node) -> None:
+    """Seen from 800 days on, which only an operator can confirm."""
+    later = 800 * 86_400
     ran = dwd_later(later, "run", "--config", str(node.config))
     refused(ran, "security.certificate_expired", "expired")
     assert "dwd recover-identity" in ran.err

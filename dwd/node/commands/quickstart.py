@@ -44,6 +44,7 @@ def quickstart(
     with speed_up_imports():
         from dwd.node.main import run_daemon
         from dwd.node.setup.desired_state import DesiredState, read_desired_state
+        from dwd.node.setup.owner_certificate import find_due_certificate
         from dwd.node.setup.provisioning import provision
         from dwd.node.setup.quickstart import default_folder, prepare_store
         from dwd.runtime.clock import SystemClock, SystemRng
@@ -61,7 +62,8 @@ def quickstart(
         minio_compatible=minio_compatible,
         first_key=desired.key,
     )
-    set_up = None if desired == DesiredState() else partial(provision, folder, settings, desired)
+    is_set_up = desired == DesiredState() and find_due_certificate(folder, SystemClock()) is None
+    set_up = None if is_set_up else partial(provision, folder, settings, desired)
     notifier = create_notifier(os.environ, greet=lambda: _print_welcome(folder, settings))
     sys.exit(run_daemon(settings, notifier=notifier, set_up=set_up))
 

@@ -4,6 +4,8 @@ The nodes then cannot connect to each other, so no Raft group can start and the 
 command signs offline instead. The node's private X25519 key (sealing.key) decrypts the cluster keyring. That keyring
 decrypts the CA key, which is in this node's database of the control group, the Raft group for cluster-wide state.
 
+A daemon that starts with an expired certificate does the same, unless the clock needs confirming.
+
 The new certificate is backdated to the start of the old one, so that machines with unset clocks accept it. Once a
 quorum of nodes has restarted, each renews its certificate as usual (`dwd.node.identity.renewal`).
 
@@ -22,7 +24,7 @@ import os
 from datetime import UTC, datetime, timedelta
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, SafetyRefused
+from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, SafetyRefused, Unauthenticated
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, Stamp, hex_id, stamp_ms
 from dwd.meta.core.control import read
@@ -95,6 +97,18 @@ def recover_identity(
         return _issue_certificate(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
     finally:
         claim.release()
+
+
+def recover_if_expired(settings: Settings, *, clock: Clock, files: Files) -> None:
+    """Lets a starting daemon recover its own identity. Raises Unauthenticated if that needs an operator."""
+    try:
+        identities.load(paths_of(settings).identity, clock=clock)
+    except Unauthenticated as expired:
+        try:
+            recover_identity(settings, clock=clock, files=files)
+        except DwError as error:
+            message = f"{expired.message}; it was not renewed: {error.message}"
+            raise Unauthenticated(expired.code, message, hint=expired.hint) from error
 
 
 def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:

@@ -23,6 +23,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
 from dwd.node.setup.initialise import FIRST_USER
+from dwd.node.setup.owner_certificate import renew_owner_certificate
 from dwd.node.setup.quickstart import read_env_key_id, record_env_key_id, write_key_files
 from dwd.objects.values import Caller
 from dwd.regions.approval_delay import read_delay_seconds
@@ -42,6 +43,7 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
     It retries while the cluster is unavailable or full, so that the cluster can be repaired meanwhile. All other errors
     are raised.
     """
+    await renew_owner_certificate(folder, settings, context)
     retry_seconds = 1
     while True:
         try:
