@@ -31,9 +31,10 @@ RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 
 FROM system
 # The base image has no bytecode for the standard library, and Python cannot cache it on a read-only root.
+# A new volume copies the mode of its mount point, and must be writable under any --user.
 RUN groupadd --gid 7400 dwd \
  && useradd --uid 7400 --gid dwd --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \
- && install -d -o dwd -g dwd -m 0700 /var/lib/dwd /operator /tokens \
+ && install -d -o dwd -g dwd -m 1777 /var/lib/dwd /operator /tokens \
  && install -d /etc/dwd /usr/share/dwd \
  && rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip \
  && python -m compileall -q -x '/(tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
@@ -51,13 +52,13 @@ LABEL org.opencontainers.image.title=dwd \
       org.opencontainers.image.licenses=Apache-2.0 \
       org.opencontainers.image.version=$RELEASE \
       org.opencontainers.image.revision=$REVISION
-ENV PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
+ENV HOME=/var/lib/dwd PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 # Numeric, so that Kubernetes can verify that the user is not root.
 USER 7400:7400
 WORKDIR /var/lib/dwd
 VOLUME /var/lib/dwd
 EXPOSE 7400 7403 7480 7490
 STOPSIGNAL SIGTERM
-HEALTHCHECK --interval=5s --timeout=5s --start-period=60s --retries=6 CMD ["dwd-health"]
+HEALTHCHECK --interval=15s --timeout=5s --start-period=60s --retries=3 CMD ["dwd-health"]
 ENTRYPOINT ["dwd-node"]
 CMD ["dwd", "run", "--config", "/etc/dwd/dwd.toml"]

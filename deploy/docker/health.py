@@ -24,7 +24,10 @@ def setting(section: str, key: str) -> str:
 
 
 def connection() -> HTTPConnection:
-    address = setting("listen", "admin") or "127.0.0.1:7490"  # Linux treats a wildcard as this machine
+    address = setting("listen", "admin") or ":7490"
+    host, _, port = address.rpartition(":")
+    if host in {"", "[::]"}:  # Linux treats 0.0.0.0 as this machine
+        address = f"127.0.0.1:{port}"
     if not setting("tls", "admin_certificate"):
         return HTTPConnection(address, timeout=SECONDS)
     anybody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

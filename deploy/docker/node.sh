@@ -41,6 +41,7 @@ apply)
   ;;
 first)
   [ -e "$identity" ] || dwd init --config "$config" --operator-dir /operator
+  chmod -f go= /operator/* || true # fsGroup opens them to the group at every start
   ;;
 join)
   if [ ! -e "$identity" ]; then

@@ -88,6 +88,39 @@ class Container:
         return [bucket["Name"] for bucket in client.list_buckets()["Buckets"]]
 
 
+def test_store_starts_again_when_the_kubelet_adds_variables_and_opens_its_files(tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    with container.serve():
+        pass
+    for path in container.store.rglob("*"):
+        path.chmod(path.stat().st_mode | 0o660)
+    container.environment |= {
+        "DWD_PORT": "tcp://127.0.0.1:1",
+        "DWD_S3_SERVICE_PORT_HTTP": "1",
+        "DWD_PORT_1_TCP_PORT": "1",
+    }
+    with container.serve():
+        assert "photos" in container.execute("dwctl", "bucket", "list").stdout
+    container.environment["DWD_PORT"] = "9000"
+    assert "DWD_PORT: unknown setting" in container.execute("dwd", "check-config").stderr
+
+
+def test_dwctl_works_when_the_store_was_off_for_months_unless_its_operator_was_revoked(tmp_path: Path) -> None:
+    library = next(Path("/usr/lib").glob("*/faketime/libfaketime.so.1"), None) or pytest.skip("needs faketime")
+    container, certificate = Container(tmp_path), tmp_path / "quickstart/operator/operator.pem"
+    container.environment = {name: value for name, value in container.environment.items() if "QUICKSTART" not in name}
+    with container.serve():
+        pass
+    container.environment |= {"LD_PRELOAD": str(library), "FAKETIME": "+200d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    with container.serve():
+        for words in ("add ann --role admin --out ann", "revoke operator --yes --context ann"):
+            result = container.execute("dwctl", "operator", *words.split())
+            assert result.returncode == 0, result.stderr
+    revoked, container.environment["FAKETIME"] = certificate.read_bytes(), "+400d"
+    with container.serve():
+        assert certificate.read_bytes() == revoked
+
+
 def test_former_key_is_refused_when_the_variables_change(tmp_path: Path) -> None:
     container = Container(tmp_path)
     with container.serve():
