@@ -114,6 +114,7 @@ def init(
         options["at"] = normalize_restore_time(at, SystemClock().unix_ms())
         if note := explain_parsed_time("--at", at, options["at"]):
             sys.stderr.write(note + "\n")
+        settings.egress.apply()
         order = build_restore_request(from_backup, identity, options, nodes=wait_for_nodes)
     created = initialise(
         settings,

@@ -56,6 +56,7 @@ def run_daemon(
     Returns 0 after an orderly stop, or 1 after a fatal error. Raises DwError if the node cannot start.
     """
     pin_package()
+    settings.egress.apply()
     _log_descriptors(settings, prepare_process(build_process_options(settings)))
     for name in former:
         _log.warning("a setting uses a deprecated name", setting=name.found, now=name.now, hint=name.fault.hint)

@@ -1,10 +1,14 @@
-"""Guards outgoing connections to user-supplied addresses, such as webhooks and remote servers, against SSRF.
+"""Makes all outgoing HTTP requests, and guards connections to user-supplied addresses against SSRF.
+
+`egress_config` supplies the proxy, the exceptions to it, and the private CA.
 
 Invariants:
-* A name is resolved once for a request, and only addresses that passed the check are dialed. DNS rebinding
-  therefore has no effect.
-* No redirect is followed, no proxy of the environment is used, and no answer is decompressed.
+* Only addresses that passed the check are dialed. DNS rebinding therefore has no effect on a direct connection.
+* A proxy is asked for a host only if all addresses that this machine finds for it pass the check.
+* `send_guarded_request` follows no redirect and decompresses no answer.
 * No error quotes a URL, because its path or query may be a secret.
+
+Hazard: a proxy resolves the name again. Only its own rules can block an address that this machine did not see.
 
 Source: OWASP "Server-Side Request Forgery Prevention Cheat Sheet"; IANA's registries of special-purpose addresses.
 """
@@ -15,26 +19,37 @@ import asyncio
 import errno
 import json
 import os
+import re
 import socket
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager, suppress
+from contextvars import ContextVar
 from functools import partial
+from http import HTTPStatus
 from ipaddress import IPv4Address, IPv4Network, IPv6Address, IPv6Network, ip_address, ip_network
 from typing import Any
 
 import aiohttp
 from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp.connector import Connection
 from aiohttp.http import HttpProcessingError
 from yarl import URL
 
 from dwd.base.errors import PermissionDenied, Unavailable
 from dwd.base.frozen import frozen
+from dwd.net.http.egress_config import Proxy, get_egress_config
 from dwd.net.http.sockets import is_loopback
 from dwd.net.http.tls import client_context
 
 DIAL_SECONDS = 3.0
 """The connect timeout after which a host's next address is tried."""
+LOOKUP_SECONDS = 2.0
+"""How long the check of a proxied host waits for DNS. Behind a proxy, queries for outside names may get no answer."""
+ROUTE_SECONDS = 30.0
+"""How long a connector keeps its choice between the proxy and a direct connection."""
+HOSTS_KEPT_MAX = 1_024
 HTTP_FAILURES = (aiohttp.ClientError, HttpProcessingError, OSError, ValueError)
 """The exceptions that an HTTP request may raise.
 
@@ -61,6 +76,12 @@ _GLOBAL_UNICAST = IPv6Network("2000::/3")
 _RESERVED = _parse_networks("192.0.0.0/24", "2001::/23", "3fff::/20")
 """Ranges that never count as public. Python's releases disagree on whether they are global."""
 _NAT64 = IPv6Network("64:ff9b::/96")
+_NEVER_PROXIED = re.compile(
+    r"metadata(\.goog|\.google\.internal)?|instance-data(\..*internal)?|.*[:%].*|(.*\.)?(\d+|0x\w*)"
+)
+"""Hosts that a proxy could take for a forbidden address: names of metadata services, and unusual forms of addresses."""
+_resolved_hosts: deque[str] = deque(maxlen=HOSTS_KEPT_MAX)
+"""Hosts that this process has resolved. A DNS outage does not divert them to the proxy of the environment."""
 
 
 @frozen
@@ -83,10 +104,7 @@ class EgressPolicy:
         return (self.public and is_public) or any(target in network for network in self.networks)
 
     def open_socket(self, place: aiohttp.AddrInfoType) -> socket.socket:
-        """Creates a socket for an address that the policy allows, or raises AddressRefused.
-
-        Use it as the `socket_factory` of an aiohttp session that reuses connections.
-        """
+        """Creates a socket for an address that the policy allows, or raises AddressRefused."""
         family, kind, protocol, _, (address, *_) = place
         if not self.permits(address):
             raise AddressRefused(errno.EACCES, f"the address {address} is not allowed")
@@ -101,6 +119,113 @@ class AddressRefused(PermissionError):
     """The policy forbids an address. It is an OSError, so that aiohttp tries the host's next address."""
 
 
+class ProxyFailed(aiohttp.ClientConnectionError):
+    """The proxy is unreachable, or did not forward the request. The message has no secret."""
+
+
+_DIALING: ContextVar[tuple[EgressPolicy, tuple[str, ...]]] = ContextVar("dialing")
+"""The policy for the connection that is being opened, and its addresses if they are already known."""
+
+
+class GuardedConnector(aiohttp.TCPConnector):
+    """Pools connections to the hosts that `reach` allows, directly or through the proxy."""
+
+    def __init__(
+        self,
+        reach: EgressPolicy = ANYWHERE,
+        *,
+        prepare_socket: Callable[[socket.socket], None] = lambda _: None,
+        **options: Any,
+    ) -> None:
+        def open_socket(place: aiohttp.AddrInfoType) -> socket.socket:
+            policy, _ = _DIALING.get()
+            prepare_socket(sock := policy.open_socket(place))
+            return sock
+
+        self._reach, self._config = reach, get_egress_config()
+        self._lookups: dict[str, tuple[float, tuple[str, ...]]] = {}
+        self._lookup_lock = asyncio.Lock()
+        super().__init__(resolver=_GuardedResolver(), socket_factory=open_socket, **options)
+
+    async def connect(self, req: aiohttp.ClientRequest, *arguments: Any, **named: Any) -> Connection:
+        """Routes the request, and returns a connection for it. Raises aiohttp.ClientError, TimeoutError."""
+        proxy, addresses = await self._choose_route(req)
+        is_relayed = proxy is not None and not req.is_ssl()
+        if proxy is None:
+            req.update_proxy(None, None, None)
+        else:
+            self._check_proxied_host(req, addresses)
+            req.update_proxy(URL(proxy.url), None, proxy.headers)
+            if is_relayed:  # inside a tunnel, these headers would reach the server
+                req.headers.update({**proxy.headers, "Connection": "close"})
+        token = _DIALING.set((self._reach, addresses) if proxy is None else (ANYWHERE, ()))
+        try:
+            connection = await super().connect(req, *arguments, **named)
+        except aiohttp.ClientResponseError as error:  # it holds the proxy's credentials
+            raise _make_proxy_refusal(req, error.status) from None
+        except aiohttp.ClientConnectorError as error:
+            if req.proxy is None or (error.host, error.port) != (req.proxy.raw_host, req.proxy.port):
+                raise
+            raise ProxyFailed(f"cannot reach the proxy {req.proxy}: {describe_http_failure(error, 0)}") from None
+        finally:
+            _DIALING.reset(token)
+        if is_relayed and connection.protocol is not None:
+            connection.protocol.force_close()  # tinyproxy closes after each response, without saying so
+        return connection
+
+    async def _choose_route(self, request: aiohttp.ClientRequest) -> tuple[Proxy | None, tuple[str, ...]]:
+        """Returns the proxy for the request, if any, and the host's addresses if the choice needed them."""
+        config, host, port = self._config, request.host, request.port or 0
+        proxy, is_fallback = config.proxies.get(request.url.scheme), config.is_automatic
+        if config.is_automatic and request.proxy is not None:  # a session with `trust_env`
+            login = request.proxy_auth
+            proxy = Proxy(url=str(request.proxy), credentials=f"{login.login}:{login.password}" if login else "")
+            is_fallback = False
+        if proxy is None or not self._reach.public or (is_fallback and host in _resolved_hosts):
+            return None, ()
+        if config.is_exception(host, port):
+            return None, ()
+        addresses = await self._look_up_cached(host, None if is_fallback else LOOKUP_SECONDS)
+        if is_fallback and addresses:
+            _resolved_hosts.append(host)
+            return None, addresses
+        unwrapped = [str(_unwrap_ipv4(ip_address(address))) for address in addresses]
+        return None if config.is_exception(host, port, unwrapped) else proxy, addresses
+
+    async def _look_up_cached(self, host: str, seconds: float | None) -> tuple[str, ...]:
+        """Returns the host's addresses, or none if this machine cannot resolve it in time."""
+        with suppress(ValueError):
+            return (str(ip_address(host)),)
+        async with self._lookup_lock:
+            now = asyncio.get_running_loop().time()
+            self._lookups = {name: (until, known) for name, (until, known) in self._lookups.items() if until > now}
+            if host not in self._lookups:
+                addresses: tuple[str, ...] = ()
+                with suppress(OSError):
+                    async with asyncio.timeout(seconds):
+                        addresses = await _look_up(host, 0)
+                self._lookups[host] = (now + ROUTE_SECONDS, addresses)
+            return self._lookups[host][1]
+
+    def _check_proxied_host(self, request: aiohttp.ClientRequest, addresses: tuple[str, ...]) -> None:
+        refused = tuple(address for address in addresses if not self._reach.permits(address))
+        if refused or (not addresses and _NEVER_PROXIED.fullmatch(request.host.lower().rstrip("."))):
+            raise aiohttp.ClientConnectorError(request.connection_key, _make_refusal(request.host, refused))
+
+
+def open_session(connector: GuardedConnector, **options: Any) -> aiohttp.ClientSession:
+    """Returns a session that owns the connector. It keeps no cookies, and by default decompresses nothing."""
+    options.setdefault("auto_decompress", False)
+    return aiohttp.ClientSession(
+        connector=connector, cookie_jar=aiohttp.DummyCookieJar(), middlewares=(_detect_proxy_refusal,), **options
+    )
+
+
+def open_local_session(**options: Any) -> aiohttp.ClientSession:
+    """Returns a session without proxy or guard, for this node's own listeners and its pod's API server."""
+    return aiohttp.ClientSession(auto_decompress=False, **options)
+
+
 async def resolve_permitted(host: str, port: int, reach: EgressPolicy) -> tuple[str, ...]:
     """Resolves a host, and returns the addresses that the policy allows. The caller sets the deadline.
 
@@ -108,14 +233,11 @@ async def resolve_permitted(host: str, port: int, reach: EgressPolicy) -> tuple[
     cannot be resolved.
     """
     try:
-        resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+        return _keep_permitted(host, await _look_up(host, port), reach)
+    except AddressRefused as error:
+        raise PermissionDenied("outgoing.address_refused", str(error.strerror)) from None
+    except OSError:
         raise Unavailable("outgoing.failed", f"cannot resolve {host}") from None
-    addresses = tuple(dict.fromkeys(str(socket_address[0]) for *_, socket_address in resolved))
-    if permitted := tuple(filter(reach.permits, addresses)):
-        return permitted
-    named = host if host in addresses else f"{host} ({addresses[0]})"
-    raise PermissionDenied("outgoing.address_refused", f"the address {named} is not allowed")
 
 
 async def connect_permitted(host: str, port: int, reach: EgressPolicy) -> socket.socket:
@@ -151,16 +273,17 @@ async def send_guarded_request(
     try:
         async with asyncio.timeout(seconds):
             target = URL(url)
-            tls = await asyncio.to_thread(client_context, authority) if target.scheme == "https" else True
-            addresses = await resolve_permitted(target.raw_host or "", target.port or 0, reach)
-            connector = aiohttp.TCPConnector(resolver=_PinnedResolver(addresses), use_dns_cache=False, ssl=tls)
+            may_use_tls = target.scheme == "https" or get_egress_config().proxies
+            tls = await asyncio.to_thread(client_context, authority) if may_use_tls else True
             async with (
-                aiohttp.ClientSession(connector=connector, auto_decompress=False) as session,
+                open_session(GuardedConnector(reach, ssl=tls, use_dns_cache=False)) as session,
                 session.request(method, target, data=body, headers=sent, allow_redirects=False) as answer,
             ):
                 yield answer
     except HTTP_FAILURES as error:
         # The cause is dropped: aiohttp's errors hold the URL and the headers.
+        if refusal := describe_refused_address(error):
+            raise PermissionDenied("outgoing.address_refused", refusal) from None
         raise Unavailable("outgoing.failed", describe_http_failure(error, seconds)) from None
 
 
@@ -207,10 +330,24 @@ def is_secure(url: str) -> bool:
     return False
 
 
+def describe_refused_address(error: Exception) -> str:
+    """Returns the reason if a request failed because its address is not allowed, and "" otherwise."""
+    cause = getattr(error, "os_error", None)
+    return str(cause.strerror) if isinstance(cause, AddressRefused) else ""
+
+
 def describe_http_failure(error: Exception, seconds: float) -> str:
     """Describes why a request failed, without quoting the request or the response."""
+    if isinstance(error, ProxyFailed):
+        return str(error)
+    if isinstance(error, aiohttp.ClientConnectorDNSError):
+        return describe_refused_address(error) or f"cannot resolve {error.host}"
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         error = error.certificate_error
+    return _describe_transport_failure(error, seconds)
+
+
+def _describe_transport_failure(error: Exception, seconds: float) -> str:
     if isinstance(error, TimeoutError):
         return f"no response within {seconds:g} s"
     if isinstance(error, ssl.SSLCertVerificationError):
@@ -225,13 +362,12 @@ def describe_http_failure(error: Exception, seconds: float) -> str:
     return "the response is invalid" if is_unreadable else "the address is malformed"
 
 
-class _PinnedResolver(AbstractResolver):
-    """Gives aiohttp the addresses that were checked. The certificate is still verified against the host name."""
-
-    def __init__(self, addresses: tuple[str, ...]) -> None:
-        self._addresses = addresses
+class _GuardedResolver(AbstractResolver):
+    """Gives aiohttp only permitted addresses. The certificate is still verified against the host name."""
 
     async def resolve(self, host: str, port: int = 0, family: int = socket.AF_UNSPEC) -> list[ResolveResult]:  # noqa: ARG002
+        policy, known = _DIALING.get()
+        addresses = _keep_permitted(host, known or await _look_up(host, port), policy)
         return [
             ResolveResult(
                 hostname=host,
@@ -241,11 +377,52 @@ class _PinnedResolver(AbstractResolver):
                 proto=0,
                 flags=socket.AI_NUMERICHOST,
             )
-            for address in self._addresses
+            for address in addresses
         ]
 
     async def close(self) -> None:
         """Does nothing, because there are no resources to release."""
+
+
+async def _detect_proxy_refusal(
+    request: aiohttp.ClientRequest, send: aiohttp.ClientHandlerType
+) -> aiohttp.ClientResponse:
+    """Keeps a proxy's demand for credentials from being taken for the server's final answer."""
+    try:
+        response = await send(request)
+    except aiohttp.ClientResponseError:
+        if request.proxy is None:
+            raise
+        raise ProxyFailed(f"the response through the proxy {request.proxy} is invalid") from None
+    if request.proxy is not None and response.status == HTTPStatus.PROXY_AUTHENTICATION_REQUIRED:
+        response.close()
+        raise _make_proxy_refusal(request, response.status)
+    return response
+
+
+def _make_proxy_refusal(request: aiohttp.ClientRequest, status: int) -> ProxyFailed:
+    wants_login = status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.PROXY_AUTHENTICATION_REQUIRED}
+    advice = "check its credentials in [egress]" if wants_login else "check its rules, or use [egress] no_proxy"
+    return ProxyFailed(f"the proxy {request.proxy} returned {status} for {request.host}:{request.port}; {advice}")
+
+
+async def _look_up(host: str, port: int) -> tuple[str, ...]:
+    try:
+        resolved = await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except UnicodeError:
+        raise socket.gaierror(socket.EAI_NONAME, "the name is malformed") from None
+    return tuple(dict.fromkeys(str(socket_address[0]) for *_, socket_address in resolved))
+
+
+def _keep_permitted(host: str, addresses: tuple[str, ...], reach: EgressPolicy) -> tuple[str, ...]:
+    if permitted := tuple(filter(reach.permits, addresses)):
+        return permitted
+    raise _make_refusal(host, addresses)
+
+
+def _make_refusal(host: str, addresses: tuple[str, ...]) -> AddressRefused:
+    named = host if host in addresses or not addresses else f"{host} ({addresses[0]})"
+    return AddressRefused(errno.EACCES, f"the address {named} is not allowed")
 
 
 async def _dial(address: str, port: int) -> socket.socket:

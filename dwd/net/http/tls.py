@@ -11,6 +11,7 @@ from functools import lru_cache
 from dwd.base.crypto_policy import TLS_SUITES, TLS_VERSION_MIN
 from dwd.base.errors import InvalidArgument
 from dwd.net.http.cipher_order import prefer_aes_128
+from dwd.net.http.egress_config import get_egress_config
 from dwd.runtime import portable
 
 CONTEXTS_KEPT_MAX = 16
@@ -32,14 +33,16 @@ def client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.S
 def new_client_context(authority: bytes = b"", *, system_too: bool = False) -> ssl.SSLContext:
     """Returns a context that trusts the CAs in `authority` (PEM), or the system's CAs if it is empty.
 
-    Loading the system's CAs takes tens of milliseconds. Raises ssl.SSLError, ValueError.
+    The system's CAs include `[egress] ca_file`. Loading them takes tens of milliseconds.
+    Raises ssl.SSLError, ValueError.
     """
     context = _apply_crypto_policy(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+    if system_too or not authority:
+        context.load_default_certs()
+        authority = b"\n".join(filter(None, (authority, get_egress_config().authority)))
     if authority:
         context.load_verify_locations(cadata=authority.decode("ascii", "ignore"))
         context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # it may be an issuing CA, without its root
-    if system_too or not authority:
-        context.load_default_certs()
     return context
 
 

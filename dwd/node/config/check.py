@@ -38,6 +38,7 @@ def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -
         *_check_directories(settings),
         *_check_identity(settings, clock),
         *_check_certificates(settings, clock),
+        *_check_egress(settings),
         *_check_hook(settings.upgrade.hook),
         *_check_listeners(settings, own_ports),
     ]
@@ -59,6 +60,14 @@ def _check_fips(settings: Settings) -> Iterator[Fault]:
             require_fips(OpenSsl())
         except DwError as error:
             yield Fault(path="crypto.fips", message=error.message, hint=error.hint)
+
+
+def _check_egress(settings: Settings) -> Iterator[Fault]:
+    try:
+        settings.egress.load()
+    except DwError as error:
+        path, _, problem = error.message.partition(": ")
+        yield Fault(path=path, message=problem)
 
 
 def _check_hook(program: Path | None) -> Iterator[Fault]:

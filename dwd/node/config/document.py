@@ -37,6 +37,8 @@ _EXAMPLES = {
     "admin_key": '"/etc/dwd/admin.key"',
     "postgres_certificate": '"/etc/dwd/postgres.pem"',
     "postgres_key": '"/etc/dwd/postgres.key"',
+    "proxy_credentials_file": '"/etc/dwd/proxy-credentials"',
+    "ca_file": '"/etc/dwd/company-ca.pem"',
     "database": '"/var/lib/dwd/advisories.db"',
     "public_key": f'"{"0" * 64}"',
     "ignore": '"/etc/dwd/ignore.toml"',

@@ -53,8 +53,8 @@ def _list_section(name: str, value: BaseModel | tuple[BaseModel, ...]) -> Iterat
 def _list_keys(name: str, shown_as: str, section: BaseModel) -> Iterator[SettingRow]:
     for key, field in type(section).model_fields.items():
         value = getattr(section, key)
-        hidden = is_secret((name, key)) and bool(value)
         is_default = not field.is_required() and value == field.get_default(call_default_factory=True)
+        hidden = is_secret((name, key)) and bool(value) and not is_default
         yield SettingRow(section=shown_as, key=key, value=HIDDEN if hidden else _format(value), is_default=is_default)
 
 

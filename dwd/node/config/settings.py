@@ -15,6 +15,7 @@ from dwd.features.upgrade.config import Upgrade
 from dwd.features.upgrade.kubernetes.config import Kubernetes
 from dwd.features.vulnerabilities.config import Advisories
 from dwd.net.rpc.bulk.tickets import BulkMode
+from dwd.node.config.egress import Egress
 from dwd.node.config.faults import Fault
 from dwd.runtime.config.sections import (
     Blocks,
@@ -96,6 +97,7 @@ class Settings(Section):
     rpc: Rpc = Field(default_factory=Rpc)
     cluster: Cluster = Field(default_factory=Cluster)
     tls: Tls = Field(default_factory=Tls)
+    egress: Egress = Field(default_factory=Egress)
     crypto: Crypto = Field(default_factory=Crypto)
     identity: Identity = Field(default_factory=Identity)
     device: tuple[Device, ...] = Field(default=(), max_length=DEVICES_MAX)

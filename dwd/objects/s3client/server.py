@@ -20,7 +20,7 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.units import KIB
 from dwd.base.version import VERSION
-from dwd.net.http.egress import PRIVATE, AddressRefused, EgressPolicy
+from dwd.net.http.egress import PRIVATE, EgressPolicy, ProxyFailed, describe_refused_address, open_session
 from dwd.net.http.tls import client_context
 from dwd.objects.s3client.core.requests import SignedRequest
 from dwd.objects.s3client.core.retry_policy import AdaptiveThrottle
@@ -56,14 +56,12 @@ class Server:
         queue = aiohttp.TraceConfig()
         queue.on_connection_queued_start.append(_on_queued)
         queue.on_connection_queued_end.append(_on_dequeued)
-        self._session = aiohttp.ClientSession(
-            trace_configs=[queue],
-            connector=TimedConnector(
-                limit=CONNECTIONS_MAX, ssl=authority or client_context(), socket_factory=_open_socket
+        self._session = open_session(
+            TimedConnector(
+                REACH, limit=CONNECTIONS_MAX, ssl=authority or client_context(), prepare_socket=_set_user_timeout
             ),
-            cookie_jar=aiohttp.DummyCookieJar(),
+            trace_configs=[queue],
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),
-            auto_decompress=False,
             skip_auto_headers=("Accept", "Accept-Encoding", "Content-Type"),
             headers={"User-Agent": f"dwd/{VERSION}", "Accept-Encoding": "identity"},
             read_bufsize=READ_BUFFER_BYTES,
@@ -134,16 +132,14 @@ async def _stream_with_timeout(
         restart(1)
 
 
-def _open_socket(address: aiohttp.AddrInfoType) -> socket.socket:
-    """Opens a socket with TCP_USER_TIMEOUT.
+def _set_user_timeout(sock: socket.socket) -> None:
+    """Sets TCP_USER_TIMEOUT.
 
     A closed transport keeps its socket until all bytes are sent. If the server stops reading, the kernel must therefore
     end the connection.
     """
-    sock = REACH.open_socket(address)
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(2_000 * SILENCE_SECONDS_MAX))
-    return sock
 
 
 def translate_connection_error(error: Exception) -> DwError:
@@ -154,13 +150,13 @@ def translate_connection_error(error: Exception) -> DwError:
             f"the server's certificate is not trusted: {error}",
             hint="specify the CA that signed it: `dwctl remote add --ca FILE`",
         )
-    if isinstance(error, aiohttp.ClientConnectorError) and isinstance(error.os_error, AddressRefused):
+    if refusal := describe_refused_address(error):
         return PermissionDenied(
             "outgoing.address_refused",
-            str(error.os_error.strerror),
+            refusal,
             hint="use another address; link-local addresses and cloud metadata services are blocked",
         )
-    if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError):
+    if isinstance(error, aiohttp.ClientConnectorError | aiohttp.ConnectionTimeoutError | ProxyFailed):
         return Unavailable("remote.unreachable", f"the server is unreachable: {error}")
     if isinstance(error, TimeoutError):
         return Unavailable("remote.timeout", f"the server was unresponsive or too slow for {SILENCE_SECONDS_MAX:.0f} s")

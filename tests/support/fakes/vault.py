@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 from tests.support.fakes.vendors import Call, Reply, Vendor, _Handler
 
@@ -20,8 +21,8 @@ class Vault(Vendor):
     key = "token-of-the-vault"
     is_renewable = True
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, tls: tuple[Path, Path] | None = None) -> None:
+        super().__init__(tls)
         self._server.RequestHandlerClass = _HandlerWithGet
 
     def answer(self, call: Call) -> Reply:

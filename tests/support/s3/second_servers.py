@@ -98,13 +98,17 @@ def moto(root: Path) -> Iterator[SecondServer]:
 
 
 @contextmanager
-def minio(root: Path) -> Iterator[SecondServer]:
-    """Runs MinIO on one drive."""
+def minio(root: Path, tls: tuple[Path, Path] | None = None) -> Iterator[SecondServer]:
+    """Runs MinIO on one drive. `tls` is a certificate, which AWS_CA_BUNDLE must trust, and its key."""
+    if tls:
+        (root / "certs").mkdir()
+        for name, source in zip(("public.crt", "private.key"), tls, strict=True):
+            (root / "certs" / name).write_bytes(source.read_bytes())
     (port,) = free_ports(1)
     command = [program("minio"), "server", f"--address=127.0.0.1:{port}", f"--certs-dir={root}/certs", f"{root}/data"]
     off = dict.fromkeys(("MINIO_UPDATE", "MINIO_BROWSER", "MINIO_CALLHOME_ENABLE"), "off")
     with running(command, root / "log", MINIO_ROOT_USER=ACCESS_KEY, MINIO_ROOT_PASSWORD=SECRET_KEY, **off):
-        yield _answering(SecondServer(name="minio", endpoint=f"http://127.0.0.1:{port}"))
+        yield _answering(SecondServer(name="minio", endpoint=f"{'https' if tls else 'http'}://127.0.0.1:{port}"))
 
 
 @contextmanager

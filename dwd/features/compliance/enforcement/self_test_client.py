@@ -23,6 +23,7 @@ from dwd.base.frozen import frozen
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.sessions import Sessions
+from dwd.net.http.egress import open_local_session
 from dwd.net.keys.access_keys import new_access_key
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
@@ -153,7 +154,7 @@ class SelfTestClient:
         with self._trace_request(mark) as (seen, admitted):
             try:
                 async with (
-                    aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=ATTEMPT_SECONDS)) as session,
+                    open_local_session(timeout=aiohttp.ClientTimeout(total=ATTEMPT_SECONDS)) as session,
                     session.request(
                         signed.method,
                         URL(signed.url, encoded=True),

@@ -27,6 +27,7 @@ from dwd.features.drills.core.report import Sample
 from dwd.features.drills.core.spec import DrillSpec
 from dwd.features.drills.drill_run import DrillRun
 from dwd.features.drills.scratch.cluster import ScratchCluster
+from dwd.net.http.egress_config import get_egress_config
 from dwd.runtime import portable
 from dwd.runtime.private_files import write_private
 
@@ -214,7 +215,7 @@ async def _resolve_repository_access(dr: DrContext, location: str, folder: Path)
     remote, _, path = location.partition(":")
     row = dr.remotes.require_remote_row(remote)
     keys, bundle = await dr.remotes.credentials(row).keys(), folder / "authority.pem"
-    await asyncio.to_thread(write_private, bundle, row.authority)
+    await asyncio.to_thread(write_private, bundle, row.authority + b"\n" + get_egress_config().authority)
     return f"s3://{path}", {
         "AWS_ACCESS_KEY_ID": keys.access_key,
         "AWS_SECRET_ACCESS_KEY": keys.secret_key,

@@ -25,6 +25,7 @@ from typing import Any
 from dwd.base.errors import DwError, SafetyRefused
 from dwd.base.units import MIB, format_bytes
 from dwd.features.drills.scratch import reaper
+from dwd.net.http.egress_config import get_egress_config
 from dwd.runtime import portable
 from dwd.runtime.processes import wait_for_exit
 
@@ -60,7 +61,7 @@ class ScratchDirectory:
         inherited = {name: value for name, value in os.environ.items() if not name.startswith(_OWN_VARIABLES)}
         own = {reaper.MARK: str(self.root), "XDG_CONFIG_HOME": str(self.root / "home")}
         with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:
-            env = {**inherited, **own, **(variables or {})}
+            env = {**inherited, **get_egress_config().variables, **own, **(variables or {})}
             streams = {"stdin": subprocess.DEVNULL, "stdout": out, "stderr": errors}
             child = _spawn_module(f"{_CLIENT}.main", *words, "--json", cwd=self.root, env=env, **streams)
             try:

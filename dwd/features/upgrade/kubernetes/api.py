@@ -11,15 +11,13 @@ import asyncio
 import json
 import ssl
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 
-import aiohttp
 from yarl import URL
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, PermissionDenied, Unavailable
 from dwd.features.upgrade.kubernetes.core.objects import Document, Resource
-from dwd.net.http.egress import HTTP_FAILURES, describe_http_failure
+from dwd.net.http.egress import HTTP_FAILURES, describe_http_failure, open_local_session, receive_json
 from dwd.net.http.tls import client_context
 
 CALL_SECONDS = 10.0
@@ -58,7 +56,7 @@ class PodApi:
             url = URL.build(scheme="https", host=self._host, port=int(self._port), path=resource.path(namespace, name))
             async with (
                 asyncio.timeout(CALL_SECONDS),
-                aiohttp.ClientSession(headers=headers, auto_decompress=False) as session,
+                open_local_session(headers=headers) as session,
                 session.request(
                     method,
                     url.with_query(fieldManager=FIELD_MANAGER) if patching else url,
@@ -67,7 +65,7 @@ class PodApi:
                     allow_redirects=False,
                 ) as answer,
             ):
-                status, document = answer.status, await _read_document(answer)
+                status, document = answer.status, await receive_json(answer, ANSWER_BYTES_MAX) or {}
         except HTTP_FAILURES as error:
             # The cause is dropped: aiohttp's errors hold the headers, and so the token.
             raise _make_unreachable_error(describe_http_failure(error, CALL_SECONDS)) from None
@@ -88,19 +86,6 @@ class PodApi:
             raise InvalidArgument(
                 "kubernetes.no_pod", f"no service account found in {self._account_dir}", hint=hint
             ) from error
-
-
-async def _read_document(answer: aiohttp.ClientResponse) -> Document:
-    """Parses the response. Returns an empty dict if it is too long or not a JSON object, as from a proxy."""
-    content = bytearray()
-    async for piece in answer.content.iter_any():
-        content += piece
-        if len(content) > ANSWER_BYTES_MAX:
-            return {}
-    with suppress(ValueError, RecursionError):
-        if isinstance(document := json.loads(content), dict):
-            return document
-    return {}
 
 
 def _is_success_response(document: Document, method: str, name: str) -> bool:

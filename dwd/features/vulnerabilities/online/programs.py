@@ -6,7 +6,9 @@ Neither installs or builds anything, so no code of a package runs.
 from __future__ import annotations
 
 import asyncio
+import os
 import shutil
+import ssl
 import subprocess
 import tempfile
 from collections import defaultdict
@@ -18,10 +20,12 @@ from packaging.utils import canonicalize_name
 
 from dwd.base.errors import Corrupt, Unavailable
 from dwd.base.units import KIB, MIB, join_first_few
+from dwd.base.user_files import read_keys
 from dwd.features.vulnerabilities.core.external import ExternalModel, Word, parse_document
 from dwd.features.vulnerabilities.core.reports import YANKED
 from dwd.features.vulnerabilities.core.values import Advisory, Component, VersionRange, sanitize_text
 from dwd.features.vulnerabilities.core.versions import parse_comparable_version
+from dwd.net.http.egress_config import get_egress_config
 from dwd.runtime.processes import wait_for_exit
 
 RUN_SECONDS = 600.0
@@ -148,6 +152,18 @@ def _build_yanked_advisory(package: Component) -> Advisory:
     )
 
 
+def _build_environment(folder: Path) -> dict[str, str]:
+    """Returns an environment in which pip and pip-audit follow `[egress]`. May write a CA bundle to the folder."""
+    config = get_egress_config()
+    environment = config.build_program_environment(os.environ)
+    if config.authority:
+        for name in ("REQUESTS_CA_BUNDLE", "PIP_CERT"):  # each replaces the trusted CAs
+            trusted, bundle = environment.get(name) or ssl.get_default_verify_paths().cafile, folder / f"{name}.pem"
+            bundle.write_bytes(config.authority + b"\n" + (read_keys(trusted) if trusted else b""))
+            environment[name] = str(bundle)
+    return environment
+
+
 async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set[int]) -> bytes:
     """Runs the command `words` on a requirements file that pins `packages`, and returns its stdout.
 
@@ -159,9 +175,15 @@ async def _run(words: Sequence[str], packages: Iterable[Component], *, fine: set
             await asyncio.to_thread(
                 pins.write_text, "".join(f"{package.name}=={package.version}\n" for package in packages)
             )
+            environment = await asyncio.to_thread(_build_environment, Path(folder))
             # The event loop's subprocess API would fork the daemon while gRPC threads are running.
             child = subprocess.Popen(  # noqa: ASYNC220, S603 - the operator names the program, and no shell reads words
-                [*words, "--requirement", pins.name], cwd=folder, stdin=subprocess.DEVNULL, stdout=out, stderr=err
+                [*words, "--requirement", pins.name],
+                cwd=folder,
+                env=environment,
+                stdin=subprocess.DEVNULL,
+                stdout=out,
+                stderr=err,
             )
             try:
                 async with asyncio.timeout(RUN_SECONDS):

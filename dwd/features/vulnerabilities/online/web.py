@@ -1,8 +1,8 @@
 """Fetches documents from advisory services over HTTP.
 
 The URLs come from the node's config file or dwctl's command line, never from an API call. They are therefore trusted,
-and may point to private addresses. Like pip-audit, this module uses the proxy that the environment names. With a proxy,
-dwd's check of outgoing addresses sees only the proxy's address, and not the final destination.
+and may point to private addresses. Like pip-audit, this module uses the proxy that the environment names, unless
+`[egress] proxy` says otherwise.
 """
 
 from __future__ import annotations
@@ -11,12 +11,10 @@ import asyncio
 from collections.abc import Mapping
 from http import HTTPStatus
 
-import aiohttp
-
 from dwd.base.errors import Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB, MIB
-from dwd.net.http.egress import ANYWHERE, HTTP_FAILURES, describe_http_failure
+from dwd.net.http.egress import ANYWHERE, HTTP_FAILURES, GuardedConnector, describe_http_failure, open_session
 from dwd.net.http.tls import client_context
 
 ANSWER_BYTES_MAX = 16 * MIB
@@ -50,10 +48,9 @@ async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int,
     body = bytearray()
     try:
         tls = await asyncio.to_thread(client_context)
-        connector = aiohttp.TCPConnector(ssl=tls, socket_factory=ANYWHERE.open_socket)
         async with (
             asyncio.timeout(seconds),
-            aiohttp.ClientSession(connector=connector, trust_env=True) as session,
+            open_session(GuardedConnector(ANYWHERE, ssl=tls), trust_env=True, auto_decompress=True) as session,
             session.get(url, params=query, allow_redirects=False) as answer,
         ):
             async for piece in answer.content.iter_chunked(64 * KIB):
@@ -61,7 +58,5 @@ async def _get(url: str, query: Mapping[str, str], seconds: float) -> tuple[int,
                 if len(body) > ANSWER_BYTES_MAX:
                     raise Unavailable("advisories.unreachable", "the response is too large")
             return answer.status, bytes(body)
-    except aiohttp.ClientConnectorDNSError as error:
-        raise Unavailable("advisories.unreachable", f"cannot resolve {error.host}") from None
     except HTTP_FAILURES as error:
         raise Unavailable("advisories.unreachable", describe_http_failure(error, seconds)) from None

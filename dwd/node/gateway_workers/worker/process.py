@@ -46,6 +46,7 @@ async def _serve(descriptor: int) -> None:
     config = WorkerConfig.model_validate_json(bytes(await heartbeats.read() or b""))
     settings = config.settings
     prepare_process(build_process_options(settings))
+    settings.egress.apply()
     _ = structlog.contextvars.bind_contextvars(gateway_worker=config.number)
     process = _load_context(settings)
     async with AsyncExitStack() as stack:
