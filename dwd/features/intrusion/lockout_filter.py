@@ -51,7 +51,9 @@ class LockoutFilter:
         policy, now_ms = self._policy, self._clock.unix_ms()
         if policy.is_strict:
             return True
-        if link is not None and not self._guesses.count_link(credential, address, link, policy.limits[_GUESSING], now_ms):
+        if link is not None and not self._guesses.count_link(
+            credential, address, link, policy.limits[_GUESSING], now_ms
+        ):
             return False
         known = self._directory.credential(credential)
         may_lock = known is not None and not known.is_generated and policy.answers[_GUESSING] is Action.LOCK
@@ -69,7 +71,7 @@ class LockoutFilter:
         """
         return self._next_end_ms <= self._clock.unix_ms()
 
-    def admit(self, credential: str, address: str, *, proved: bool, link: Link | None = None) -> None:
+    def admit(self, credential: str, address: str, *, proved: bool) -> None:
         """Applies the lockouts to a request. Raises Unauthenticated or Busy.
 
         It is called before the credential is verified, and again afterwards with `proved` set.
@@ -78,8 +80,6 @@ class LockoutFilter:
         verification, so that an attacker without the secret cannot use up the key's allowed rate.
         """
         for lockout in self._find_lockouts(credential, address):
-            if link is not None and self._spares_link(lockout, address, link):
-                continue
             if lockout.answer is Action.LOCK:
                 raise self._find_address_block(credential, address) or _build_lockout_error("the key", lockout)
             of_guesses = bool(lockout.subject.place)
@@ -100,11 +100,13 @@ class LockoutFilter:
             _build_lockout_error("the key", lock) if lock else None
         )
 
-    def _spares_link(self, lockout: Lockout, address: str, link: Link) -> bool:
-        if self._policy.is_strict or lockout.detector is not _GUESSING:
+    def spares_link(self, credential: str, address: str, link: Link) -> bool:
+        """Returns whether the presigned URL is exempt from all lockouts of its key."""
+        lockouts = self._find_lockouts(credential, address)
+        if self._policy.is_strict or any(lockout.detector is not _GUESSING for lockout in lockouts):
             return False
         limit, now_ms = self._policy.limits[_GUESSING], self._clock.unix_ms()
-        return self._guesses.may_try_link(lockout.subject.credential, address, link, limit, now_ms)
+        return self._guesses.may_try_link(credential, address, link, limit, now_ms)
 
     def _find_lockouts(self, credential: str, address: str) -> Iterator[Lockout]:
         """Yields the credential's lockouts that apply to the address."""

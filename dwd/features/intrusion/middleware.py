@@ -62,16 +62,12 @@ class IntrusionMiddleware:
         middleware.suspects.set(lockouts.suspects)
 
     def check_before_auth(self, request: Request) -> None:
-        if request.credential in self._filter.suspects:
-            self._filter.admit(
-                request.credential, request.address, proved=False, link=_read_link(request)
-            )
+        if request.credential in self._filter.suspects and not self._is_spared_link(request):
+            self._filter.admit(request.credential, request.address, proved=False)
 
     def check(self, request: Request) -> None:
-        if request.credential in self._filter.suspects:
-            self._filter.admit(
-                request.credential, request.address, proved=True, link=_read_link(request)
-            )
+        if request.credential in self._filter.suspects and not self._is_spared_link(request):
+            self._filter.admit(request.credential, request.address, proved=True)
 
     def observe(self, request: Request) -> None:
         if not self.watching:
@@ -84,6 +80,10 @@ class IntrusionMiddleware:
             self._count_failure(request)
         elif request.who or request.bucket:  # skips probes, which would keep an idle cluster sending reports
             self._count_use(request)
+
+    def _is_spared_link(self, request: Request) -> bool:
+        link = _read_link(request)
+        return link is not None and self._filter.spares_link(request.credential, request.address, link)
 
     def _count_use(self, request: Request) -> None:
         who, effect, bucket = request.who, request.effect, request.bucket
@@ -123,9 +123,7 @@ class IntrusionMiddleware:
         """
         if request.code in GUESSES and (address := host_and_network_of(request.address)[0]):
             exists = request.code != UNKNOWN_KEY and self._directory.credential(request.credential) is not None
-            if exists and not self._filter.count_guess(
-                request.credential, request.address, _read_link(request)
-            ):
+            if exists and not self._filter.count_guess(request.credential, request.address, _read_link(request)):
                 return
             self.activity.record_failure(address, request.credential, exists=exists)
             changes.notify()

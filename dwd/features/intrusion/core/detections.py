@@ -13,7 +13,7 @@ from dwd.base.units import format_duration
 from dwd.features.intrusion.core.detectors import TABLE, Action, Detector
 from dwd.features.intrusion.core.directory import Directory, KnownNetworks
 from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Lockouts, Subject, is_on_allow_list
-from dwd.features.intrusion.core.settings import SHORT_LOCKOUT_SECONDS, SHORT_LOCKOUT_SECONDS_MAX, Policy
+from dwd.features.intrusion.core.settings import Policy
 
 CHANGES_MAX = 50
 """About how many lockouts one round may change. The same limit applies to accounts whose known networks change.
@@ -106,9 +106,7 @@ class Round:
         if subject.place and len(self.lockouts.changes) >= CHANGES_MAX:
             return None
         if detector is Detector.BRUTE_FORCE and self.policy.has_short_lockouts:
-            return self.lockouts.impose(
-                subject, answer, detector, SHORT_LOCKOUT_SECONDS, self.now_ms, SHORT_LOCKOUT_SECONDS_MAX
-            )
+            return self.lockouts.impose_short(subject, answer, detector, self.now_ms)
         return self.lockouts.impose(subject, answer, detector, self.policy.lockout_seconds, self.now_ms)
 
     def _is_last_admin(self, subject: Subject) -> bool:

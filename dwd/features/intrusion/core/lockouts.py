@@ -19,7 +19,7 @@ from dwd.base.frozen import frozen
 from dwd.base.units import DAY_SECONDS
 from dwd.features.intrusion.core.cidr import cidrs_overlap
 from dwd.features.intrusion.core.detectors import Action, Detector
-from dwd.features.intrusion.core.settings import LOCKOUT_SECONDS_MAX
+from dwd.features.intrusion.core.settings import LOCKOUT_SECONDS_MAX, SHORT_LOCKOUT_SECONDS, SHORT_LOCKOUT_SECONDS_MAX
 
 OIDC_SUBJECT = "oidc/"
 UNFAMILIAR = "unfamiliar"
@@ -112,19 +112,20 @@ class Lockouts:
         lockout = self._by_name.get(f"{credential}@{place}")
         return lockout if lockout is not None and now_ms < lockout.until_ms else None
 
-    def impose(
-        self,
-        subject: Subject,
-        answer: Action,
-        detector: Detector,
-        seconds: int,
-        now_ms: int,
-        seconds_max: int = LOCKOUT_SECONDS_MAX,
-    ) -> Lockout | None:
+    def impose(self, subject: Subject, answer: Action, detector: Detector, seconds: int, now_ms: int) -> Lockout | None:
         """Adds and returns a lockout, or returns None if too many lockouts are active.
 
-        A repeated lockout of the same subject lasts twice as long as the previous one, up to `seconds_max`.
+        A repeated lockout of the same subject lasts twice as long as the previous one, up to LOCKOUT_SECONDS_MAX.
         """
+        return self._add(subject, answer, detector, seconds, LOCKOUT_SECONDS_MAX, now_ms)
+
+    def impose_short(self, subject: Subject, answer: Action, detector: Detector, now_ms: int) -> Lockout | None:
+        """Acts like `impose`, but even a repeated lockout lasts only minutes."""
+        return self._add(subject, answer, detector, SHORT_LOCKOUT_SECONDS, SHORT_LOCKOUT_SECONDS_MAX, now_ms)
+
+    def _add(
+        self, subject: Subject, answer: Action, detector: Detector, seconds: int, seconds_max: int, now_ms: int
+    ) -> Lockout | None:
         last = self._by_name.get(subject.name)
         if last is None and not self._make_room(subject, now_ms):
             return None

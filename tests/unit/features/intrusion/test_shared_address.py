@@ -29,7 +29,14 @@ def test_generated_keys_alert_and_keep_working_even_at_a_blocked_address() -> No
 
 
 @pytest.mark.parametrize(
-    "setting", ["strict_lockout=on", "lock_familiar=on", "brute_force.answer=lock", "compliance.pci=on"]
+    "setting",
+    [
+        "strict_lockout=on",
+        "lock_familiar=on",
+        "brute_force.answer=lock",
+        "compliance.pci=on",
+        "compliance.pci@bucket/cards=on",
+    ],
 )
 def test_generated_key_is_locked_for_half_an_hour_when_that_is_demanded(setting: str) -> None:
     watched = Watched(dict([setting.split("=")]))
