@@ -28,7 +28,7 @@ from dwd.base.clock import Clock
 from dwd.net.http.limiter import ConnectionLimiter, Permit
 from dwd.net.http.proxies import SIGNATURE_BYTES, SIGNATURES, Sender, TrustedProxies, read_proxy_header
 from dwd.net.http.refusal import SLOTS_MAX, RefusalProtocol, RefusalSlots
-from dwd.net.http.reloading_tls import SwitchingContext
+from dwd.net.http.reloading_tls import get_current_context
 from dwd.net.http.sockets import get_peer_host, is_silent_for, measure_backlog, open_listening_sockets
 from dwd.runtime import tls_transport
 from dwd.runtime.descriptors import RESERVED
@@ -309,7 +309,7 @@ class Listener:
 
     async def _attach_protocol(self, accepted: socket.socket, make: Callable[[], asyncio.BaseProtocol]) -> None:
         """Gives the socket to a new protocol, after the TLS handshake if there is one. Raises OSError."""
-        tls = self._tls.current if isinstance(self._tls, SwitchingContext) else self._tls
+        tls = self._tls and get_current_context(self._tls)
         if tls is None or (self._plain_too and await _peek(accepted, 1) != TLS_HANDSHAKE):
             _ = await asyncio.get_running_loop().connect_accepted_socket(make, accepted)
         else:

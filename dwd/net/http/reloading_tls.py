@@ -22,11 +22,10 @@ RELOAD_SECONDS = 30.0
 _log = structlog.get_logger("dwd.node")
 
 
-class SwitchingContext(ssl.SSLContext):
+class _SwitchingContext(ssl.SSLContext):
     """The context that a listener holds. It passes each new connection to the context of the current certificate."""
 
     current: ssl.SSLContext
-    """A transport that calls OpenSSL directly must be given this context."""
     _alpn: tuple[str, ...] = ()
 
     def switch_to(self, context: ssl.SSLContext) -> None:
@@ -55,7 +54,8 @@ class ReloadingTls:
         self.name = f"node.tls.{listener}"
         self._certificate = certificate
         self._key = key
-        self.context = SwitchingContext(ssl.PROTOCOL_TLS_SERVER)
+        self._switch = _SwitchingContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context: ssl.SSLContext = self._switch
         self._is_failing = False
         self._seen = self._stat_files()
         try:
@@ -94,7 +94,7 @@ class ReloadingTls:
         """Serves the certificate chain and key from now on, and returns the chain as PEM."""
         chain, context = read_keys(self._certificate), new_server_context()
         load_chain_and_key(context, chain, read_keys(self._key))
-        self.context.switch_to(context)
+        self._switch.switch_to(context)
         return chain
 
     def _stat_files(self) -> tuple[tuple[int, int], ...]:
@@ -106,6 +106,11 @@ class ReloadingTls:
             except OSError:
                 stamps.append((0, 0))
         return tuple(stamps)
+
+
+def get_current_context(context: ssl.SSLContext) -> ssl.SSLContext:
+    """Returns the context that holds the certificate now. A transport that calls OpenSSL directly needs this one."""
+    return context.current if isinstance(context, _SwitchingContext) else context
 
 
 def load_listener_tls(listener: str, certificate: Path | None, key: Path | None) -> ReloadingTls | None:

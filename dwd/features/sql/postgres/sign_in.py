@@ -21,6 +21,7 @@ from dwd.features.sql.postgres.core import backend, frontend
 from dwd.features.sql.postgres.core.frontend import OPENING_BYTES_MAX, CancelRequest, EncryptionRequest, Frame, Startup
 from dwd.features.sql.postgres.link import Link
 from dwd.features.sql.postgres.ports import Accounts, PostgresOptions
+from dwd.net.http.reloading_tls import get_current_context
 from dwd.net.http.sockets import is_loopback
 from dwd.net.keys.access_keys import ID_CHARS
 from dwd.net.keys.api_tokens import PREFIX
@@ -62,7 +63,7 @@ class Authenticator:
                 raise frontend.protocol_error("the client requested encryption twice")
             requested.add(opening)
             if opening.tls and self._options.tls is not None:
-                await link.start_tls(self._options.tls.context.current)
+                await link.start_tls(get_current_context(self._options.tls.context))
             else:
                 await link.send(backend.DECLINE)
 
