@@ -23,6 +23,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.base.errors import DwError, SafetyRefused
+from dwd.base.key_modes import ALLOW_READABLE_KEYS
 from dwd.base.units import MIB, format_bytes
 from dwd.features.drills.scratch import reaper
 from dwd.net.http.egress_config import get_egress_config
@@ -58,7 +59,11 @@ class ScratchDirectory:
 
         Raises DwError with dwctl's error message if dwctl prints no output, or fails with an error message.
         """
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith(_OWN_VARIABLES)}
+        inherited = {
+            name: value
+            for name, value in os.environ.items()
+            if name == ALLOW_READABLE_KEYS or not name.startswith(_OWN_VARIABLES)
+        }
         own = {reaper.MARK: str(self.root), "XDG_CONFIG_HOME": str(self.root / "home")}
         with tempfile.TemporaryFile(dir=self.root) as out, tempfile.TemporaryFile(dir=self.root) as errors:
             env = {**inherited, **get_egress_config().variables, **own, **(variables or {})}
