@@ -40,6 +40,8 @@ def test_a_tool_writes_and_reads_partitions(
     trips = sorted(zip(*pq.read_table("trips.parquet").to_pydict().values(), strict=True))
     fares = [cents for _, year, cents in trips if year == 2024]
 
+    # Without this file, Ray queries cloud metadata addresses even though its usage reports are off.
+    (tmp_path / "ray_bootstrap_config.yaml").write_text("{}")
     environment = {**s3.environment, **QUIET, "HOME": str(Path.home() if tool == "DuckDB" else tmp_path)}
     printed = run(sys.executable, "-c", PYTHON[tool].replace("lake/", f"{bucket}/"), environment=environment)
 
