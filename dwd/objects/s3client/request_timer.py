@@ -14,10 +14,10 @@ from contextlib import asynccontextmanager
 from contextvars import ContextVar
 from typing import Any
 
+import aiohttp
 from aiohttp.connector import Connection
 
 from dwd.base.units import KIB
-from dwd.net.http.egress import GuardedConnector
 from dwd.net.http.http import acknowledged_bytes
 from dwd.runtime.silence import record_progress
 
@@ -77,7 +77,7 @@ class RequestTimer:
 _CURRENT: ContextVar[RequestTimer] = ContextVar("request timer")
 
 
-class TimedConnector(GuardedConnector):
+class TimedConnector(aiohttp.TCPConnector):
     """Passes each request's socket to its timer, because aiohttp's tracing does not expose the socket."""
 
     async def connect(self, *arguments: Any, **named: Any) -> Connection:

@@ -20,7 +20,14 @@ from dwd.base.clock import Clock, Rng
 from dwd.base.errors import DwError, PermissionDenied, Unavailable
 from dwd.base.units import KIB
 from dwd.base.version import VERSION
-from dwd.net.http.egress import PRIVATE, EgressPolicy, ProxyFailed, describe_refused_address, open_session
+from dwd.net.http.egress import (
+    PRIVATE,
+    EgressPolicy,
+    GuardedConnector,
+    ProxyFailed,
+    describe_refused_address,
+    open_session,
+)
 from dwd.net.http.tls import client_context
 from dwd.objects.s3client.core.requests import SignedRequest
 from dwd.objects.s3client.core.retry_policy import AdaptiveThrottle
@@ -44,6 +51,10 @@ Private networks are allowed, because admins register the servers and most are o
 """
 
 
+class _Connector(TimedConnector, GuardedConnector):
+    """Routes and guards each connection, and reports its progress to the request's timer."""
+
+
 class Server:
     """The connection pool and throttle for all buckets on a server. Create it on the event loop, and close it."""
 
@@ -57,7 +68,7 @@ class Server:
         queue.on_connection_queued_start.append(_on_queued)
         queue.on_connection_queued_end.append(_on_dequeued)
         self._session = open_session(
-            TimedConnector(
+            _Connector(
                 REACH, limit=CONNECTIONS_MAX, ssl=authority or client_context(), prepare_socket=_set_user_timeout
             ),
             trace_configs=[queue],

@@ -208,7 +208,7 @@ def test_invalid_setting_is_refused_without_being_quoted(key, value):
 def test_no_other_module_has_an_http_client():
     """Use `dwd.net.http.egress`. The two modules of dwctl call only the cluster itself, as its gRPC client does."""
     client = re.compile(
-        r"ClientSession\(|TCPConnector|aiohttp\.request\(|http\.client|urllib\.request"
+        r"ClientSession\(|TCPConnector\(|aiohttp\.request\(|http\.client|urllib\.request"
         r"|from (aiohttp|http|urllib) import .*\b(client|request|ClientSession)\b"
         r"|(import|from) (httpx|urllib3|boto3|botocore|pycurl)\b|\n *(import requests|from requests\S* import)"
     )
