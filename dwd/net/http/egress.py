@@ -152,9 +152,11 @@ class GuardedConnector(aiohttp.TCPConnector):
         proxy, addresses = await self._choose_route(req)
         is_relayed = proxy is not None and not req.is_ssl()
         if proxy is None:
+            if literal := _parse_literal(req.host):
+                self._check_host(req, literal)
             req.update_proxy(None, None, None)
         else:
-            self._check_proxied_host(req, addresses)
+            self._check_host(req, addresses)
             req.update_proxy(URL(proxy.url), None, proxy.headers)
             if is_relayed:  # inside a tunnel, these headers would reach the server
                 req.headers.update({**proxy.headers, "Connection": "close"})
@@ -194,8 +196,8 @@ class GuardedConnector(aiohttp.TCPConnector):
 
     async def _look_up_cached(self, host: str, seconds: float | None) -> tuple[str, ...]:
         """Returns the host's addresses, or none if this machine cannot resolve it in time."""
-        with suppress(ValueError):
-            return (str(ip_address(host)),)
+        if literal := _parse_literal(host):
+            return literal
         async with self._lookup_lock:
             now = asyncio.get_running_loop().time()
             self._lookups = {name: (until, known) for name, (until, known) in self._lookups.items() if until > now}
@@ -207,7 +209,7 @@ class GuardedConnector(aiohttp.TCPConnector):
                 self._lookups[host] = (now + ROUTE_SECONDS, addresses)
             return self._lookups[host][1]
 
-    def _check_proxied_host(self, request: aiohttp.ClientRequest, addresses: tuple[str, ...]) -> None:
+    def _check_host(self, request: aiohttp.ClientRequest, addresses: tuple[str, ...]) -> None:
         refused = tuple(address for address in addresses if not self._reach.permits(address))
         if refused or (not addresses and _NEVER_PROXIED.fullmatch(request.host.lower().rstrip("."))):
             raise aiohttp.ClientConnectorError(request.connection_key, _make_refusal(request.host, refused))
@@ -404,6 +406,13 @@ def _make_proxy_refusal(request: aiohttp.ClientRequest, status: int) -> ProxyFai
     wants_login = status in {HTTPStatus.UNAUTHORIZED, HTTPStatus.PROXY_AUTHENTICATION_REQUIRED}
     advice = "check its credentials in [egress]" if wants_login else "check its rules, or use [egress] no_proxy"
     return ProxyFailed(f"the proxy {request.proxy} returned {status} for {request.host}:{request.port}; {advice}")
+
+
+def _parse_literal(host: str) -> tuple[str, ...]:
+    """Returns the host as its only address if it is an IP address, and no address if it is a name."""
+    with suppress(ValueError):
+        return (str(ip_address(host)),)
+    return ()
 
 
 async def _look_up(host: str, port: int) -> tuple[str, ...]:

@@ -124,6 +124,7 @@ async def test_scan_is_unknown_when_pip_audit_misbehaves(
     assert (found.verdict, found.doubts) == ("unknown", (f"querying OSV through pip-audit failed: {said}",))
 
 
+@pytest.mark.usefixtures("dead_connector")
 async def test_source_at_a_forbidden_address_is_never_called(sources: Sources, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("no_proxy", "*")
     with pytest.raises(Unavailable, match=os.strerror(errno.EACCES).lower()):  # Linux would take it for this machine
