@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import ipaddress
 import socket
 import struct
 from contextlib import ExitStack
 
+import structlog
+
 _BACKLOG = struct.Struct("=24xII")
 """`tcpi_unacked` and `tcpi_sacked` of `struct tcp_info`, in which a listening socket reports its backlog."""
 _RECEIVED = struct.Struct("=52xI72xQ")
 """Unpacks `tcpi_last_data_recv` (in milliseconds) and `tcpi_bytes_received` from Linux's `struct tcp_info`."""
+_log = structlog.get_logger("dwd.node")
 
 
 async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: int = 1) -> list[socket.socket]:
@@ -19,8 +23,19 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
 
     The kernel spreads connections over the sockets of an address. The first socket is bound without SO_REUSEPORT, so
     that binding fails if another process listens on the port, even one that allows sharing. The host `::` includes
-    IPv4. Raises OSError.
+    IPv4, unless another program has the port there, such as a proxy that forwards IPv4 clients. Raises OSError.
     """
+    try:
+        return await _open_sockets(host, port, backlog, copies, is_dual_stack=host == "::")
+    except OSError as error:
+        if host != "::" or error.errno != errno.EADDRINUSE:
+            raise
+    sockets = await _open_sockets(host, port, backlog, copies, is_dual_stack=False)
+    _log.warning("listening only on IPv6: the port is in use on IPv4", port=port)
+    return sockets
+
+
+async def _open_sockets(host: str, port: int, backlog: int, copies: int, *, is_dual_stack: bool) -> list[socket.socket]:
     addresses = await asyncio.get_running_loop().getaddrinfo(
         host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
     )
@@ -31,7 +46,7 @@ async def open_listening_sockets(host: str, port: int, backlog: int, *, copies: 
                 sock = cleanup.enter_context(socket.socket(family, kind, protocol))
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 if family == socket.AF_INET6:
-                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, host != "::")
+                    sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copy > 0)
                 sock.bind(sockets[-1].getsockname() if copy else address)
                 sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, copies > 1)
