@@ -75,3 +75,40 @@ def test_store_starts_on_a_new_mergerfs_when_the_hint_is_followed(tmp_path: Path
     stop
     """
     assert "cache.files=auto-full" in run_script(tmp_path, "mergerfs", script)
+
+
+def test_node_and_gateway_workers_start_in_the_middle_of_a_certificate_renewal(tmp_path: Path) -> None:
+    script = """
+    for name in old new; do
+      openssl req -x509 -newkey ec -pkeyopt group:P-256 -nodes -subj /CN=localhost -keyout $name.key -out $name.pem
+    done
+    export DWD_TLS_S3_CERTIFICATE=$PWD/s3.pem DWD_TLS_S3_KEY=$PWD/old.key DWD_GATEWAY_WORKERS=0
+    cp old.pem s3.pem
+    start --dir disk
+    until [ -e disk/identity/tls-s3.sealed ]; do sleep 0.2; done
+    stop
+    cp new.pem s3.pem
+    DWD_GATEWAY_WORKERS=1
+    start --dir disk
+    status --cacert old.pem https://localhost:7480/minio/health/live
+    grep -c 'keeping the old certificate' log
+    stop
+    """
+    assert run_script(tmp_path, "openssl", script) == "200 2\n"
+
+
+def test_ipv6_wildcard_is_served_when_another_program_has_the_port_on_ipv4(tmp_path: Path) -> None:
+    script = """python -c 'if True:
+    import asyncio, socket
+    from dwd.net.http.sockets import open_listening_sockets
+    other = socket.create_server(("0.0.0.0", 9000))
+    own = asyncio.run(open_listening_sockets("::", 9000, 5, copies=2))
+    socket.create_connection(("::1", 9000))
+    try:
+        asyncio.run(open_listening_sockets("::", 9000, 5, copies=2))
+    except OSError as error:
+        print(error)
+    '"""
+    warning, second_start = run_script(tmp_path, "ip", script).splitlines()
+    assert "listening only on IPv6" in warning
+    assert "already in use" in second_start

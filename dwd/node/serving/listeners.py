@@ -20,7 +20,7 @@ from dwd.blocks.rpc.server import FragmentServer
 from dwd.cluster.failover.listener_state import ListenerState
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import NodeAddresses
-from dwd.net.http.reloading_tls import ReloadingTls, load_listener_tls
+from dwd.net.http.reloading_tls import ReloadingTls, SavedCertificates, load_listener_tls
 from dwd.node.background import Background
 from dwd.node.built_in import BUILT_IN
 from dwd.node.config.fields import register_setting_fields
@@ -170,9 +170,10 @@ def _start_keyring_sync(node_context: NodeContext, metadata: Metadata, stack: As
 
 def _load_certificates(background: Background) -> tuple[ReloadingTls | None, ReloadingTls | None]:
     """Returns the TLS contexts of the admin and S3 listeners. Each reloads when its files change."""
-    files = background.node_context.settings.tls
-    admin = load_listener_tls("admin", files.admin_certificate, files.admin_key)
-    s3 = load_listener_tls("s3", files.s3_certificate, files.s3_key)
+    node = background.node_context
+    files, saved = node.settings.tls, SavedCertificates(directory=node.paths.identity, keyring=node.keyring)
+    admin = load_listener_tls("admin", files.admin_certificate, files.admin_key, saved)
+    s3 = load_listener_tls("s3", files.s3_certificate, files.s3_key, saved)
     for tls in (admin, s3):
         if tls is not None:
             background.workers.add(tls)

@@ -6,6 +6,7 @@ identity_dir/  identity.json, certificates, keys (dwd.net.pki.identity)
                keyring.sealed      the cluster keys, encrypted for this node
                bootstrap.sealed    the first node's pending bootstrap commands; deleted once proposed
                restore.sealed      the backup that a first node must still restore; deleted once the restore has begun
+               tls-*.sealed        each listener's last usable certificate and key (dwd.net.http.reloading_tls)
                joining.json        a join in progress, so that a retry keeps the same identity
                devices.json        which device ids this node's directories have held
                peers.json          the other nodes' addresses, used until the control group is reachable; a node that

@@ -29,7 +29,7 @@ from dwd.features.upgrade.core.values import UPGRADES, Upgrade, choose_defaults_
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import Records
 from dwd.net.http.proxies import TrustedProxies
-from dwd.net.http.reloading_tls import load_listener_tls
+from dwd.net.http.reloading_tls import SavedCertificates, load_listener_tls
 from dwd.net.keys.api_tokens import PREFIX
 from dwd.net.middleware.request import Request
 from dwd.objects.access.facts import RequestFacts
@@ -94,7 +94,8 @@ async def serve_postgres(context: FeatureContext) -> AsyncIterator[None]:
     """
     meta, clock = context.meta, context.clock
     section, files = context.get(Postgres), context.get(Tls)
-    if (tls := load_listener_tls("sql", files.postgres_certificate, files.postgres_key)) is not None:
+    saved = SavedCertificates(directory=context.paths.identity, keyring=context.keyring())
+    if (tls := load_listener_tls("sql", files.postgres_certificate, files.postgres_key, saved)) is not None:
         context.workers.add(tls)
     credentials = ControlCredentials(meta.view, meta.freshness, context.keyring())
     session_context = SessionContext(

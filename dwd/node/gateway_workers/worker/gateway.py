@@ -26,7 +26,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.codec import decode_value, encode_value
 from dwd.meta.quorum_watch import wait_for_quorum_loss
 from dwd.meta.store.guest import GuestDatabases
-from dwd.net.http.reloading_tls import load_listener_tls
+from dwd.net.http.reloading_tls import SavedCertificates, load_listener_tls
 from dwd.net.middleware.request import Request
 from dwd.net.rpc.channels import CLOSE_GRACE_SECONDS, TUNNEL, Channels
 from dwd.net.rpc.exchange.socket_carrier import SocketCarrier
@@ -134,7 +134,8 @@ class Gateway:
         context.restores.port, context.regions.lease = self._triage, Isolation(meta.view, process.clock)
         upkeep = WorkerRunner(self._tasks, process.clock, process.rng)
         upkeep.add(TrimWorker())
-        if tls := load_listener_tls("s3", settings.tls.s3_certificate, settings.tls.s3_key):
+        saved = SavedCertificates(directory=process.paths.identity, keyring=process.keyring, is_read_only=True)
+        if tls := load_listener_tls("s3", settings.tls.s3_certificate, settings.tls.s3_key, saved):
             upkeep.add(tls)
         self._server = S3Server(
             ObjectService(context),

@@ -16,7 +16,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from dwd.base.errors import InvalidArgument
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
-from dwd.net.http.reloading_tls import ReloadingTls
+from dwd.net.http.reloading_tls import ReloadingTls, SavedCertificates
+from dwd.net.keys.keyring import new_keyring
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.private_files import write_private
 
@@ -60,3 +61,28 @@ async def test_old_certificate_is_served_and_reported_until_the_new_key_arrives(
         assert await fetch_certificate(port) == new[0] == tls.chain
         old = new
     await listener.close()
+
+
+async def test_saved_certificate_replaces_only_the_mismatched_files_that_it_came_from(tmp_path: Path) -> None:
+    old, new = (make_pair(ec.generate_private_key(ec.SECP256R1())) for _ in range(2))
+    certificate, key, ring = tmp_path / "crt", tmp_path / "key", new_keyring()
+    saved = SavedCertificates(directory=tmp_path, keyring=ring)
+    write_private(certificate, old[0])
+    write_private(key, old[1])
+    running = ReloadingTls("s3", certificate, key, saved)
+    await running.work()
+    ring.replace_keys(ring.with_new_key().without_old_keys())
+    await running.work()
+    assert b"PRIVATE" not in (tmp_path / "tls-s3.sealed").read_bytes()
+    for path in (certificate, tmp_path / "other"):
+        write_private(path, new[0])
+    restarted = ReloadingTls("s3", certificate, key, saved)
+    assert restarted.chain == old[0]
+    with pytest.raises(InvalidArgument, match="previous certificate"):
+        await restarted.work()
+    for files in ((tmp_path / "other", key), (certificate, tmp_path / "missing")):
+        with pytest.raises(InvalidArgument, match="listener cannot use"):
+            ReloadingTls("s3", *files, saved)
+    write_private(key, new[1])
+    await restarted.work()
+    assert saved.load("s3", certificate) == new
