@@ -13,6 +13,7 @@ from dwd.base.errors import (
     Corrupt,
     DeadlineExceeded,
     DwError,
+    NoSpace,
     NotLeader,
     OutcomeUnknown,
     StorageFailed,
@@ -219,6 +220,13 @@ class Router:
         longest = backoff.exponential(attempts.count, PAUSE_SECONDS_MIN, PAUSE_SECONDS_MAX)
         pause = self._rng.uniform(longest / 2, longest)
         if self._clock.monotonic() + pause >= min(deadline, self._shutdown_deadline):
+            if ambiguous and attempts.met_full_disk:
+                raise OutcomeUnknown(
+                    "meta.outcome_unknown",
+                    f"the leader of group {group} ran out of disk space; the command may still take effect",
+                    hint="free up disk space",
+                    errno="ENOSPC",
+                ) from attempts.error
             if ambiguous:
                 raise OutcomeUnknown(
                     "meta.outcome_unknown", f"group {group} did not respond in time; the command may still take effect"
@@ -244,9 +252,11 @@ class _Attempts:
         self.hinted: set[NodeId] = set()
         self.first_asked: dict[NodeId, float] = {}
         self.at_once = False
+        self.met_full_disk = False
         self.error: Exception | None = None
 
     def record_failure(self, target: NodeId, error: Exception) -> None:
         self.count += 1
+        self.met_full_disk |= isinstance(error, NoSpace)
         self.tried.add(target)
         self.error = error

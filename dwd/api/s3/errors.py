@@ -189,6 +189,8 @@ def s3_error(error: DwError) -> S3Error:
         return mapped
     if error.code.startswith("approval."):
         return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
+    if isinstance(error, errors.OutcomeUnknown) and error.fields.get("errno") == "ENOSPC":
+        return S3Error("ServiceUnavailable", 503, "The storage is full. The request may still take effect later.")
     if is_fixed_limit_error(error):
         return S3Error("InvalidRequest", 400)
     # Clients show only the message, and it has to name the control and the remedy.

@@ -8,12 +8,14 @@ from typing import Any
 
 import pytest
 
+from dwd.api.s3.errors import s3_error
 from dwd.base.errors import (
     Busy,
     Conflict,
     Corrupt,
     DeadlineExceeded,
     DwError,
+    NoSpace,
     NotFound,
     NotLeader,
     OutcomeUnknown,
@@ -104,6 +106,14 @@ async def test_refusal_is_not_passed_on_when_an_earlier_attempt_may_have_taken_e
     script = Script(OutcomeUnknown("t.lost", "lost"), refusal)
     with pytest.raises(OutcomeUnknown):
         await router(script).propose(GROUP, b"x", deadline=soon(0.3))
+
+
+@pytest.mark.parametrize(("refusal", "status"), [(NoSpace("t.s", "full"), 503), (Busy("t.b", "busy"), 500)])
+async def test_unknown_outcome_gets_503_only_when_the_disk_is_full(refusal: DwError, status: int) -> None:
+    script = Script(OutcomeUnknown("t.lost", "lost"), refusal, DeadlineExceeded("t.d", "late"))
+    with pytest.raises(OutcomeUnknown) as caught:
+        await router(script).propose(GROUP, b"x", deadline=soon(0.3))
+    assert s3_error(caught.value).status == status
 
 
 async def test_refusal_is_passed_on_when_nothing_can_have_taken_effect() -> None:
