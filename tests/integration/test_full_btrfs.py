@@ -36,15 +36,31 @@ db.execute("CREATE TABLE t (a); INSERT INTO t VALUES (7)")
 if sys.argv[1] == "snapshot":
     assert os.system("btrfs subvolume snapshot -r . snapshot") == 0
 os.system("for size in 1M 64k 4k; do dd if=/dev/zero of=$size bs=$size 2>/dev/null; sync -f .; done")
+if sys.argv[1] == "late-snapshot":
+    assert os.system("btrfs subvolume snapshot -r . snapshot") == 0
 assert db.execute("SELECT a FROM t").get == 7
 with contextlib.suppress(apsw.FullError):
     db.wal_checkpoint()
 """
 
 
-@pytest.mark.parametrize("history", ["new", "existing", "snapshot"])
-def test_database_is_read_when_the_file_system_is_full(tmp_path: Path, history: str) -> None:
-    command = ["unshare", "--mount", "sh", "-ec", MOUNT, "sh", sys.executable, "-c", PROGRAM, history]
+def run_on_btrfs(tmp_path: Path, *program: str) -> None:
+    command = ["unshare", "--mount", "sh", "-ec", MOUNT, "sh", *program]
     result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
     (tmp_path / "image").unlink()
     assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("history", ["new", "existing", "snapshot"])
+def test_database_is_read_when_the_file_system_is_full(tmp_path: Path, history: str) -> None:
+    run_on_btrfs(tmp_path, sys.executable, "-c", PROGRAM, history)
+
+
+def test_nothing_is_lost_when_a_snapshot_of_a_full_file_system_ends_the_process(tmp_path: Path) -> None:
+    check = "import apsw; assert apsw.Connection('state.db').execute('SELECT a FROM t').get == 7"
+    script = """
+    "$0" -c "$1" late-snapshot || [ "$(kill -l $?)" = BUS ]
+    rm 1M; btrfs subvolume delete -c snapshot; mount -o remount,commit=1 .; sync -f .; btrfs subvolume sync .; sync -f .
+    "$0" -c "$2"
+    """
+    run_on_btrfs(tmp_path, "sh", "-ec", script, sys.executable, PROGRAM, check)
