@@ -54,7 +54,7 @@ jobs:
         run: |
           apt-get update
           apt-get install --yes --no-install-recommends \
-            btrfs-progs bzip2 ca-certificates git make python3 python3-venv xfsprogs
+            btrfs-progs bzip2 ca-certificates git make python3 python3-venv qemu-user xfsprogs
       - uses: actions/checkout@v4
         with:
           persist-credentials: false

@@ -1,1 +1,1 @@
-"""`make matrix`: runs the installed wheel on every supported interpreter, and on several file systems."""
+"""`make matrix`: runs the installed wheel on every supported interpreter, and on other file systems and processors."""

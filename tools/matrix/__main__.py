@@ -1,4 +1,4 @@
-"""Runs the installed wheel on each interpreter and file system, and prints a table (docs/platforms.md).
+"""Runs the installed wheel on each interpreter, file system and processor, and prints a table (docs/platforms.md).
 
 Exits with 1 if a row failed or none could run, and with 2 for a wrong argument or a missing micromamba.
 """
@@ -23,7 +23,9 @@ from rich import box
 from rich.console import Console
 from rich.table import Table
 
+from tools.matrix.emulation import PROCESSORS
 from tools.matrix.environments import DEBIAN, KEPT, PYTHONS, RESOLUTIONS, Environments, needs_micromamba
+from tools.matrix.exchange import Exchange
 from tools.matrix.file_systems import PACKAGES, mounted
 from tools.matrix.outcomes import NotRun, run
 from tools.matrix.scenario import Scenario
@@ -32,6 +34,9 @@ PASSED, FAILED, NOT_RUN, PREPARED = "passed", "FAILED", "not run", "prepared"
 REASON_CHARACTERS_MAX = 600
 STEPS = ("imports", "demo", "clients", "doctor", "sql", "backup", "restore", "logs")
 FILE_SYSTEM_STEPS = ("demo", "clients", "doctor", "logs")
+EXCHANGE_STEPS = ("quickstart", "encode", "decode", "logs")
+PROCESSOR_STEPS = {"arm64": ("imports", *EXCHANGE_STEPS), "noavx": EXCHANGE_STEPS}
+"""DuckDB's wheel cannot be imported without AVX."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,10 +45,12 @@ class Row:
     dependencies: str
     file_system: str = ""
     """It is empty for that of the temporary directory."""
+    processor: str = ""
+    """It is empty unless one is emulated."""
 
     @property
     def name(self) -> str:
-        return self.file_system or f"{self.python}-{self.dependencies}"
+        return self.processor or self.file_system or f"{self.python}-{self.dependencies}"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -61,6 +68,7 @@ class Result:
 ROWS = (
     *(Row(python=python, dependencies=dependencies) for python in PYTHONS for dependencies in RESOLUTIONS),
     *(Row(python=DEBIAN, dependencies="newest", file_system=kind) for kind in PACKAGES),
+    *(Row(python=DEBIAN, dependencies="newest", processor=name) for name in PROCESSORS),
 )
 
 
@@ -78,10 +86,11 @@ def run_row(row: Row, environments: Environments, logs: Path, *, only_prepare: b
     logs.mkdir(parents=True)
     with (logs / "row.log").open("w") as log:
         try:
+            emulated = environments.emulated_python(row.processor) if row.processor else None
             python = environments.python(row.python, row.dependencies)
-            result.version = run(python, "--version").removeprefix("Python ")
+            result.version = run(emulated or python, "--version").removeprefix("Python ")
             if not only_prepare:
-                _run_steps(result, python, logs, Console(file=log, width=120))
+                _run_steps(result, python, emulated, logs, Console(file=log, width=120))
             result.state = PREPARED if only_prepare else PASSED
         except NotRun as error:
             result.state, result.reason = NOT_RUN, str(error)
@@ -92,18 +101,19 @@ def run_row(row: Row, environments: Environments, logs: Path, *, only_prepare: b
     return result
 
 
-def _run_steps(result: Result, python: Path, logs: Path, console: Console) -> None:
+def _run_steps(result: Result, python: Path, emulated: Path | None, logs: Path, console: Console) -> None:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="dwd-matrix-")))
         stack.enter_context(chdir(folder))
         if kind := result.row.file_system:
             stack.enter_context(mounted(kind, folder := folder / kind))
-        scenario = Scenario(python, folder, console)
+        scenario = Exchange(emulated, folder, console, native=python) if emulated else Scenario(python, folder, console)
         result.fallbacks = scenario.fallbacks
         with scenario.stopping(logs):
-            for name in FILE_SYSTEM_STEPS if kind else STEPS:
+            for name in PROCESSOR_STEPS.get(result.row.processor, FILE_SYSTEM_STEPS if kind else STEPS):
                 getattr(scenario, name)()
                 result.steps.append(name)
+                console.log(f"{name} passed")
 
 
 def report(results: Sequence[Result], console: Console, *, every_row: bool = False) -> int:

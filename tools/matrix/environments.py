@@ -10,6 +10,7 @@ import sys
 from functools import cached_property
 from pathlib import Path
 
+from tools.matrix.emulation import LIBRARY, PROCESSORS, unpack_python, write_launcher
 from tools.matrix.outcomes import NotRun, run
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -46,6 +47,28 @@ class Environments:
         run(self._uv, "pip", "install", "--python", python, "--offline", "--no-deps", "--reinstall", self._wheel)
         run(self._uv, "pip", "check", "--python", python)
         self._ready.add(folder)
+        return python
+
+    def emulated_python(self, name: str) -> Path:
+        """Returns an interpreter on that processor, with the wheel and the image's dependencies. Raises as `python`."""
+        processor, folder, native = PROCESSORS[name], KEPT / name, _interpreter(DEBIAN)
+        python, resolved, packages = folder / "bin/python", folder / "resolved.txt", folder / LIBRARY / "site-packages"
+        root = folder / "root" if processor.foreign_architecture else Path("/")
+        write_launcher(processor, root, python)
+        target = ("--python", native, "--target", packages, f"--python-platform={processor.machine}-manylinux_2_36")
+        if not self._offline:
+            resolved.unlink(missing_ok=True)
+            if processor.foreign_architecture:
+                unpack_python(processor.foreign_architecture, root)
+            lock = folder / "runtime.lock"
+            lock.write_text(run(sys.executable, ROOT / "tools" / "lock.py", "--runtime") + "\n")
+            run(self._uv, "pip", "sync", *target, "--require-hashes", "--only-binary=:all:", lock)
+            lock.rename(resolved)
+        elif not resolved.exists():
+            raise NotRun("its environment is not prepared; run once with --prepare")
+        run(self._uv, "pip", "install", *target, "--offline", "--no-deps", "--reinstall", self._wheel)
+        # Bytecode is the same on every processor, and the emulator would take minutes to compile it.
+        run(native, "-m", "compileall", "-q", "-x", "/(site-packages/[^/]+/tests|usr/share)/", folder)
         return python
 
     @cached_property

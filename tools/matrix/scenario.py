@@ -127,8 +127,8 @@ class Scenario:
         finally:
             for cluster in (plan.parent for plan in self._folder.glob("*/dev.json")):
                 self._dwctl("dev", "down", "--dir", str(cluster), check=False)
-                for log in cluster.glob("n*/dwd.log"):
-                    shutil.copy(log, logs / f"{cluster.name}-{log.parent.name}.log")
+            for log in self._folder.glob("*/n*/dwd.log"):
+                shutil.copy(log, logs / f"{log.parents[1].name}-{log.parent.name}.log")
 
     def _read_all(self, clients: list[Any], times: int) -> None:
         def get(number: int, key: str) -> None:

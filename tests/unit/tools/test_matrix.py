@@ -11,6 +11,7 @@ import pytest
 from rich.console import Console
 
 from tools.matrix import __main__ as matrix
+from tools.matrix.environments import Environments
 from tools.matrix.outcomes import Failed
 from tools.matrix.scenario import Scenario
 
@@ -18,7 +19,7 @@ THIS_PYTHON = SimpleNamespace(python=lambda *_: Path(sys.executable))
 
 
 def test_rows_are_chosen_by_name_or_by_a_half_of_it() -> None:
-    assert len(matrix.chosen([])) == 11
+    assert len(matrix.chosen([])) == 13
     assert [row.name for row in matrix.chosen(["xfs", "3.14"])] == ["3.14-newest", "3.14-lowest", "xfs"]
     with pytest.raises(ValueError, match=r"there is no row 3\.1;"):
         matrix.chosen(["3.1"])
@@ -39,6 +40,14 @@ def test_row_is_not_run_when_its_file_system_cannot_be_made(tmp_path: Path, monk
     result = matrix.run_row(*matrix.chosen(["xfs"]), THIS_PYTHON, tmp_path / "logs")
     assert (result.state, result.steps) == (matrix.NOT_RUN, [])
     assert "root" in result.reason or "xfsprogs" in result.reason
+
+
+def test_row_is_not_run_when_its_emulator_is_missing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setattr("platform.machine", lambda: "x86_64")
+    monkeypatch.setattr("tools.matrix.environments.DEBIAN_PYTHON", Path(sys.executable))
+    result = matrix.run_row(*matrix.chosen(["arm64"]), Environments(offline=True), tmp_path / "logs")
+    assert (result.state, result.reason) == (matrix.NOT_RUN, "qemu-aarch64 is missing; install qemu-user")
 
 
 def test_row_fails_when_the_code_is_not_the_installed_wheel(tmp_path: Path) -> None:
