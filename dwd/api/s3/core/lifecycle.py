@@ -55,9 +55,7 @@ def read_lifecycle(data: bytes, *, as_minio: bool = False) -> Work[tuple[Rule, .
     for child in tree.children:
         if child.name != "Rule":
             raise malformed_xml_error("a LifecycleConfiguration can contain only Rule elements")
-        if as_minio and not any(part.name in {"Filter", "Prefix"} for part in child.children):
-            child.children.append(Element("Filter"))
-        rules.append(_parse_rule(child, len(rules)))
+        rules.append(_parse_rule(child, len(rules), as_minio=as_minio))
         if not len(rules) % RULES_A_PIECE:
             yield
     yield from check_rules(rules)
@@ -90,12 +88,14 @@ def lifecycle_document(rules: Rules) -> Work[bytes]:
     return document("LifecycleConfiguration", *content)
 
 
-def _parse_rule(node: Element, position: int) -> Rule:
+def _parse_rule(node: Element, position: int, *, as_minio: bool) -> Rule:
     _reject_minio_options(node)
     names = {child.name for child in node.children}
     status, prefix, filters = find_child_text(node, "Status"), find_child_text(node, "Prefix"), children(node, "Filter")
     if not names <= _KNOWN or status not in _STATUS:
         raise malformed_xml_error("a Rule has an unknown element, or its Status is not Enabled or Disabled")
+    if as_minio and prefix is None and not filters:
+        filters = [Element("Filter")]
     if len(filters) + (prefix is not None) != 1:
         raise malformed_xml_error("a Rule requires exactly one Filter or Prefix")
     if not _ACTIONS & names:

@@ -173,7 +173,8 @@ def _parse_header_claim(header: str, head: RequestHead, sts_payload: str, defaul
         credential, signed, signature = fields["Credential"], fields["SignedHeaders"], fields["Signature"]
     except KeyError as missing:
         raise _malformed_error(f"missing {missing.args[0]}") from None
-    payload = sts_payload or head.headers.get(PAYLOAD_HASH, default_payload)
+    stated = head.headers.get(PAYLOAD_HASH, default_payload)
+    payload = sts_payload or stated
     if payload is None:
         raise InvalidArgument("s3.invalid_request", "Missing required header for this request: x-amz-content-sha256")
     stamp, service = _read_timestamp(head.headers), "sts" if sts_payload else "s3"
