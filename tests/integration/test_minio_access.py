@@ -248,7 +248,14 @@ def test_older_export_with_a_root_named_admin_keeps_its_keys_and_policy(minio: S
 
 
 def test_move_stops_when_users_would_lose_access(minio: SingleMinIO, node: Node) -> None:
-    generate_buckets(minio, Random(1))
+    minio.mc("mb", "old/docs")
+    statements = [
+        {"Effect": effect, "Principal": "*", "Action": "s3:GetObject", "Resource": ARN + resource}
+        for effect, resource in (("Allow", "docs/*"), ("Deny", "docs/private/*"))
+    ]
+    minio.client().put_bucket_policy(
+        Bucket="docs", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements})
+    )
     command = ("migrate", "minio", *minio.export(), "--remote=minio")
     assert "would lose access: the Deny" in node.dwctl(*command, "--yes").json["error"]["message"]
     assert "may lose access: MinIO's root" in node.dwctl(*command, "--accept-omissions").json["error"]["message"]
