@@ -21,9 +21,10 @@ from pathlib import Path
 import structlog
 
 from dwd.base.clock import Clock
+from dwd.base.errors import DwError
 from dwd.base.units import GIB
 from dwd.features.sql.core.answers import Part
-from dwd.features.sql.core.errors import shutting_down_error
+from dwd.features.sql.core.errors import Failure, shutting_down_error
 from dwd.features.sql.core.frames import Protection, WorkerTask
 from dwd.features.sql.core.statements import Limits, Statement
 from dwd.features.sql.engine.execution import Execution, Judge, worker_start_error
@@ -96,6 +97,13 @@ class WorkerPool:
                 run.start(judge)
                 async with aclosing(run.iter_parts()) as parts:
                     yield parts
+            except DwError as error:
+                if run.ready is None and await template.died_of_illegal_instruction():
+                    raise Failure.WORKER_LOST.error(
+                        "this node's processor lacks instructions that DuckDB needs",
+                        hint="use a node with AVX2; give a virtual machine the CPU type `host` or `x86-64-v3`",
+                    ) from error
+                raise
             finally:
                 await run.close()  # as a stack callback, it would leave rows in a reference cycle if canceled
 

@@ -10,6 +10,7 @@ import asyncio
 import itertools
 import os
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -67,6 +68,13 @@ class Template:
         worker may briefly keep the socket open.
         """
         return not (has_hung_up(self._control) or is_zombie(self._process.pid))
+
+    async def died_of_illegal_instruction(self) -> bool:
+        if self.alive:
+            return False
+        with suppress(TimeoutError):
+            await asyncio.wait_for(wait_for_exit(self._process), EXIT_SECONDS)
+        return self._process.poll() == -signal.SIGILL
 
     def fork(self, now: float) -> Worker:
         """Requests a new worker, which sends READY on its control socket once it has started. Raises OSError."""

@@ -246,3 +246,17 @@ asyncio.run(main())
 """
     daemon = await asyncio.to_thread(subprocess.run, [sys.executable, "-c", program], stdout=subprocess.PIPE)
     await until(lambda: not resident_bytes(int(daemon.stdout)) and not any(tmp_path.iterdir()))
+
+
+@pytest.mark.parametrize(("ending", "blamed"), [("kill -ILL $$", True), ("exit 1", False)])
+async def test_error_names_the_processor_when_duckdb_cannot_run_on_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ending: str, blamed: bool
+) -> None:
+    (python := tmp_path / "python").write_text(f"#!/bin/bash\nulimit -c 0\nuntil read -t0 -u$5; do :; done\n{ending}\n")
+    python.chmod(0o755)
+    monkeypatch.setattr(sys, "executable", str(python))
+    pool = WorkerPool(tmp_path / "sql", SystemClock())
+    with pytest.raises(DwError) as raised:
+        await collect(pool, Statement(text="SELECT 1"))
+    await pool.close()
+    assert ("AVX2" in raised.value.hint) == blamed
