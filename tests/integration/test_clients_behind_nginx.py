@@ -58,13 +58,14 @@ def run_nginx(cluster: Cluster) -> Iterator[dict[str, str]]:
             process.terminate()
 
 
-def test_no_detector_fires_when_all_clients_share_a_proxy(make_cluster: Callable[..., Cluster]) -> None:
+@pytest.mark.parametrize("clients", ["Ray", "not Ray"])  # together they come close to the time limit of one test
+def test_no_detector_fires_when_all_clients_share_a_proxy(make_cluster: Callable[..., Cluster], clients: str) -> None:
     def events() -> list[tuple[str, str]]:
         return [(one["detector"], one["address"]) for one in cluster.dwctl("security", "events").good().json["events"]]
 
     cluster = make_cluster(1)
     with run_nginx(cluster) as proxied:
-        command = [PYTHON, "-m", "pytest", "-c", HERE / "pytest.ini", "-rsf", "--tb=short", HERE]
+        command = [PYTHON, "-m", "pytest", "-c", HERE / "pytest.ini", "-rsf", "--tb=short", "-k", clients, HERE]
         done = subprocess.run(command, env={**os.environ, **DWCTL, **proxied}, cwd=ROOT, check=False)
     # One deliberate detection shows that the detectors work, and have analyzed all earlier requests.
     for number in range(20):
