@@ -77,11 +77,13 @@ _RESERVED = _parse_networks("192.0.0.0/24", "2001::/23", "3fff::/20")
 """Ranges that never count as public. Python's releases disagree on whether they are global."""
 _NAT64 = IPv6Network("64:ff9b::/96")
 _NEVER_PROXIED = re.compile(
-    r"metadata(\.goog|\.google\.internal)?|instance-data(\..*internal)?|.*[:%].*|(.*\.)?(\d+|0x\w*)"
+    r"(api\.)?metadata(\.(goog|google\.internal|tencentyun\.com|cloud\.ibm\.com))?|instance-data(\..*internal)?"
+    r"|localhost[46]?(\.localdomain[46]?)?|ip6-(localhost|loopback)|.*[:%].*|(.*\.)?(\d+|0x\w*)"
 )
-"""Hosts that a proxy could take for a forbidden address: names of metadata services, and unusual forms of addresses."""
-_resolved_hosts: deque[str] = deque(maxlen=HOSTS_KEPT_MAX)
-"""Hosts that this process has resolved. A DNS outage does not divert them to the proxy of the environment."""
+"""Hosts that a proxy could take for a forbidden address: metadata services, itself, and unusual forms of addresses."""
+_INTERNAL_NAME = re.compile(r"([^.]+|.*\.(internal|local|localdomain|svc|consul|lan|home\.arpa))\.?")
+_direct_hosts: deque[tuple[str, int]] = deque(maxlen=HOSTS_KEPT_MAX)
+"""Hosts and ports that go directly because of their addresses. A DNS outage does not divert them to the proxy."""
 
 
 @frozen
@@ -161,6 +163,7 @@ class GuardedConnector(aiohttp.TCPConnector):
             if is_relayed:  # inside a tunnel, these headers would reach the server
                 req.headers.update({**proxy.headers, "Connection": "close"})
         token = _DIALING.set((self._reach, addresses) if proxy is None else (ANYWHERE, ()))
+        connection = None
         try:
             connection = await super().connect(req, *arguments, **named)
         except aiohttp.ClientResponseError as error:  # it holds the proxy's credentials
@@ -171,6 +174,8 @@ class GuardedConnector(aiohttp.TCPConnector):
             raise ProxyFailed(f"cannot reach the proxy {req.proxy}: {describe_http_failure(error, 0)}") from None
         finally:
             _DIALING.reset(token)
+            if connection is None and self._config.is_automatic:  # the route may have been chosen during a DNS outage
+                self._lookups.pop(req.host, None)
         if is_relayed and connection.protocol is not None:
             connection.protocol.force_close()  # tinyproxy closes after each response, without saying so
         return connection
@@ -183,16 +188,20 @@ class GuardedConnector(aiohttp.TCPConnector):
             login = request.proxy_auth
             proxy = Proxy(url=str(request.proxy), credentials=f"{login.login}:{login.password}" if login else "")
             is_fallback = False
-        if proxy is None or not self._reach.public or (is_fallback and host in _resolved_hosts):
+        if proxy is None or not self._reach.public or config.is_exception(host, port):
             return None, ()
-        if config.is_exception(host, port):
+        # A failed lookup may be an outage, so a proxy that nobody chose gets nothing that it could read.
+        if is_fallback and (not request.is_ssl() or _INTERNAL_NAME.fullmatch(host) or (host, port) in _direct_hosts):
             return None, ()
         addresses = await self._look_up_cached(host, None if is_fallback else LOOKUP_SECONDS)
-        if is_fallback and addresses:
-            _resolved_hosts.append(host)
-            return None, addresses
+        was_direct = (host, port) in _direct_hosts
+        if not addresses:
+            return None if was_direct else proxy, ()
         unwrapped = [str(_unwrap_ipv4(ip_address(address))) for address in addresses]
-        return None if config.is_exception(host, port, unwrapped) else proxy, addresses
+        is_direct = is_fallback or config.is_exception(host, port, unwrapped)
+        if is_direct and not was_direct:
+            _direct_hosts.append((host, port))
+        return None if is_direct else proxy, addresses
 
     async def _look_up_cached(self, host: str, seconds: float | None) -> tuple[str, ...]:
         """Returns the host's addresses, or none if this machine cannot resolve it in time."""
@@ -211,7 +220,7 @@ class GuardedConnector(aiohttp.TCPConnector):
 
     def _check_host(self, request: aiohttp.ClientRequest, addresses: tuple[str, ...]) -> None:
         refused = tuple(address for address in addresses if not self._reach.permits(address))
-        if refused or (not addresses and _NEVER_PROXIED.fullmatch(request.host.lower().rstrip("."))):
+        if refused or (not _parse_literal(request.host) and _NEVER_PROXIED.fullmatch(request.host.lower().rstrip("."))):
             raise aiohttp.ClientConnectorError(request.connection_key, _make_refusal(request.host, refused))
 
 
@@ -286,7 +295,10 @@ async def send_guarded_request(
         # The cause is dropped: aiohttp's errors hold the URL and the headers.
         if refusal := describe_refused_address(error):
             raise PermissionDenied("outgoing.address_refused", refusal) from None
-        raise Unavailable("outgoing.failed", describe_http_failure(error, seconds)) from None
+        reason, config = describe_http_failure(error, seconds), get_egress_config()
+        if config.proxies and not config.is_automatic and not reach.public:
+            reason += "; for channels and SIEMs, the proxy is used only with https"
+        raise Unavailable("outgoing.failed", reason) from None
 
 
 posted = partial(send_guarded_request, "POST")

@@ -26,6 +26,8 @@ AUTO, ENVIRONMENT, NONE = "auto", "environment", "none"
 VARIABLE_PREFIX = "DWD_EGRESS_"
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _HOST_AND_PORT = re.compile(r"(?:\*?\.)?([\w-]+(?:\.[\w-]+)*|\[[0-9a-f:.]+\])\.?(?::(\d{1,5}))?", re.ASCII)
+_ADDRESS_PREFIX = re.compile(r"(\d+(?:\.\d+){0,2})(?:\.|(?:\.\*)+)")
+_NAMES_WITHOUT_DOT = "<local>"
 
 
 @frozen
@@ -66,7 +68,7 @@ class EgressConfig:
     def build_program_environment(self, inherited: Mapping[str, str]) -> dict[str, str]:
         """Returns the environment for a program, such as pip, that reads the usual proxy variables."""
         environment = dict(inherited)
-        chosen = {"no_proxy": "*" if "*" in self.exceptions else ",".join(e.lstrip("*") for e in self.exceptions)}
+        chosen = {"no_proxy": "*" if "*" in self.exceptions else ",".join(self.exceptions)}
         if not self.is_automatic:
             environment = {name: value for name, value in inherited.items() if not name.lower().endswith("_proxy")}
             chosen |= {f"{scheme}_proxy": proxy.url_with_credentials for scheme, proxy in self.proxies.items()}
@@ -98,16 +100,15 @@ def load_egress_config(environment: Mapping[str, str]) -> EgressConfig:
         credentials = _read_credentials(path)
         proxies = {scheme: replace(proxy, credentials=credentials) for scheme, proxy in proxies.items()}
     exceptions = _split(own.get(f"{VARIABLE_PREFIX}NO_PROXY", ""))
-    for number, entry in enumerate(exceptions, 1):
-        if not _is_valid_exception(entry):
-            raise _make_error("no_proxy", f"entry {number} must be like example.com, host:9000 or 10.0.0.0/8")
-    if choice in {AUTO, ENVIRONMENT}:
-        exceptions += _split(_get_variable(environment, "no_proxy"))
+    _check_exceptions(exceptions, "no_proxy", "the list")
+    inherited = _split(_get_variable(environment, "no_proxy")) if choice in {AUTO, ENVIRONMENT} else []
+    if choice == ENVIRONMENT:
+        _check_exceptions(inherited, "proxy", "the variable no_proxy")
     ca_file = own.get(f"{VARIABLE_PREFIX}CA_FILE")
     return EgressConfig(
         proxies=proxies,
         is_automatic=choice == AUTO,
-        exceptions=("localhost", "127.0.0.0/8", "::1", *exceptions),
+        exceptions=("localhost", "127.0.0.0/8", "::1", *exceptions, *inherited),
         authority=_read_authority(ca_file) if ca_file else b"",
         variables=own,
     )
@@ -170,15 +171,25 @@ def _read_authority(path: str) -> bytes:
     return authority.encode()
 
 
+def _check_exceptions(entries: Sequence[str], key: str, source: str) -> None:
+    for number, entry in enumerate(entries, 1):
+        if not _is_valid_exception(entry):
+            raise _make_error(key, f"entry {number} of {source} must be like example.com, host:9000 or 10.0.0.0/8")
+
+
 def _is_valid_exception(entry: str) -> bool:
+    match = _HOST_AND_PORT.fullmatch(entry)
     try:
-        _ = ip_network(entry, strict=False)
+        _ = ip_network(match[1].strip("[]") if match else entry, strict=False)
     except ValueError:
-        return entry == "*" or _HOST_AND_PORT.fullmatch(entry) is not None
+        is_name = match is not None and not re.fullmatch(r"[\d.-]+|\[.*", match[1])
+        return is_name or entry in {"*", _NAMES_WITHOUT_DOT}
     return True
 
 
 def _matches(entry: str, host: str, port: int, addresses: Sequence[str]) -> bool:
+    if entry == _NAMES_WITHOUT_DOT:
+        return "." not in host and ":" not in host
     if match := _HOST_AND_PORT.fullmatch(entry):
         if match[2] and int(match[2]) != port:
             return False
@@ -195,7 +206,15 @@ def _get_variable(environment: Mapping[str, str], name: str) -> str:
 
 
 def _split(text: str) -> list[str]:
-    return text.lower().replace(",", " ").split()
+    """Splits a list of exceptions, as it is written for curl, Windows or Java."""
+    return [_normalize_exception(entry) for entry in re.findall(r"""[^\s,;|"']+""", text.lower())]
+
+
+def _normalize_exception(entry: str) -> str:
+    if match := _ADDRESS_PREFIX.fullmatch(entry):
+        octets = match[1].count(".") + 1
+        return f"{match[1]}{'.0' * (4 - octets)}/{8 * octets}"
+    return re.sub(r"^https?://|^\*(?=.)|/$", "", entry)
 
 
 def _make_error(key: str, problem: str) -> InvalidArgument:

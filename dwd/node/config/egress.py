@@ -20,8 +20,8 @@ class Egress(Section):
         repr=False,
         description=(
             "URL of an HTTP proxy, like http://proxy.example.com:3128. environment: follow https_proxy, http_proxy "
-            "and no_proxy. auto: follow them only for advisories, and for names that this machine cannot resolve. "
-            "none: use no proxy."
+            "and no_proxy. auto: follow them only for advisories, and for HTTPS to outside names that this machine "
+            "cannot resolve. none: use no proxy."
         ),
         json_schema_extra={"secret": True},
     )

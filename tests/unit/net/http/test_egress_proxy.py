@@ -33,7 +33,7 @@ def _isolate(monkeypatch):
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
     monkeypatch.setattr(egress_config, "_configured", None)
-    monkeypatch.setattr(egress, "_resolved_hosts", deque())
+    monkeypatch.setattr(egress, "_direct_hosts", deque())
     client_context.cache_clear()
     yield
     client_context.cache_clear()
@@ -80,11 +80,11 @@ async def post(url, reach=SITE):
         return reply.status
 
 
-async def is_proxied(host, reach=SITE):
+async def is_proxied(host, reach=SITE, scheme="http"):
     try:
-        return await post(f"http://{host}/", reach) == 404
-    except Unavailable:
-        return False
+        return await post(f"{scheme}://{host}/", reach) == 404
+    except Unavailable as error:
+        return "returned 404" in error.message
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
@@ -143,13 +143,76 @@ async def test_proxy_is_never_asked_for_a_forbidden_address(mock, host):
 
 async def test_exceptions_go_directly(mock):
     matching = ["corp.test", ".CORP.test", "*.corp.test", "s3.corp.test:80", "10.0.0.0/8", "10.1.2.3", "*"]
-    for entry in [*matching, "orp.test", "s3.corp.test:81", "10.2.0.0/16", "fd00::/8"]:
+    matching += ["10.*", "10.1.*.*", "10.1.2.", "<local>;*.corp.test", "a|corp.test", '"a,corp.test"', "*corp.test"]
+    matching += ["http://s3.corp.test/"]
+    for entry in [*matching, "orp.test", "s3.corp.test:81", "10.2.0.0/16", "fd00::/8", "10.11.*", "<local>"]:
         Egress(proxy=mock.url, no_proxy=(entry,)).apply()
         assert await is_proxied("s3.corp.test") == (entry not in matching), entry
     assert mock.dialed == ["10.1.2.3"] * len(matching)
     for host in ("localhost", "127.0.0.2", "[::1]"):
         assert not await is_proxied(host)
-    assert not await is_proxied(HOST, EgressPolicy(networks=PRIVATE, public=False))
+    Egress(proxy=mock.url, no_proxy=("<local>",)).apply()
+    assert not await is_proxied("minio")
+
+
+async def test_failure_says_that_a_channel_without_tls_has_no_proxy(mock):
+    Egress(proxy=mock.url).apply()
+    with pytest.raises(Unavailable, match="the proxy is used only with https"):
+        await post(f"http://{HOST}/", EgressPolicy(networks=PRIVATE, public=False))
+    assert not mock.asked
+
+
+@pytest.mark.parametrize("host", ["010.0.0.1", "metadata", "metadata.tencentyun.com", "localhost.localdomain"])
+async def test_host_that_the_proxy_may_read_differently_is_refused(mock, host):
+    mock.names[host] = ["10.1.2.3"]
+    Egress(proxy=mock.url).apply()
+    with pytest.raises(PermissionDenied):
+        await post(f"http://{host}/")
+    assert (mock.asked, mock.dialed) == ([], [])
+
+
+async def test_dns_outage_keeps_an_excepted_network_direct(mock):
+    Egress(proxy=mock.url, no_proxy=("10.0.0.0/8",)).apply()
+    assert not await is_proxied("s3.corp.test")
+    mock.names.clear()
+    assert not await is_proxied("s3.corp.test")
+
+
+@pytest.mark.parametrize("url", [f"http://{HOST}", "https://vault", "https://vault.ns.svc", "https://a.cluster.local."])
+async def test_stray_proxy_gets_no_plain_text_and_no_internal_name(mock, monkeypatch, url):
+    for name in ("http_proxy", "https_proxy"):
+        monkeypatch.setenv(name, mock.url)
+    with pytest.raises(Unavailable, match="cannot resolve"):
+        await post(url)
+    assert not mock.asked
+
+
+async def test_stray_proxy_does_not_prolong_a_dns_outage(mock, monkeypatch):
+    monkeypatch.setenv("https_proxy", mock.url)
+    async with egress.open_session(egress.GuardedConnector(SITE)) as session:
+        for _ in range(2):
+            with pytest.raises(egress.HTTP_FAILURES):
+                await session.post(f"https://{HOST}/")
+            mock.names[HOST] = ["10.1.2.3"]
+    assert (len(mock.asked), mock.dialed) == (1, ["10.1.2.3"])
+
+
+def test_invalid_no_proxy_variable_is_refused_only_if_chosen(monkeypatch):
+    monkeypatch.setenv("https_proxy", "proxy:3128")
+    monkeypatch.setenv("NO_PROXY", "a,s3-*.corp.test")
+    Egress().load()
+    with pytest.raises(InvalidArgument, match="entry 2 of the variable no_proxy"):
+        Egress(proxy="environment").load()
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_files_saved_on_windows_are_read(tinyproxy, tmp_path, encoding):
+    files = {"ca_file": tinyproxy.tls[0], "proxy_credentials_file": tinyproxy.credentials}
+    for key, path in files.items():
+        (tmp_path / key).write_text(f"\n{path.read_text()}\n", encoding, newline="\r\n")
+    config = Egress(proxy=tinyproxy.url, **{key: tmp_path / key for key in files}).load()
+    assert config.proxies["https"].credentials == f"ann:{PASSWORD}"
+    assert tinyproxy.tls[0].read_bytes() in config.authority
 
 
 async def test_silent_name_server_does_not_block_the_proxy(mock, monkeypatch):
@@ -160,13 +223,13 @@ async def test_silent_name_server_does_not_block_the_proxy(mock, monkeypatch):
 
 @pytest.mark.parametrize(("choice", "proxied"), [("auto", 1), ("environment", 3), ("none", 0)])
 async def test_variable_diverts_direct_traffic_only_on_request(mock, monkeypatch, choice, proxied):
-    monkeypatch.setenv("HTTP_PROXY", mock.url)
+    monkeypatch.setenv("HTTPS_PROXY", mock.url)
     monkeypatch.setenv("no_proxy", "excepted.test")
     monkeypatch.setenv("DWD_EGRESS_PROXY", choice)
     hosts = [HOST, "s3.corp.test", "10.1.2.3", "excepted.test"]
-    assert [host for host in hosts if await is_proxied(host)] == hosts[:proxied]
+    assert [host for host in hosts if await is_proxied(host, scheme="https")] == hosts[:proxied]
     mock.names.clear()
-    assert await is_proxied("s3.corp.test") == (choice == "environment")
+    assert await is_proxied("s3.corp.test", scheme="https") == (choice == "environment")
 
 
 async def test_advisories_follow_the_variables_unless_told_otherwise(mock, monkeypatch):
@@ -194,7 +257,9 @@ async def test_programs_get_the_proxy_and_the_ca(tinyproxy, monkeypatch):
         ("proxy", f"http://ann:{PASSWORD}"),
         ("proxy", "environment"),
         ("proxy_credentials_file", __file__),
-        ("no_proxy", "http://corp.test"),
+        ("no_proxy", "http://corp.test/path"),
+        ("no_proxy", "10.0.0.1-10.0.0.9"),
+        ("no_proxy", "10.0.0.300"),
         ("ca_file", __file__),
         ("ca_file", "/missing"),
     ],
