@@ -187,15 +187,15 @@ def s3_error(error: DwError) -> S3Error:
     mapped = BY_CODE.get(error.code)
     if mapped is not None:
         return mapped
-    if error.code.startswith("approval."):
-        return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     if isinstance(error, errors.OutcomeUnknown) and error.fields.get("errno") == "ENOSPC":
         return S3Error("ServiceUnavailable", 503, "The storage is full. The request may still take effect later.")
+    # Clients show only the message, and it has to name the control and the remedy.
+    if error.code.startswith("approval.") or (
+        isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto."))
+    ):
+        return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     if is_fixed_limit_error(error):
         return S3Error("InvalidRequest", 400)
-    # Clients show only the message, and it has to name the control and the remedy.
-    if isinstance(error, errors.PermissionDenied) and error.code.startswith((REFUSAL, "classification.", "crypto.")):
-        return S3Error("AccessDenied", 403, f"{error.message}; {error.hint}")
     for kind, answer in BY_KIND:
         if isinstance(error, kind):
             return answer
