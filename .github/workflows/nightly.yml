@@ -31,6 +31,7 @@ jobs:
           sudo apt-get install --yes --no-install-recommends \
             ansible-core ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-15 \
             prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl
+          sudo apt-get install --yes --no-install-recommends faketime
           sudo systemctl stop haproxy nginx prometheus
           pipx install sagemaker-pyspark==1.4.5
       - uses: mamba-org/setup-micromamba@v2
@@ -72,6 +73,20 @@ jobs:
         with:
           persist-credentials: false
       - run: make setup && sudo make ageing SEED=${{ github.run_number }}
+
+  mounts:
+    # The campaign skips these tests where it does not run as root.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends bindfs btrfs-progs mergerfs
+      - run: make setup
+      - run: >-
+          sudo .venv/bin/python -m pytest -m campaign
+          tests/integration/test_full_btrfs.py tests/integration/test_surroundings.py
 
   claims:
     # The campaign skips these tests where it does not run as root.
