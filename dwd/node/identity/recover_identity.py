@@ -23,6 +23,8 @@ import getpass
 import os
 from datetime import UTC, datetime, timedelta
 
+import structlog
+
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, NotFound, SafetyRefused, Unauthenticated
 from dwd.base.frozen import frozen
@@ -54,6 +56,7 @@ BEHIND = timedelta(minutes=10)
 SILENT_MAX = timedelta(days=400)
 """The longest downtime that is accepted without the operator confirming that the clock is right."""
 NO_COPY = "use another node that has been a member of the cluster for some time"
+_log = structlog.get_logger("dwd.node")
 
 
 @frozen
@@ -105,10 +108,11 @@ def recover_if_expired(settings: Settings, *, clock: Clock, files: Files) -> Non
         identities.load(paths_of(settings).identity, clock=clock)
     except Unauthenticated as expired:
         try:
-            recover_identity(settings, clock=clock, files=files)
+            recovered = recover_identity(settings, clock=clock, files=files)
         except DwError as error:
             message = f"{expired.message}; it was not renewed: {error.message}"
             raise Unauthenticated(expired.code, message, hint=expired.hint) from error
+        _log.warning("renewed an expired certificate; stop this node if its clock is wrong", checked=recovered.checked)
 
 
 def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:
