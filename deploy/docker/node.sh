@@ -13,6 +13,16 @@ identity=/var/lib/dwd/identity/identity.json
 tokens=/tokens
 store=/var/lib/dwd/quickstart
 
+# A new volume has mode 1777, so that any user ID works. Other users must still not read the databases.
+case "$*" in
+first | join | "dwd run"*)
+  if [ -k /var/lib/dwd ] && { [ "$1" != dwd ] || [ -e "$identity" ]; }; then
+    mkdir -p /var/lib/dwd/data
+    chmod -f o= /var/lib/dwd/data || true
+  fi
+  ;;
+esac
+
 case "${1:?quickstart, first, join, invite, apply or a command}" in
 quickstart)
   shift
@@ -58,6 +68,7 @@ join)
   ;;
 invite)
   shift
+  umask 027 # every user can enter the volume
   for name in "$@"; do
     [ ! -e "$tokens/$name.joined" ] || continue
     dwctl node join-token --context /operator/cluster.json >"$tokens/.$name.new"

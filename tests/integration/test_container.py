@@ -113,12 +113,25 @@ def test_dwctl_works_when_the_store_was_off_for_months_unless_its_operator_was_r
         pass
     container.environment |= {"LD_PRELOAD": str(library), "FAKETIME": "+200d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
     with container.serve():
+        assert "stop this node if its clock is wrong" in container.log.read_text()
         for words in ("add ann --role admin --out ann", "revoke operator --yes --context ann"):
             result = container.execute("dwctl", "operator", *words.split())
             assert result.returncode == 0, result.stderr
     revoked, container.environment["FAKETIME"] = certificate.read_bytes(), "+400d"
     with container.serve():
         assert certificate.read_bytes() == revoked
+
+
+def test_other_users_cannot_read_data_or_tokens_when_the_volumes_are_open_to_all(tmp_path: Path) -> None:
+    container, script = Container(tmp_path), tmp_path / "node.sh"
+    script.write_text(script.read_text().replace("=/tokens", f"={tmp_path}").replace(" /operator", " operator"))
+    for name in ("dwd", "dwctl"):
+        (tmp_path / name).symlink_to("/bin/echo")
+    container.environment["PATH"] = f"{tmp_path}:{os.defpath}"
+    tmp_path.chmod(0o1777)
+    for command, created in (("first", "data"), ("invite n2", "n2")):
+        assert container.execute("sh", "-c", f"umask 022; sh node.sh {command}").returncode == 0
+        assert not (tmp_path / created).stat().st_mode & 0o007
 
 
 def test_former_key_is_refused_when_the_variables_change(tmp_path: Path) -> None:
