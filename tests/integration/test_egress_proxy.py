@@ -18,7 +18,7 @@ BODY = os.urandom(6 << 20)
 
 
 @pytest.mark.parametrize("has_tls", [True, False])
-def test_backups_tiers_drills_and_vault_use_the_proxy(tmp_path, monkeypatch, has_tls):
+def test_backups_tiers_imports_drills_and_vault_use_the_proxy(tmp_path, monkeypatch, has_tls):
     monkeypatch.setenv("RES_OPTIONS", "attempts:0")  # no name server is asked
     with ExitStack() as stack:
         proxy = stack.enter_context(run_tinyproxy(tmp_path))
@@ -28,6 +28,8 @@ def test_backups_tiers_drills_and_vault_use_the_proxy(tmp_path, monkeypatch, has
             far = stack.enter_context(minio(tmp_path, proxy.tls if has_tls else None))
             cloud, endpoint = far.client(), rename(far.endpoint)
         cloud.create_bucket(Bucket="far")
+        cloud.create_bucket(Bucket="old")
+        cloud.put_object(Bucket="old", Key="moved", Body=BODY)
 
         node = Cluster(tmp_path / "node", 1)
         node.env["DWD_GATEWAY_WORKERS"] = "1"
@@ -41,6 +43,7 @@ def test_backups_tiers_drills_and_vault_use_the_proxy(tmp_path, monkeypatch, has
         for name, text in {"secret": far.secret_key, "token": vault.key, "key": identity.text()}.items():
             (tmp_path / name).write_text(text)
         s3.create_bucket(Bucket="data")
+        s3.create_bucket(Bucket="new")
         s3.put_object(Bucket="data", Key="plain", Body=BODY)
         for command in (
             f"remote add cloud --endpoint {endpoint} --access-key {far.access_key} --secret-file {tmp_path}/secret",
@@ -48,10 +51,12 @@ def test_backups_tiers_drills_and_vault_use_the_proxy(tmp_path, monkeypatch, has
             "backup policy set all --repo safe",
             "backup run all",
             "drill run full-restore --repo safe --yes",
+            "bucket import s3://old new --remote cloud --yes",
             "storage-class set GLACIER_IR --remote cloud/far/cold",
             f"keyring vault pay {rename(vault.endpoint)} --key transit/dwd --secret-file {tmp_path}/token",
         ):
             node.dwctl(*command.split()).good()
+        assert s3.get_object(Bucket="new", Key="moved")["Body"].read() == BODY
         sealed = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "pay", "StorageClass": "GLACIER_IR"}
         s3.put_object(Bucket="data", Key="cold", Body=BODY, **sealed)
         until(

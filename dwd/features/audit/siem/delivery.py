@@ -30,7 +30,16 @@ from dwd.features.audit.siem.core.sinks import OVER_SYSLOG, Receipt, Sink, SinkK
 from dwd.features.audit.siem.core.syslog import MESSAGE_BYTES_DEFAULT
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.view import ControlView
-from dwd.net.http.egress import DIAL_SECONDS, EgressPolicy, connect_permitted, describe_http_failure, posted
+from dwd.net.http.egress import (
+    DIAL_SECONDS,
+    LOOKUP_SECONDS,
+    EgressPolicy,
+    connect_permitted,
+    describe_http_failure,
+    posted,
+    send_guarded_request,
+)
+from dwd.net.http.egress_config import get_egress_config
 from dwd.net.http.http import acknowledged_bytes
 from dwd.net.http.tls import load_chain_and_key, new_client_context
 
@@ -175,10 +184,24 @@ def with_message_size(sink: Sink, old: Sink | None, *, is_given: bool, active_ve
 
 
 async def _is_port_open(sink: Sink) -> bool:
-    url = urlsplit(sink.endpoint)
+    url, config = urlsplit(sink.endpoint), get_egress_config()
+    may_use_proxy = url.scheme in config.proxies
+    if may_use_proxy and not config.is_automatic:
+        return await _answers_http(sink)
     try:
         async with asyncio.timeout(PROBE_SECONDS):
             (await connect_permitted(url.hostname or "", url.port or 0, egress_policy_of(sink))).close()
-    except (DwError, OSError):
+    except DwError:
+        return may_use_proxy and await _answers_http(sink)
+    except OSError:
         return False
     return True
+
+
+async def _answers_http(sink: Sink) -> bool:
+    reach, seconds = egress_policy_of(sink), LOOKUP_SECONDS + PROBE_SECONDS
+    try:
+        async with send_guarded_request("HEAD", sink.endpoint, reach=reach, authority=sink.authority, seconds=seconds):
+            return True
+    except DwError:
+        return False
