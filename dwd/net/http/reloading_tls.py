@@ -11,7 +11,7 @@ import os
 import ssl
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import structlog
 
@@ -19,7 +19,6 @@ from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.user_files import read_bytes, read_keys
 from dwd.net.http.tls import load_chain_and_key, new_server_context
-from dwd.net.keys.keyring import Keyring
 from dwd.runtime.private_files import write_private
 from dwd.runtime.worker import Progress
 
@@ -49,12 +48,23 @@ class _SwitchingContext(ssl.SSLContext):
         return self.current.wrap_socket(*arguments, **options)
 
 
+class _Keyring(Protocol):
+    """The part of the cluster keyring that encrypts and decrypts."""
+
+    @property
+    def active_version(self) -> int: ...
+
+    def seal(self, plaintext: bytes, *, context: bytes) -> bytes: ...
+
+    def open(self, box: bytes, *, context: bytes) -> bytes: ...
+
+
 @frozen
 class SavedCertificates:
     """Encrypted copies of each listener's last usable certificate and key, for a start in the middle of a renewal."""
 
     directory: Path
-    keyring: Keyring
+    keyring: _Keyring
     is_read_only: bool = False
     """Set in gateway workers, because each file must have a single writer."""
 

@@ -17,7 +17,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.net.http.limiter import ConnectionLimiter, ConnectionLimits
 from dwd.net.http.listener import Listener
 from dwd.net.http.reloading_tls import ReloadingTls, SavedCertificates
-from dwd.net.keys.keyring import new_keyring
+from dwd.net.keys.keyring import decode_keyring, new_keyring
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.private_files import write_private
 
@@ -76,6 +76,7 @@ async def test_saved_certificate_replaces_only_the_mismatched_files_that_it_came
     assert b"PRIVATE" not in (tmp_path / "tls-s3.sealed").read_bytes()
     for path in (certificate, tmp_path / "other"):
         write_private(path, new[0])
+    saved = SavedCertificates(directory=tmp_path, keyring=decode_keyring(ring.encode()))
     restarted = ReloadingTls("s3", certificate, key, saved)
     assert restarted.chain == old[0]
     with pytest.raises(InvalidArgument, match="previous certificate"):
