@@ -41,7 +41,7 @@ class Plan:
     omissions: list[str] = field(default_factory=list)
     """The items that cannot be migrated. The migration runs only if the operator passes --accept-omissions."""
     losses: list[str] = field(default_factory=list)
-    """The notes about access that applications lose. Like omissions, they need --accept-omissions."""
+    """The notes about access that applications lose. The confirmation prompt repeats them."""
     risks: list[str] = field(default_factory=list)
     """The notes about single kinds of request that may be newly refused. The confirmation prompt repeats them."""
     conflicts: list[str] = field(default_factory=list)

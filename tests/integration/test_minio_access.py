@@ -257,7 +257,8 @@ def test_move_stops_when_users_would_lose_access(minio: SingleMinIO, node: Node)
         Bucket="docs", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements})
     )
     command = ("migrate", "minio", *minio.export(), "--remote=minio")
-    assert "would lose access: the Deny" in node.dwctl(*command, "--yes").json["error"]["message"]
-    assert "may lose access: MinIO's root" in node.dwctl(*command, "--accept-omissions").json["error"]["message"]
+    question = node.dwctl(*command).json["error"]["message"]
+    assert "would lose access: the Deny" in question
+    assert "may lose access: MinIO's root" in question
     assert node.dwctl("bucket", "list").good().json["buckets"] == []
-    node.dwctl(*command, "--yes", "--accept-omissions").good()
+    node.dwctl(*command, "--yes").good()

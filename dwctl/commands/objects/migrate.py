@@ -120,8 +120,7 @@ def minio(
     for line in lines:
         sink.for_prompt().note(line)
     _require_acceptable_plan(plan, accepts_omissions=options.accept_omissions)
-    warning = f"applications may lose access: {join_first_few(plan.risks)}\n" if plan.risks else ""
-    confirm(f"{warning}migrate minio: continue?", yes=options.yes)
+    confirm(f"{_describe_lost_access(plan)}migrate minio: continue?", yes=options.yes)
     for _, step in plan.steps:
         step()
     advice = (
@@ -149,9 +148,11 @@ def _require_acceptable_plan(plan: Plan, *, accepts_omissions: bool) -> None:
     if plan.omissions and not accepts_omissions:
         message = f"not everything can be carried: {join_first_few(plan.omissions)}"
         raise SafetyRefused("migrate.omissions", message, hint="change that in MinIO, or pass --accept-omissions")
-    if plan.losses and not accepts_omissions:
-        message = f"applications would lose access: {join_first_few(plan.losses)}"
-        raise SafetyRefused("migrate.omissions", message, hint="change that in MinIO, or pass --accept-omissions")
+
+
+def _describe_lost_access(plan: Plan) -> str:
+    kinds = (("would", plan.losses), ("may", plan.risks))
+    return "".join(f"applications {verb} lose access: {join_first_few(notes)}\n" for verb, notes in kinds if notes)
 
 
 def _copy_and_mirror(transfers: Transfers, buckets: list[str]) -> str:
