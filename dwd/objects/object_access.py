@@ -11,7 +11,7 @@ from dataclasses import replace
 from dwd.base.errors import Conflict
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.current import record_audit_change
-from dwd.objects.access.acl import AclSpec
+from dwd.objects.access.acl import AclSpec, Canned, canned_acl
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision, ObjectRules, decide_cluster_access
 from dwd.objects.access.facts import NOTHING_SAID, Said, list_absent_keys
@@ -54,11 +54,14 @@ async def set_acl(
     rules = await context.rules.load_rules(access.row)
     if rules.ownership is Ownership.ENFORCED and is_owner_full_control(wish, rules.owner):
         return  # already in effect; clients that copy ACLs with objects send this
-    if is_ignored_acl(context, bucket, rules.ownership, wish):
-        return
-    owner = decode_object(decode_headers(row.headers).access, rules.owner).owner
-    new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
     before = decode_headers(row.headers)
+    owner = decode_object(before.access, rules.owner).owner
+    if not is_ignored_acl(context, bucket, rules.ownership, wish):
+        new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
+    elif before.access:  # grants from before ACLs were disabled would apply again once they are enabled
+        new_acl = canned_acl(Canned.PRIVATE, owner, rules.owner)
+    else:
+        return
 
     def replace_acl(headers: ObjectHeaders) -> ObjectHeaders:
         nonlocal before
