@@ -15,7 +15,14 @@ from dwd.api.s3.core.routing import Operation, route
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 
 EMPTY_SHA256 = hashlib.sha256().hexdigest()
-_KEPT = ("x-amz-meta-", "x-amz-server-side-encryption", "x-amz-object-lock-", "content-md5")
+_KEPT = (
+    "x-amz-meta-",
+    "x-amz-server-side-encryption",
+    "x-amz-object-lock-",
+    "content-md5",
+    "x-amz-if-match-",
+    "x-amz-write-offset-bytes",
+)
 """Empty metadata is a value. The others ask for protection, which must not be lost silently."""
 
 

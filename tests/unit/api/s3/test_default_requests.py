@@ -82,6 +82,15 @@ async def test_length_of_a_region_is_bounded() -> None:
             assert (await s3.call("GET", "/")).status == status
 
 
+async def test_policies_see_the_own_region_whichever_is_signed(s3: Gateway) -> None:
+    await deny_uploads(s3, {"StringEquals": {"aws:RequestedRegion": "us-east-1"}})
+    location = b"<CreateBucketConfiguration><LocationConstraint>auto</LocationConstraint></CreateBucketConfiguration>"
+    async with gateway(GatewayOptions(port=0, any_region=True), s3.objects) as lenient:
+        lenient.region = "auto"
+        assert (await lenient.call("PUT", "/new", location)).status == 200
+        assert [(await lenient.call("PUT", f"/{bucket}/a")).status for bucket in ("moved", "new")] == [403, 200]
+
+
 async def test_canned_acl_grants_nothing_even_after_acls_are_enabled(s3: Gateway) -> None:
     for bucket, status in (("moved", 200), ("plain", 400)):
         await s3.call("DELETE", f"/{bucket}?publicAccessBlock")
@@ -91,6 +100,35 @@ async def test_canned_acl_grants_nothing_even_after_acls_are_enabled(s3: Gateway
     assert (await s3.call("DELETE", "/moved?ownershipControls")).status == 204
     for target in ("/moved/a?acl", "/moved?acl"):
         assert (await s3.call("GET", target)).body.count(b"<Grant>") == 1
+
+
+async def test_canned_acl_removes_grants_from_before_acls_were_disabled(s3: Gateway) -> None:
+    enforced = "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>"
+    for method, target, body, headers in (
+        ("DELETE", "?publicAccessBlock", "", {}),
+        ("DELETE", "?ownershipControls", "", {}),
+        ("PUT", "/a", "", {"x-amz-acl": "public-read"}),
+        ("PUT", "?ownershipControls", f"<OwnershipControls>{enforced}</OwnershipControls>", {}),
+        ("PUT", "/a?acl", "", {"x-amz-acl": "private"}),
+        ("DELETE", "?ownershipControls", "", {}),
+    ):
+        assert (await s3.call(method, f"/moved{target}", body.encode(), headers)).status < 300
+    assert b"AllUsers" not in (await s3.call("GET", "/moved/a?acl")).body
+
+
+async def test_empty_preconditions_are_as_strict_as_in_other_buckets(s3: Gateway) -> None:
+    statuses: dict[str, list[int]] = {"moved": [], "plain": []}
+    for bucket, seen in statuses.items():
+        for method, name in (
+            ("PUT", "if-match"),
+            ("PUT", "if-none-match"),
+            ("PUT", "x-amz-write-offset-bytes"),
+            ("DELETE", "if-match"),
+            ("DELETE", "x-amz-if-match-size"),
+        ):
+            await s3.call("PUT", f"/{bucket}/a", b"old")
+            seen.append((await s3.call(method, f"/{bucket}/a", b"", {name: ""})).status)
+    assert statuses["moved"] == statuses["plain"]
 
 
 async def test_empty_header_does_not_satisfy_a_policy(s3: Gateway) -> None:
