@@ -51,12 +51,14 @@ class LockoutFilter:
         policy, now_ms = self._policy, self._clock.unix_ms()
         if policy.is_strict:
             return True
-        if link is not None and not self._guesses.count_link(
-            credential, address, link, policy.limits[_GUESSING], now_ms
-        ):
+        if link is not None and not self._guesses.count_signature(credential, link, now_ms):
             return False
         known = self._directory.credential(credential)
-        may_lock = known is not None and not known.is_generated and policy.answers[_GUESSING] is Action.LOCK
+        if known is None or known.is_generated:
+            return True
+        if link is not None:
+            self._guesses.count_link(credential, address, link, policy.limits[_GUESSING], now_ms)
+        may_lock = policy.answers[_GUESSING] is Action.LOCK
         if may_lock and self._guesses.count_guess(credential, address, policy.limits[_GUESSING], now_ms):
             self.update(policy, self._stored, self._allowances)
         return True

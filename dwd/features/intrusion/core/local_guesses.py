@@ -20,6 +20,9 @@ from dwd.features.intrusion.core.settings import SHORT_LOCKOUT_SECONDS_MAX
 from dwd.features.intrusion.core.windows import Counts
 
 RENEWAL_MS = 15_000
+LINKS_MAX = 400
+"""The most failed links that a node tracks. More could evict a guesser's counts, so lockouts then cover all links."""
+_ALL_LINKS = ""
 
 
 @frozen
@@ -46,19 +49,21 @@ class LocalGuesses:
         self._renewed = {old: new for old, new in self._renewed.items() if self._stored.get(old.subject.name) == old}
         return [self._renewed.get(lockout, lockout) for lockout in self._stored.values()]
 
-    def count_link(self, credential: str, address: str, link: Link, limit: int, now_ms: int) -> bool:
-        """Counts a presigned URL with a wrong signature. Returns false for a repeat, which tests no new secret."""
-        if self._signatures.add(str(hash((credential, link.signature))), 1, now_ms) > 1:
-            return False
-        of_host, of_all = _name_link_counts(credential, address, link)
-        if self._links.total(of_host, now_ms) < limit:
-            _ = self._links.add(of_host, 1, now_ms), self._links.add(of_all, 1, now_ms)
-        return True
+    def count_signature(self, credential: str, link: Link, now_ms: int) -> bool:
+        """Counts a wrong signature. Returns false for a repeat, which tests no new secret."""
+        return self._signatures.add(str(hash((credential, link.signature))), 1, now_ms) == 1
+
+    def count_link(self, credential: str, address: str, link: Link, limit: int, now_ms: int) -> None:
+        """Uses up one of the tries that `may_try_link` allows."""
+        if self.may_try_link(credential, address, link, limit, now_ms):
+            for name in (*_name_link_counts(credential, address, link), _ALL_LINKS):
+                _ = self._links.add(name, 1, now_ms)
 
     def may_try_link(self, credential: str, address: str, link: Link, limit: int, now_ms: int) -> bool:
         """Returns whether so few presigned URLs have failed that this one is verified despite a lockout."""
         of_host, of_all = _name_link_counts(credential, address, link)
-        return self._links.total(of_host, now_ms) < limit and self._links.total(of_all, now_ms) < limit * WIDER
+        limits = {of_host: limit, of_all: limit * WIDER, _ALL_LINKS: LINKS_MAX}
+        return all(self._links.total(name, now_ms) < most for name, most in limits.items())
 
     def count_guess(self, credential: str, address: str, limit: int, now_ms: int) -> bool:
         """Counts a wrong secret, and returns whether that renewed a lockout."""

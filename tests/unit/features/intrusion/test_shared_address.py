@@ -93,3 +93,17 @@ def test_only_random_secrets_look_generated() -> None:
     assert looks_generated(key.secret)
     chosen = ("minioadmin", "Password12" * 4, "abcdefghijklmnopqrstuvwxyzABCD0123456789", key.secret.lower())
     assert not any(map(looks_generated, chosen))
+
+
+@pytest.mark.parametrize(("generated", "networks"), [(True, 1), (False, 1), (False, 200)])
+def test_flood_of_other_broken_links_earns_no_more_guesses(generated: bool, networks: int) -> None:
+    watched = Watched()
+    key, other, bystander = watched.key("ann"), watched.key("bob", generated=generated), watched.key("cy")
+    watched.guess(bystander, PROXY, 6)
+    for number in range(6):
+        watched.send(key, PROXY, wrong=True, **link(number))
+    watched.passes(1)
+    for number in range(1_600):
+        watched.send(other, f"10.1.{number % networks}.1", wrong=True, **link(number, number))
+    assert watched.send(key, PROXY, **link("right guess")) == LOCKED_OUT
+    assert networks > 1 or not watched.send(bystander, PROXY, **link("valid"))
