@@ -45,6 +45,8 @@ REPORTS_PER_SECOND = 20
 """The cluster-wide rate limit for non-urgent reports. Nodes of a larger cluster report less often."""
 INBOX_ROWS_MAX = 5_000
 FAILING_SHOWN = 10
+SHORT_LOCKOUT_VERSION = 21
+"""Earlier nodes do not renew lockouts, so each short one would end with seconds of unlimited guessing there."""
 
 _MISSED = counter(
     "dwd.security.missed",
@@ -101,6 +103,8 @@ class IntrusionWorker:
         with suppress(Unavailable):
             now_ms, topology = self._clock.unix_ms(), self._meta.view.topology()
             self.policy = policy_of(topology, (row.name for row in topology.settings))
+            if self._meta.version(CONTROL_GROUP) < SHORT_LOCKOUT_VERSION:
+                self.policy = replace(self.policy, has_short_lockouts=False)
             rehearsed = [lockout for trial in self._trials.values() for lockout in trial.lockouts.list_active(now_ms)]
             self._filter.update(self.policy, [*self.store.lockouts(), *rehearsed], self.store.allowances())
             # Below that version some node has no monitor, and a lockout would not hold there.

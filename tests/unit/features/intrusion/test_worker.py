@@ -221,3 +221,12 @@ async def test_rehearsal_locks_the_canary_at_once_and_leaves_no_trace(nodes: Nod
     assert not nodes.send(1, "CANARY", canary=True)
     await nodes.work()
     assert (nodes.told, nodes.trail.acts) == (0, [])
+
+
+async def test_lockouts_are_short_only_when_every_node_renews_them(
+    nodes: Nodes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert nodes.monitors[0].policy.has_short_lockouts
+    monkeypatch.setattr(nodes.meta, "version", lambda _group: 20)
+    nodes.follow()
+    assert not nodes.monitors[0].policy.has_short_lockouts
