@@ -40,7 +40,7 @@ access.lockout:
   modules: [dwd.features.intrusion.lockout_filter, dwd.features.intrusion.core.brute_force, dwd.features.compliance.enforcement.floors]
   evidence: [lockouts, self-tests]
   tests:
-    - tests/unit/features/intrusion/test_brute_force.py::test_sixth_failure_locks_the_key_at_that_address_for_half_an_hour
+    - tests/unit/features/intrusion/test_shared_address.py::test_generated_key_is_locked_for_half_an_hour_when_that_is_demanded
 access.review:
   modules: [dwd.features.compliance.reports.reviews]
   evidence: [access-reviews, self-tests]

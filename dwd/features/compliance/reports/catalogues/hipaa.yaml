@@ -117,7 +117,9 @@ groups:
         kind: addressable
         title: Log-in monitoring
         text: Monitor sign-in attempts, and report anomalies.
-        offered: dwd detects attacks on its APIs and locks attackers out (`dwctl security`).
+        offered: >-
+          dwd detects attacks on its APIs and raises alerts (`dwctl security`). By default, failed sign-ins lock out
+          only keys with a chosen secret. Turn on `security.strict_lockout` to include generated keys and tokens.
         evidence: [sign-ins, lockouts]
       - paragraph: 164.308(a)(5)(ii)(D)
         also: [AT-2, AT-3]

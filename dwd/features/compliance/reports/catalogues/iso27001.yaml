@@ -366,7 +366,9 @@ groups:
       - paragraph: A.8.16
         title: Monitoring
         text: Anomalous behavior is detected and investigated.
-        offered: dwd detects attacks on its APIs and locks attackers out (`dwctl security`).
+        offered: >-
+          dwd detects attacks on its APIs and raises alerts (`dwctl security`). By default, failed sign-ins lock out
+          only keys with a chosen secret. Turn on `security.strict_lockout` to include generated keys and tokens.
         evidence: [lockouts]
       - paragraph: A.8.17
         also: [A.12.4.4]

@@ -143,7 +143,9 @@ groups:
       - paragraph: CC7.2
         title: Anomaly monitoring
         text: The system is monitored for signs of attacks, disasters and errors.
-        offered: dwd detects attacks on its APIs and locks attackers out (`dwctl security`).
+        offered: >-
+          dwd detects attacks on its APIs and raises alerts (`dwctl security`). By default, failed sign-ins lock out
+          only keys with a chosen secret. Turn on `security.strict_lockout` to include generated keys and tokens.
         evidence: [lockouts, refusals]
       - paragraph: CC7.3
         title: Event triage
