@@ -30,11 +30,15 @@ def describe_refusal(
 ) -> Refusal:
     if error.code == "security.locked_out" and isinstance(error.__context__, Unauthenticated):
         error = error.__context__  # a lockout hides the cause from the client, but operators need it
+    message = error.message
+    if record.key:  # it may be personal data, and would make each object a separate cause
+        message = message.replace(f"{record.bucket}/{record.key}", f"{record.bucket}/KEY")
+        message = message.replace(repr(record.key), "'KEY'")
     return Refusal(
         key=_shorten(record.credential or _read_claimed_key(target, headers)),
         user=record.caller,
         code=error.code,
-        message=_shorten(mask_card_numbers(error.message[: 2 * MESSAGE_CHARACTERS_MAX]), MESSAGE_CHARACTERS_MAX),
+        message=_shorten(mask_card_numbers(message[: 2 * MESSAGE_CHARACTERS_MAX]), MESSAGE_CHARACTERS_MAX),
         status=status,
         s3_code=record.s3_error,
         operation=record.operation,

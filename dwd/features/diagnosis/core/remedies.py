@@ -67,7 +67,7 @@ _BY_MESSAGE = {
 def choose_remedy(refusal: Refusal, key: KeyState) -> Remedy:
     template = _find_template(refusal, key)
     names = {
-        "key": refusal.key,
+        "key": refusal.key if key.user or refusal.user else "KEY",  # an unknown ID may be a secret
         "user": refusal.user or key.user or "USER",
         "caller": refusal.user or "-",
         "bucket": refusal.bucket.lstrip("-") or "BUCKET",
