@@ -120,3 +120,15 @@ def test_refusals_of_all_processes_outlast_a_flood_and_their_commands_resolve_th
     for reason in (disabled, absent):
         nodes.dwctl(*shlex.split(reason["next"])[1:]).good()
     until("the key works again", lambda: visit(link) == 404)
+
+
+def test_users_and_claimed_keys_hide_no_other_resource(nodes: Cluster) -> None:
+    visit(sign(nodes, ("upgrade", "secret"))[0])
+    assert nodes.dwctl("why", "upgrade").good().json["what"] == "upgrade"
+    for bucket in ("app", "user"):
+        nodes.dwctl("bucket", "create", bucket).good()
+    nodes.dwctl("bucket", "delete", "app", "--yes").good()
+    until("the bucket is gone", lambda: nodes.dwctl("why", "app").good().json["standing"] == "no longer exists")
+    assert nodes.dwctl("why", "user/app").good().json["what"] == "refusals"
+    nodes.dwctl("object", "put", "user", "app", __file__).good()
+    assert nodes.dwctl("why", "user/app").good().json["what"] == "object"

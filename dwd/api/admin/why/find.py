@@ -67,6 +67,24 @@ async def explain(context: AdminContext, wanted: str, look: Callable[[], Awaitab
     kind, _, name = wanted.partition("/")
     named = name and kind in finders
     candidates = [(kind, name), ("object", wanted)] if named else [(kind, wanted) for kind in finders]
+    try:
+        resources = [(kind, name) for kind, name in candidates if kind not in _CALLERS]
+        return await _explain_first(context, snapshot, finders, resources, wanted)
+    except NotFound:
+        for kind, name in candidates:
+            if kind in _CALLERS and (explanation := await finders[kind](context, snapshot, name)) is not None:
+                return explanation
+        raise
+
+
+async def _explain_first(
+    context: AdminContext,
+    snapshot: ClusterSnapshot,
+    finders: Mapping[str, Finder],
+    candidates: Sequence[tuple[str, str]],
+    wanted: str,
+) -> Explanation:
+    """Explains the first candidate, a kind and a name, that exists or once existed. Raises NotFound."""
     for kind, name in candidates:
         explanation = await finders[kind](context, snapshot, name)
         if explanation is not None:
@@ -186,6 +204,8 @@ _FINDERS: Mapping[str, Finder] = {
 
 A name without a kind is tried with each function, in this order.
 """
+_CALLERS = frozenset({"key", "user"})
+"""The kinds that are tried last. Users are often named after buckets, and any client can claim any key ID."""
 _REMEMBERED = {"job": "job", "node": "node", "shard": "group", "group": "group", "device": "device", "bucket": "bucket"}
 """The prefix with which cluster events are tagged, by kind of resource.
 
