@@ -118,7 +118,7 @@ jobs:
         with:
           persist-credentials: false
       - if: matrix.targets == 's3'
-        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends rclone restic
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends nginx-light rclone restic
       - if: matrix.targets == 's3'
         uses: mamba-org/setup-micromamba@v2
         with:
@@ -129,4 +129,7 @@ jobs:
           sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy nftables
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: make --keep-going ${{ matrix.targets }}
+        shell: bash -el {0}
+      - if: matrix.targets == 's3'
+        run: .venv/bin/python -m pytest -m campaign tests/integration/test_clients_behind_nginx.py
         shell: bash -el {0}
