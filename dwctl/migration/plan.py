@@ -40,12 +40,12 @@ class Plan:
     notes: list[str] = field(default_factory=list)
     omissions: list[str] = field(default_factory=list)
     """The items that cannot be migrated. The migration runs only if the operator passes --accept-omissions."""
+    conflicts: list[str] = field(default_factory=list)
+    """Existing resources that differ from the export. They block the migration."""
     losses: list[str] = field(default_factory=list)
     """The notes about access that applications lose. The confirmation prompt repeats them."""
     risks: list[str] = field(default_factory=list)
     """The notes about single kinds of request that may be newly refused. The confirmation prompt repeats them."""
-    conflicts: list[str] = field(default_factory=list)
-    """Existing resources that differ from the export. They block the migration."""
     _active_version: int | None = field(default=None, init=False)
 
     def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
