@@ -14,6 +14,7 @@ from dwd.api.rest.authentication import Tokens
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.net.middleware.chain import Middleware
+from dwd.objects.iam.directory import Directory
 
 
 @frozen
@@ -37,5 +38,6 @@ class ConsoleContext:
     Sessions use the shorter of this timeout and `options.idle_seconds`.
     """
     sign_on: SingleSignOn | None = None
+    directory: Directory | None = None
     token_listener: Callable[[], tuple[str, str] | None] = lambda: None
     """Returns the address at which dwctl can use a token, and the cluster's CA certificates."""

@@ -1,0 +1,48 @@
+"""The port through which STS and the console sign in the people of an LDAP directory."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from dwd.base.frozen import frozen
+from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
+from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
+from dwd.objects.iam.sessions import Issued, SessionRequest
+
+SIGN_ON_PREFIX = f"{SINGLE_SIGN_ON}_ldap/"
+"""Starts `created_by` in the tokens of operators from the directory. No OIDC provider can have this name."""
+
+
+@frozen
+class Person:
+    """Somebody whose password the directory has accepted."""
+
+    user: str
+    """The name of the dwd user, which derives from entryUUID or objectGUID."""
+    login: str
+    has_s3_access: bool
+    operator_role: TokenRole | None
+
+    @property
+    def operator(self) -> str:
+        """The identity under which the person acts as an operator."""
+        return SIGN_ON_PREFIX + self.user
+
+
+class Directory(Protocol):
+    def is_configured(self) -> bool: ...
+
+    async def authenticate(self, name: str, password: str, address: str) -> Person:
+        """Checks a password, and creates or updates the person's user.
+
+        Raises PermissionDenied, Busy after too many failures, and Unavailable if no server answers.
+        """
+        ...
+
+    async def issue_session(self, person: Person, request: SessionRequest | None = None) -> Issued:
+        """Issues temporary S3 credentials. Raises PermissionDenied and InvalidArgument."""
+        ...
+
+    async def issue_operator_token(self, person: Person) -> tuple[ApiTokenRow, str]:
+        """Issues a single sign-on token, and returns its record and secret. Raises PermissionDenied."""
+        ...
