@@ -19,6 +19,7 @@ from dwd.objects.access.facts import Said
 from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import sessions
+from dwd.objects.iam.child_keys import PARENT, is_parent_active
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.iam.sessions import Session, invalid_token_error
 from dwd.objects.revoked_links import is_revoked
@@ -90,6 +91,8 @@ class ControlCredentials:
         answer, limits, user_attributes = self._view.read_key_with_attributes(access_key)
         key, user = answer.key, answer.user
         if key is None or user is None or Standing.DISABLED in {key.standing, user.standing}:
+            return None
+        if PARENT in limits and not is_parent_active(self._view, limits[PARENT]):
             return None
         document = limits.get(DOCUMENT, "")
         if session is not None and session.role:

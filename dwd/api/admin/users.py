@@ -42,6 +42,7 @@ from dwd.meta.core.control.queries import GetAccessKey, GetUser, ListAccessKeys,
 from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
+from dwd.objects.iam import child_keys
 from dwd.objects.iam.sessions import SESSION_PREFIX
 
 PAGE = 1_000
@@ -178,8 +179,14 @@ async def create_access_key(
     policy: str = "",
     disabled: bool = False,
     replace: bool = False,
+    parent: str = "",
 ) -> AccessKey:
-    """Generates an access key, or imports `given`. Raises InvalidArgument, NotFound, AlreadyExists or Busy."""
+    """Generates an access key, or imports `given`. Raises InvalidArgument, NotFound, AlreadyExists or Busy.
+
+    `parent` refers to the key that the new one ends with. See `dwd.objects.iam.child_keys`.
+    """
+    if parent and context.meta.version(CONTROL_GROUP) < child_keys.VERSION:
+        raise version_needed_error("creating a key from another key", child_keys.VERSION)
     if user == STS_USER:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if (disabled or replace) and context.meta.version(CONTROL_GROUP) < KEY_OPTIONS_VERSION:
@@ -193,6 +200,8 @@ async def create_access_key(
     limits = {EXPIRES: str(expires_unix_ms or ""), DOCUMENT: policy and await iam.validate_policy(policy, context)}
     key = given or new_access_key()
     limits[GENERATION] = secrets.token_hex(8) if given else ""
+    if parent:
+        limits[child_keys.PARENT] = parent
     if replace:
         await _revoke_replaced_secret(context, user, given)
     sealed = encrypt_secret(context.keyring(), key)
@@ -211,6 +220,14 @@ async def _revoke_replaced_secret(context: AdminContext, user: str, new: AccessK
     if old.user != user:
         raise NotFound("key.not_found", f"access key {new.id} belongs to another user", hint="name the key's user")
     await DeletedKeys(context).add(old, revoke=True)
+    await _delete_child_keys(context, old)
+
+
+async def _delete_child_keys(context: AdminContext, parent: AccessKeyRow) -> None:
+    await context.meta.refresh_view(deadline=context.deadline())
+    for key in (await context.meta.read(ListAccessKeys(user=parent.user), deadline=context.deadline())).keys:
+        if child_keys.find_parent(context.meta.view, key.access_key) == parent.access_key:
+            await context.meta.control(DeleteAccessKey(access_key=key.access_key), deadline=context.deadline())
 
 
 def check_imported_key(key: AccessKey) -> None:
@@ -265,7 +282,10 @@ async def matches_key_secret(context: AdminContext, access_key: str, secret: str
 async def delete_access_key(context: AdminContext, access_key: str, *, revoke: bool = True) -> None:
     """Deletes an access key. With `revoke`, no cluster file can create it with that secret again. Raises NotFound."""
     require_ordinary_key(access_key)
-    await DeletedKeys(context).add(await set_access_key(context, access_key, enabled=None), revoke=revoke)
+    row = await set_access_key(context, access_key, enabled=None)
+    if not child_keys.find_parent(context.meta.view, access_key):  # no cluster file has child keys
+        await DeletedKeys(context).add(row, revoke=revoke)
+        await _delete_child_keys(context, row)
     receipt = await context.meta.control(DeleteAccessKey(access_key=access_key), deadline=context.deadline())
     if not receipt.existed:
         raise NotFound("key.not_found", f"access key {access_key[:63]!r} not found")

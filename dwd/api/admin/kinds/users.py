@@ -45,6 +45,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
 from dwd.meta.core.control.users import KEYS_PER_USER_MAX, USERS_MAX
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
 from dwd.net.keys.keyring import Keyring
+from dwd.objects.iam.child_keys import PARENT
 from dwd.runtime.turns import run_in_steps
 
 _EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
@@ -190,6 +191,8 @@ class KeyHandler(Handler[KeyEntry]):
         self._ids_by_user = defaultdict[str, set[str]](set)
         for name, key in keys.items():
             self._ids_by_user[key.user].add(name)
+        for name in self.view.iam_names(Entity.KEY, PARENT):  # from a file, it would come back without its parent
+            keys.pop(name, None)
         return keys
 
     def normalize(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> KeyEntry:
