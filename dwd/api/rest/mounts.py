@@ -12,6 +12,7 @@ from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.frozen import frozen
+from dwd.net.http.proxies import Sender
 from dwd.net.middleware.request import Request
 
 
@@ -28,6 +29,8 @@ class MountRequest:
     """Whether the request came over TLS, either to this listener or to a proxy in front of it."""
     private: bool
     """Whether the connection is safe from eavesdropping."""
+    client: Sender | None = None
+    """The client as access policies see it, which trusted proxies may have reported."""
 
 
 class Mount(Protocol):

@@ -319,7 +319,10 @@ class RestServer:
         host = headers.get("host", "")
         private = self._is_private(sender, host) or _is_tunnel(request, sender, host)
         console = self._build_request(Interface.CONSOLE, head, record)
-        return MountRequest(head=head, body=body, record=record, request=console, secure=secure, private=private)
+        client = self._options.find_client(sender, headers)
+        return MountRequest(
+            head=head, body=body, record=record, request=console, secure=secure, private=private, client=client
+        )
 
     def _admit_and_start_trace(self, endpoint: Endpoint, record: AccessRecord) -> None:
         if endpoint.operation.tag == BLOBS:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import secrets
 from collections import Counter, deque
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -194,7 +194,13 @@ def _pop_batch(waiting: deque[bytes]) -> list[bytes]:
 def build_access_entry(
     request: web.BaseRequest, record: AccessRecord, reply: Reply, seconds: float, unix_ms: int
 ) -> Access:
-    """Builds the access log entry for a request."""
+    """Builds the access log entry for an HTTP request."""
+    return describe_access(request.raw_path, request.headers, record, reply, seconds, unix_ms)
+
+
+def describe_access(
+    target: str, headers: Mapping[str, str], record: AccessRecord, reply: Reply, seconds: float, unix_ms: int
+) -> Access:
     head, facts = record.head, record.facts
     return Access(
         bucket=record.bucket,
@@ -204,17 +210,17 @@ def build_access_entry(
         request_id=record.request_id,
         operation=operation_name(head, Operation(record.operation)) if head else "",
         key=record.key,
-        request=f"{request.method} {request.raw_path} HTTP/1.1",
+        request=f"{record.method} {target} HTTP/1.1",
         status=record.status,
         error=record.s3_error,
         sent=record.bytes_out,
         size=reply.object_bytes,
         milliseconds=round(seconds * 1_000),
-        referer=request.headers.get("referer", ""),
-        agent=request.headers.get("user-agent", ""),
+        referer=headers.get("referer", ""),
+        agent=headers.get("user-agent", ""),
         version=reply.headers.get("x-amz-version-id", ""),
         signature_version=facts.signature_version if facts else "",
         auth_type=facts.auth_type if facts else "",
-        host=request.headers.get("host", ""),
+        host=headers.get("host", ""),
         tls_version=record.sender.proxy_tls_version or record.sender.tls_version,
     )

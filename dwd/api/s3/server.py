@@ -22,7 +22,7 @@ from itertools import chain
 from aiohttp import web
 
 from dwd.api.s3 import native_crc64, telemetry
-from dwd.api.s3.access_logs import AccessLogs, build_access_entry
+from dwd.api.s3.access_logs import AccessLogs, build_access_entry, describe_access
 from dwd.api.s3.authentication import Authenticator, Identity
 from dwd.api.s3.body import BodySource
 from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_website_head
@@ -244,7 +244,7 @@ class S3Server:
     def _require_in_service(self, request: web.BaseRequest, headers: dict[str, str]) -> None:
         is_closed = self.admission() is Admission.CLOSED
         if is_closed and not is_minio_endpoint(request.method, request.raw_path, headers, self._options):
-            raise Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
+            raise _build_out_of_service_error()
 
     async def carry_out(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
         """Executes a request that a worker process or another region forwarded.
@@ -255,6 +255,28 @@ class S3Server:
             return await self._route_request(target, headers, body, record)
         except DwError as error:
             return self._build_refusal(error, target, headers, record)
+
+    async def serve_local(self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord) -> Reply:
+        """Executes a signed request from this node's console, and adds it to the bucket's access log.
+
+        Errors are raised instead of being rendered.
+        """
+        started, reply = self._clock.monotonic(), _NO_REPLY
+        try:
+            if self.admission() is Admission.CLOSED:
+                raise _build_out_of_service_error()
+            reply = await self._route_request(target, headers, body, record)
+        except DwError as error:
+            reply = self._build_refusal(error, target, headers, record)
+            raise
+        finally:
+            if reply is not _NO_REPLY and (reply.touched or self.logs.is_logged(record.bucket)):
+                record.status = reply.status
+                record.bytes_out = (reply.length or 0) if reply.stream else len(reply.body)
+                seconds = self._clock.monotonic() - started
+                access = describe_access(target, headers, record, reply, seconds, self._clock.unix_ms())
+                await run_in_steps(self.logs.record_request(access, reply.touched))
+        return reply
 
     async def _route_request(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
@@ -390,6 +412,10 @@ class S3Server:
     def _generate_id(self) -> str:
         self._served += 1
         return f"{self._id_prefix}{self._served:010X}"
+
+
+def _build_out_of_service_error() -> Unavailable:
+    return Unavailable("s3.failed_over", "This node is out of service. Please try another one.")
 
 
 def _record_shed(record: AccessRecord) -> Busy:

@@ -43,6 +43,11 @@ class Rates:
         self._evict_callers(now)
         return 0.0
 
+    def refund(self, caller: str) -> None:
+        """Returns a token that `take` took, for an attempt that should not count."""
+        if caller in self._full_at:
+            self._full_at[caller] -= 1 / self._rate.per_second
+
     def take_or_get_error(self, caller: str, now: float, code: str) -> Busy | None:
         """Takes one token, or returns the error with `code` that tells the caller how long to wait."""
         seconds = self.take(caller, now)

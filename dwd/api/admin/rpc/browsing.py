@@ -152,22 +152,34 @@ class BrowsingServicer(Servicer, browsing_pb2_grpc.BrowsingServicer):
 
 
 async def create_share_link(
-    context: AdminContext, bucket: str, key: str, *, version: str, seconds: int, endpoint: str, by: str
+    context: AdminContext,
+    bucket: str,
+    key: str,
+    *,
+    version: str,
+    seconds: int,
+    endpoint: str,
+    by: str,
+    keys: Keys | None = None,
 ) -> Link:
     """Creates a presigned link to an object. Raises InvalidArgument, NotFound or Conflict.
 
-    The link is returned only after its creation is recorded in the cluster's event log.
+    The link is signed with `keys`, or else with a key of the bucket's owner. It is returned only after its creation is
+    recorded in the cluster's event log.
     """
     if not 0 < seconds <= LINK_SECONDS_MAX:
         raise InvalidArgument(
             "share.lifetime", "the lifetime of a link must be between one second and seven days", hint="try 1h"
         )
     address = ServerAddress(
-        endpoint=normalize_endpoint(endpoint or _get_local_endpoint(context)), region=context.s3.region
+        endpoint=normalize_endpoint(endpoint or get_local_endpoint(context)), region=context.s3.region
     )
     deadline = context.deadline()
     _ = await context.objects.head(OPERATOR, bucket, key, version=version, deadline=deadline)
-    keys = await _find_signing_key(context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner)
+    if keys is None:
+        keys = await _find_signing_key(
+            context, (await context.objects.bucket(OPERATOR, bucket, deadline=deadline)).owner
+        )
     request = Request(method="GET", key=key, query=(("versionId", version),) if version else ())
     now = context.clock.unix_ms() // 1_000
     url = Signer(bucket).presign(request, address, keys, unix_seconds=now, lasts_seconds=seconds)
@@ -269,7 +281,7 @@ async def _find_signing_key(context: AdminContext, owner: str) -> Keys:
     return Keys(access_key=row.access_key, secret_key=secret)
 
 
-def _get_local_endpoint(context: AdminContext) -> str:
+def get_local_endpoint(context: AdminContext) -> str:
     federation = context.meta.view.federation()
     if federation is not None and federation.own.s3_url:
         return federation.own.s3_url

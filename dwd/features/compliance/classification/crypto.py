@@ -22,7 +22,7 @@ from dwd.net.middleware.request import Interface, Request
 from dwd.net.pki.renewal import Life
 
 KEY_TOO_OLD = "crypto.key_too_old"
-_WITH_KEYS = frozenset({Interface.S3, Interface.POSTGRES})
+_WITH_KEYS = frozenset({Interface.S3, Interface.POSTGRES, Interface.CONSOLE})
 RENEWALS = {
     KeyKind.KEYRING: "run `dwctl keyring rotate`",
     KeyKind.ACCESS_KEY: "create a new key with `dwctl key create`, and delete the old one",

@@ -116,6 +116,8 @@ class Signer:
             "X-Amz-Expires": str(lasts_seconds),
             "X-Amz-SignedHeaders": "host",
         }
+        if keys.session_token:
+            auth_query["X-Amz-Security-Token"] = keys.session_token
         query = canonical_query((*request.query, *auth_query.items()))
         canonical = f"{request.method}\n{path}\n{query}\nhost:{base.partition('://')[2]}\n\nhost\n{UNSIGNED_PAYLOAD}"
         text = string_to_sign(canonical, stamp=stamp, scope=scope)
