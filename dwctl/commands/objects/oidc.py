@@ -10,7 +10,7 @@ from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
-from dwd.base.errors import InvalidArgument
+from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.user_files import read_keys, read_secret
 
 app = typer.Typer(no_args_is_help=True)
@@ -57,15 +57,25 @@ def sign_on(
     secret_file: Annotated[
         str | None, typer.Option(help="File with the client secret, if the provider needs one; - reads standard input.")
     ] = None,
+    second_factor: Annotated[
+        list[str] | None,
+        typer.Option(metavar="CLAIM=VALUE", help="Require amr=mfa, acr=gold or the like; repeat for alternatives."),
+    ] = None,
 ) -> None:
     """Let operators sign in through a provider. A change signs out everybody who came through it."""
-    if off == bool(client_id or role or scope or secret_file) or not (off or (client_id and role)):
+    if off == bool(client_id or role or scope or secret_file or second_factor) or not (off or (client_id and role)):
         raise InvalidArgument("dwctl.usage", "either --client-id with --role, or --off is required", hint="see --help")
-    request = client.iam_pb.SignOn(name=name, client_id=client_id, rules=role, scopes=scope)
+    request = client.iam_pb.SignOn(
+        name=name, client_id=client_id, rules=role, scopes=scope, second_factors=second_factor
+    )
     if secret_file is not None:
         with convert_file_errors(secret_file):
             request.client_secret = read_secret(secret_file)
     reply = client.change(client.iam.SetSignOn, request)
+    if second_factor and not reply.sign_on.second_factors:
+        client.change(client.iam.SetSignOn, client.iam_pb.SignOn(name=name))
+        message = f"this node is too old to require a second factor, so single sign-on through {name} is now off"
+        raise Conflict("meta.version_needed", message, hint="upgrade the cluster, or omit --second-factor")
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
     sink.print_result(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
 

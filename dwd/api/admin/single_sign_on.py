@@ -7,6 +7,8 @@ and the tokens issued under them become invalid.
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from dataclasses import field, replace
 
 import structlog
@@ -31,6 +33,8 @@ from dwd.objects.iam.issuer import matches_claims
 from dwd.objects.iam.oidc import Claims, Provider
 
 SECRET_VERSION, SECRET_CHARACTERS_MAX = 20, 4_096
+SECOND_FACTOR_VERSION = 21
+_SECOND_FACTOR = re.compile(r"acr=[^\s*]+|amr=[^\s*+,]+(\+[^\s*+,]+)*")
 SIGNED_IN_SECONDS = 8 * 3_600
 TOKENS_PER_PERSON_MAX = 16
 RULES_MAX, RULE_CHARACTERS_MAX, SUBJECT_CHARACTERS_MAX = 50, 512, 255
@@ -50,6 +54,8 @@ class SignOn:
     client_id: str
     rules: tuple[str, ...]
     scopes: tuple[str, ...] = ()
+    second_factors: tuple[str, ...] = ()
+    """If there are any, the ID token must match one: amr=METHOD, amr=METHOD+METHOD (both), or acr=VALUE."""
 
 
 @frozen
@@ -88,13 +94,23 @@ class SingleSignOn:
         raise NotFound("sign_on.no_provider", "single sign-on is not enabled for that provider", hint=hint)
 
     async def enable(
-        self, name: str, client_id: str, rules: list[str], scopes: list[str], *, by: str, client_secret: str = ""
+        self,
+        name: str,
+        client_id: str,
+        rules: list[str],
+        scopes: list[str],
+        *,
+        by: str,
+        client_secret: str = "",
+        second_factors: Sequence[str] = (),
     ) -> None:
         """Enables sign-on through a provider. Raises InvalidArgument or NotFound.
 
         Changing any setting other than the secret signs out the provider's users.
         """
-        check_sign_on(client_id, rules, scopes)
+        check_sign_on(client_id, rules, scopes, second_factors)
+        if second_factors and self._context.meta.version(CONTROL_GROUP) < SECOND_FACTOR_VERSION:
+            raise version_needed_error("requiring a second factor", SECOND_FACTOR_VERSION)
         if len(client_secret) > SECRET_CHARACTERS_MAX or not client_secret.isprintable():
             raise InvalidArgument("sign_on.arguments", "the client secret is invalid", hint="check the file")
         if client_secret and self._context.meta.version(CONTROL_GROUP) < SECRET_VERSION:
@@ -103,7 +119,13 @@ class SingleSignOn:
         if attributes.get(KEYS):
             message = f"provider {name} has fixed keys and is never contacted"
             raise InvalidArgument("sign_on.arguments", message, hint="add it again without --jwks-file")
-        settings = SignOn(issuer=attributes[ISSUER], client_id=client_id, rules=tuple(rules), scopes=tuple(scopes))
+        settings = SignOn(
+            issuer=attributes[ISSUER],
+            client_id=client_id,
+            rules=tuple(rules),
+            scopes=tuple(scopes),
+            second_factors=tuple(second_factors),
+        )
         if (old := await self._records.find(name)) is None or old.value != settings:
             await self.disable(name, by=by)
         records = self._open_secret_records() if client_secret else self._records
@@ -120,6 +142,7 @@ class SingleSignOn:
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
         """Issues an API token for verified OIDC claims. Returns its record and secret. Raises PermissionDenied."""
         context, subject, role = self._context, str(claims["sub"]), _choose_role(claims, through.settings.rules)
+        _require_second_factor(claims, through.settings.second_factors)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")
         person, issued = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
@@ -160,6 +183,21 @@ def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
     return sorted({claim for _, claim, _ in map(_split_rule, rules) if not read_claim(claims, claim)})
 
 
+def _require_second_factor(claims: Claims, accepted: tuple[str, ...]) -> None:
+    """Raises PermissionDenied unless the claims match an accepted second factor. Source: RFC 8176."""
+    methods, levels = read_claim(claims, "amr"), read_claim(claims, "acr")
+
+    def is_reported(factor: str) -> bool:
+        claim, _, value = factor.partition("=")
+        return value in levels if claim == "acr" else set(value.split("+")) <= set(methods)
+
+    if accepted and not any(map(is_reported, accepted)):
+        reported = f"amr={'+'.join(methods) or '(none)'} and acr={' '.join(levels) or '(none)'}"[:RULE_CHARACTERS_MAX]
+        message = f"a second factor is required ({' or '.join(accepted)}), but the provider reported {reported}"
+        hint = "sign out at the provider, and sign in again with your second factor"
+        raise PermissionDenied("sign_on.second_factor", message, hint=hint)
+
+
 def _choose_role(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
     """Returns the most privileged role whose rule matches the claims. Raises PermissionDenied if none matches."""
     matched = {role for role, claim, pattern in map(_split_rule, rules) if matches_claims(claims, {claim: [pattern]})}
@@ -185,8 +223,12 @@ def _split_rule(rule: str) -> tuple[str, str, str]:
     return role, claim, pattern
 
 
-def check_sign_on(client_id: str, rules: list[str], scopes: list[str]) -> None:
-    texts = [client_id, *rules, *scopes]
+def check_sign_on(client_id: str, rules: list[str], scopes: list[str], second_factors: Sequence[str] = ()) -> None:
+    for factor in second_factors:
+        if not _SECOND_FACTOR.fullmatch(factor) or not factor.isprintable():
+            hint = "use a form like amr=mfa, amr=pwd+otp or acr=gold, without wildcards"
+            raise InvalidArgument("sign_on.arguments", f"invalid second factor: {factor[:64]!r}", hint=hint)
+    texts = [client_id, *rules, *scopes, *second_factors]
     if not rules or len(texts) > RULES_MAX or not all(0 < len(text) <= RULE_CHARACTERS_MAX for text in texts):
         message = f"a client ID and at least one rule are required, with at most {RULES_MAX} values in all"
         raise InvalidArgument("sign_on.arguments", message, hint="pass --client-id and --role")

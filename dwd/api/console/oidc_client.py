@@ -88,7 +88,9 @@ class OidcClient:
         return error if (error := str(tokens.get("error"))) in WAITING else await self._verify_claims(through, tokens)
 
     def _build_parameters(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
+        levels = [rule.removeprefix("acr=") for rule in through.settings.second_factors if rule.startswith("acr=")]
         return {
+            **({"acr_values": " ".join(levels)} if levels else {}),
             "client_id": through.settings.client_id,
             "scope": " ".join(dict.fromkeys((*SCOPES, *through.settings.scopes))),
             "code_challenge": _hash_verifier(verifier),
@@ -142,7 +144,9 @@ class OidcClient:
             raise _make_refusal("the provider's userinfo describes another person")
         source = claims if read_claim(claims, "email") or "email" not in user_info else user_info
         merged = {name: value for name, value in {**user_info, **claims}.items() if name not in EMAIL_CLAIMS}
-        return merged | {name: source[name] for name in EMAIL_CLAIMS if name in source} | {"nonce": claims.get("nonce")}
+        of_this_sign_in = ("nonce", "amr", "acr") if through.settings.second_factors else ("nonce",)
+        merged |= {name: claims.get(name) for name in of_this_sign_in}
+        return merged | {name: source[name] for name in EMAIL_CLAIMS if name in source}
 
     async def _fetch_discovery(self, through: SignOnProvider) -> Mapping[str, Any]:
         cached, now = self._discovered, self._clock.monotonic()

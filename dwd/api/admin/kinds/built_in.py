@@ -59,7 +59,7 @@ KINDS = (
                 "Operators are not restored.", "enable single sign-on again: `dwctl oidc sign-on`"
             )
         },
-        rollback_checks=(rollback_checks.CLIENT_SECRET,),
+        rollback_checks=(rollback_checks.CLIENT_SECRET, rollback_checks.SECOND_FACTOR),
         handler="dwd.api.admin.kinds.providers:SignOnHandler",
         after=("providers",),
     ),

@@ -8,7 +8,13 @@ from dwd.api.admin.kinds.fields import require_version, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import EntityHandler
 from dwd.api.admin.rpc.iam import require_usable_provider
-from dwd.api.admin.single_sign_on import SECRET_CHARACTERS_MAX, SECRET_VERSION, SingleSignOn, check_sign_on
+from dwd.api.admin.single_sign_on import (
+    SECOND_FACTOR_VERSION,
+    SECRET_CHARACTERS_MAX,
+    SECRET_VERSION,
+    SingleSignOn,
+    check_sign_on,
+)
 from dwd.meta.core.control.iam.entities import KEYS, Attributes, Entity
 from dwd.objects.iam.oidc import Provider
 
@@ -30,6 +36,8 @@ class SignOnEntry(Entry):
     """Each has the form ROLE:CLAIM=PATTERN."""
     scopes: Names = ()
     client_secret: Secret = None
+    second_factors: Names = ()
+    """The ID token must match one, such as amr=mfa or acr=gold."""
 
 
 class ProviderHandler(EntityHandler[ProviderEntry]):
@@ -66,6 +74,7 @@ class SignOnHandler(Handler[SignOnEntry]):
                 client_id=provider.settings.client_id,
                 rules=provider.settings.rules,
                 scopes=provider.settings.scopes,
+                second_factors=provider.settings.second_factors,
                 client_secret=wrap_secret(provider.client_secret),
             )
             for provider in map(sign_on.provider, sign_on.providers())
@@ -76,7 +85,9 @@ class SignOnHandler(Handler[SignOnEntry]):
 
     async def plan_put(self, name: str, wanted: SignOnEntry, _current: SignOnEntry | None) -> list[Call]:
         """Validates the settings, and returns the call that enables single sign-on through the provider."""
-        check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes))
+        check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes), wanted.second_factors)
+        if wanted.second_factors:
+            require_version(self.context, "requiring a second factor", SECOND_FACTOR_VERSION)
         planned = self.planned.get("providers", {}).get(name)
         if planned.key_set if planned else self.view.iam_attributes(Entity.PROVIDER, name).get(KEYS):
             raise InvalidField("", f"provider {name} has fixed keys and is never contacted", hint="remove its key_set")

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dwd.api.admin.kinds.declaration import RollbackCheck, StoredState
-from dwd.api.admin.single_sign_on import SECRET_VERSION
+from dwd.api.admin.single_sign_on import SECOND_FACTOR_VERSION, SECRET_VERSION, SignOn
+from dwd.base.json_form import from_json
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
@@ -48,6 +49,11 @@ async def _list_providers_with_secret(state: StoredState) -> list[str]:
     return [row.path.removeprefix(folder) for row in state.meta.view.records(folder) if row.sealed]
 
 
+async def _list_providers_with_second_factor(state: StoredState) -> list[str]:
+    rows = state.meta.view.records(f"{SIGN_ON_RECORDS}/")
+    return [row.path.partition("/")[2] for row in rows if from_json(SignOn, row.body).second_factors]
+
+
 async def _list_revoked_links(state: StoredState) -> list[str]:
     return [row.path for row in state.meta.view.records(f"{REVOKED_LINKS}/")]
 
@@ -86,6 +92,13 @@ CLIENT_SECRET = RollbackCheck(
     find=_list_providers_with_secret,
     message="earlier releases cannot sign operators in with the client secret of {}",
     hint="run `dwctl oidc sign-on` with a client that needs no secret, or turn single sign-on off",
+)
+SECOND_FACTOR = RollbackCheck(
+    version=SECOND_FACTOR_VERSION,
+    when="a second factor",
+    find=_list_providers_with_second_factor,
+    message="earlier releases would not require a second factor from {}",
+    hint="run `dwctl oidc sign-on` without --second-factor",
 )
 REVOKED_LINK = RollbackCheck(
     version=RENEWAL_VERSION,

@@ -159,7 +159,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
     async def SetSignOn(self, request: pb.SignOn, context: Context) -> pb.OidcProvider:
         sign_on, name, by = SingleSignOn(self._context), request.name, str(peer_of(context))
-        if request.client_id or request.rules:
+        if request.client_id or request.rules or request.second_factors:
             await sign_on.enable(
                 name,
                 request.client_id,
@@ -167,6 +167,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 list(request.scopes),
                 by=by,
                 client_secret=request.client_secret,
+                second_factors=request.second_factors,
             )
         else:
             _ = await iam.read_entity(self._context, Entity.PROVIDER, name)
@@ -269,7 +270,13 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         if sign_on := SingleSignOn(self._context).providers().get(name):
             settings = sign_on.settings
             provider.sign_on.CopyFrom(
-                pb.SignOn(name=name, client_id=settings.client_id, rules=settings.rules, scopes=settings.scopes)
+                pb.SignOn(
+                    name=name,
+                    client_id=settings.client_id,
+                    rules=settings.rules,
+                    scopes=settings.scopes,
+                    second_factors=settings.second_factors,
+                )
             )
         return provider
 

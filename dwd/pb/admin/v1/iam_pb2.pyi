@@ -530,6 +530,7 @@ class SignOn(_message.Message):
     RULES_FIELD_NUMBER: _builtins.int
     SCOPES_FIELD_NUMBER: _builtins.int
     CLIENT_SECRET_FIELD_NUMBER: _builtins.int
+    SECOND_FACTORS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the provider."""
     client_id: _builtins.str
@@ -544,6 +545,10 @@ class SignOn(_message.Message):
     def scopes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Requested in addition to openid, profile and email."""
 
+    @_builtins.property
+    def second_factors(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """If any are given, the ID token must match one. Each has the form amr=METHOD, amr=METHOD+METHOD or acr=VALUE."""
+
     def __init__(
         self,
         *,
@@ -552,10 +557,11 @@ class SignOn(_message.Message):
         rules: _abc.Iterable[_builtins.str] | None = ...,
         scopes: _abc.Iterable[_builtins.str] | None = ...,
         client_secret: _builtins.str | None = ...,
+        second_factors: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "client_secret", b"client_secret"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "client_id", b"client_id", "client_secret", b"client_secret", "name", b"name", "rules", b"rules", "scopes", b"scopes"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "client_id", b"client_id", "client_secret", b"client_secret", "name", b"name", "rules", b"rules", "scopes", b"scopes", "second_factors", b"second_factors"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__client_secret: _TypeAlias = _typing.Literal["client_secret"]  # noqa: Y015
     _WhichOneofArgType__client_secret: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret"]  # noqa: Y015
