@@ -37,6 +37,8 @@ _WITHOUT_BUCKET = frozenset(
         "Admin/ClusterStatus",
         "Admin/ListBuckets",
         "Compliance/SignIn",
+        "Compliance/EnrollTotp",
+        "Compliance/ConfirmTotp",
         "Jobs/GetJob",
         "Jobs/WatchJob",
         "Sql/RunQuery",

@@ -262,6 +262,7 @@ METHODS: Mapping[str, Assessor] = {
     "Compliance/DisableFramework": lambda _, call: Threat(
         f"disable {call.framework} for {call.bucket or 'the cluster'}"
     ),
+    "Compliance/RemoveTotp": lambda _, call: Threat(f"remove the second factor of {call.name}", treatment=URGENT),
     "DataClasses/Classify": lambda _, call: _threat_if(
         call.lower, Threat(f"lower the data class of bucket {call.bucket}", _format_fields(call.label))
     ),

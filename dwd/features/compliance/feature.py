@@ -8,7 +8,7 @@ from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL
-from dwd.features.compliance.usage import is_in_use, should_watch_settings
+from dwd.features.compliance.usage import has_sessions, is_in_use, should_watch_settings
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
 
@@ -48,6 +48,10 @@ FEATURE = Feature(
                 "GetComplianceStatus": READ,
                 "RunSelfTests": Access(roles=RUNNING | {Role.AUDITOR}),
                 "SignIn": Access(roles=EVERYBODY, without_control=True, effect=Effect.SIGN_IN),
+                "EnrollTotp": Access(roles=EVERYBODY, effect=Effect.ADMIN),
+                "ConfirmTotp": Access(roles=EVERYBODY, effect=Effect.ADMIN),
+                "RemoveTotp": ADMIN,
+                "ListSecondFactors": Access(roles=ADMINS | {Role.AUDITOR}),
                 "AssignKey": ADMIN,
                 "ListKeyHolders": READ,
                 "AddGrant": ADMIN,
@@ -97,7 +101,7 @@ FEATURE = Feature(
     ),
     jobs=(JobSpec("class.dispose", ADMINS, "dwd.features.compliance.classification.disposal.wiring:job_kinds"),),
     workers=(
-        WorkerSpec("compliance.sessions", _WORKERS, is_in_use),
+        WorkerSpec("compliance.sessions", _WORKERS, has_sessions),
         WorkerSpec("compliance.settings", _WORKERS, should_watch_settings),
         WorkerSpec("compliance.checks", _WORKERS, is_in_use, calls_listeners=True),
         WorkerSpec("compliance.ends", "dwd.features.compliance.startup:build_protection_workers"),

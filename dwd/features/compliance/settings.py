@@ -62,7 +62,7 @@ LOGOFF = Setting(
     default=900,
     affects=(
         "Idle timeout for operator, token and browser sessions while HIPAA or PCI-DSS is enabled anywhere. It can "
-        "only be shortened."
+        "only be shortened. Operators who have enrolled a second factor always have this timeout."
     ),
 )
 REVIEW_INTERVAL = Setting(

@@ -21,12 +21,12 @@ from dwd.features.compliance.enforcement.ended_protections import EndedProtectio
 from dwd.features.compliance.enforcement.guards import get_enabled_frameworks, refuse_signature_v2
 from dwd.features.compliance.enforcement.repairs import settings_repairs
 from dwd.features.compliance.settings import LOGOFF
-from dwd.features.compliance.usage import is_in_use, key_ages
+from dwd.features.compliance.usage import TOTP_RECORDS, is_in_use, key_ages
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.state_check import StateChecker
-from dwd.net.middleware.request import Request
+from dwd.net.middleware.request import Interface, Request
 from dwd.runtime.observability.metrics import Reading
 from dwd.runtime.worker import Worker
 
@@ -83,7 +83,12 @@ def _get_if_loaded(context: FeatureContext) -> ComplianceContext | None:
 def _enforce(context: FeatureContext, request: Request) -> Awaitable[None] | None:
     if compliance := _get_if_loaded(context):
         return compliance.enforcer.check(request)
-    return _load_and_enforce(context, request) if get_enabled_frameworks(context.meta.view).scopes else None
+    view = context.meta.view
+    if get_enabled_frameworks(view).scopes or (
+        request.door is not Interface.S3 and view.topology_or_none() is not None and view.has_records(TOTP_RECORDS)
+    ):
+        return _load_and_enforce(context, request)
+    return None
 
 
 async def _load_and_enforce(context: FeatureContext, request: Request) -> None:

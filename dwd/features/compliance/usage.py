@@ -12,12 +12,18 @@ from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 if TYPE_CHECKING:
     from dwd.features.context import FeatureContext
 
+TOTP_RECORDS, TOTP_VERSION = "compliance.totp", 21
 _has_state = has_records("compliance.baseline", "compliance.drift", "compliance.emergency", "compliance.sheet")
 
 
 def is_in_use(context: FeatureContext) -> bool:
     """Returns whether a compliance framework is enabled, or a disabled one left records that still need attention."""
     return bool(get_enabled_frameworks(context.meta.view).scopes) or _has_state(context)
+
+
+def has_sessions(context: FeatureContext) -> bool:
+    """Returns whether idle sessions may have to end. Those of enrolled operators end even without a framework."""
+    return is_in_use(context) or context.meta.view.has_records(TOTP_RECORDS)
 
 
 def should_watch_settings(context: FeatureContext) -> bool:

@@ -30,7 +30,7 @@ from dwd.features.compliance.enforcement.self_test_client import S3Endpoint, Sel
 from dwd.features.compliance.enforcement.sessions import Sessions
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
 from dwd.features.compliance.enforcement.worker import ComplianceWorker
-from dwd.features.compliance.reports.wiring import grant_store
+from dwd.features.compliance.reports.wiring import grant_store, second_factors
 from dwd.features.compliance.usage import always_accepts_v2, key_ages
 from dwd.features.context import FeatureContext, per_node
 from dwd.meta.core.control.rows import NodeAddresses
@@ -55,7 +55,7 @@ class ComplianceContext:
 @per_node
 def compliance_context(context: FeatureContext) -> ComplianceContext:
     meta, clock, certificate = context.meta, context.clock, context.get(Tls).s3_certificate
-    access, sessions = grant_store(context), Sessions(meta=meta, clock=clock)
+    access, sessions = grant_store(context), Sessions(meta=meta, clock=clock, factors=second_factors(context))
     safeguards = Safeguards(dr_context(context), access)
     watch = SettingsWatch(
         node=context.node,

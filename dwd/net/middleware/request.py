@@ -107,6 +107,8 @@ class Request:
     """The role of an operator or a token, such as "auditor"; "admin" or "user" for an access key."""
     certificate: str = ""
     """The SHA-256 of an operator's public key, in hex."""
+    totp: str = field(default="", repr=False)
+    """The one-time code that came with a sign-in."""
     presigned: bool = False
     """Whether the signature came in a URL or a form. The sender may then be someone other than the signer."""
     signature_v2: bool = False
@@ -181,6 +183,7 @@ class Request:
             who=self.who,
             role=self.role,
             certificate=self.certificate,
+            totp=self.totp,
             presigned=self.presigned,
             signature_v2=self.signature_v2,
             canary=self.canary,

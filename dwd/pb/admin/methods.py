@@ -226,6 +226,10 @@ class AdminMethods(ABC):
         'Calls Bulk/CompleteUpload.'
         return self._call('bulk', 'Bulk', 'CompleteUpload', {'bucket': bucket, 'key': key, 'upload': upload, 'parts': parts}, changing=True)
 
+    def confirm_totp(self, *, totp: str | None = None) -> compliance_pb2.SignInReply:
+        "Completes the caller's enrollment with a code, and starts a session. Errors: those of SignIn.\n\ntotp: The one-time code, if the caller has enrolled an authenticator."
+        return self._call('compliance', 'Compliance', 'ConfirmTotp', {'totp': totp}, changing=True)
+
     def count_conflicts(self) -> conflicts_pb2.CountConflictsReply:
         'Lists the buckets that have open conflicts, with their counts.'
         return self._call('conflicts', 'Conflicts', 'CountConflicts', {}, changing=False)
@@ -337,6 +341,10 @@ class AdminMethods(ABC):
     def end_silence(self, *, id: str | None = None) -> alerts_pb2.SilenceInfo:
         'Expires a silence immediately. Errors: NotFound.'
         return self._call('alerts', 'Alerts', 'EndSilence', {'id': id}, changing=True)
+
+    def enroll_totp(self) -> compliance_pb2.TotpSecret:
+        'Creates a TOTP secret for the caller, to be confirmed within 15 minutes. Errors: AlreadyExists, Conflict.'
+        return self._call('compliance', 'Compliance', 'EnrollTotp', {}, changing=True)
 
     def expire_access(self, *, holders: Iterable[str] | None = None, note: str | None = None) -> reviews_pb2.AccessList:
         'Immediately expires access that is part of the open review. Errors: NotFound, Conflict, InvalidArgument, SafetyRefused.'
@@ -858,6 +866,10 @@ class AdminMethods(ABC):
         'Lists the results of the latest vulnerability scan of each node.\n\nlocal: If true, returns only the scan of the responding node.'
         return self._call('advisories', 'Advisories', 'ListScans', {'local': local}, changing=False)
 
+    def list_second_factors(self) -> compliance_pb2.ListSecondFactorsReply:
+        'Lists who can operate this region, and their second factor.'
+        return self._call('compliance', 'Compliance', 'ListSecondFactors', {}, changing=False)
+
     def list_security_events(self, *, seconds: int | None = None, detector: str | None = None, limit: int | None = None) -> monitor_pb2.ListSecurityEventsReply:
         'Lists security events from the audit log. Errors: InvalidArgument, Unavailable.\n\nseconds: How far back to search, in seconds. 0 means one day.\n\ndetector: The detector to filter by. Empty means all.\n\nlimit: The maximum number of events to return. 0 means 100, and the maximum is 1000.'
         return self._call('monitor', 'Monitor', 'ListSecurityEvents', {'seconds': seconds, 'detector': detector, 'limit': limit}, changing=False)
@@ -1102,6 +1114,10 @@ class AdminMethods(ABC):
         'Removes a sink. Errors: NotFound.'
         return self._call('siem', 'Siem', 'RemoveSink', {'name': name}, changing=True)
 
+    def remove_totp(self, *, name: str | None = None) -> compliance_pb2.RemoveTotpReply:
+        'Removes a person\'s enrollment. Errors: NotFound.\n\nname: The `who` of ListSecondFactors, such as "operator/ann".'
+        return self._call('compliance', 'Compliance', 'RemoveTotp', {'name': name}, changing=True)
+
     def renew_operator(self, *, certificate_request: bytes | None = None) -> operators_pb2.IssuedOperator:
         "Renews the caller's certificate for the same key. Errors: PermissionDenied.\n\ncertificate_request: A certificate signing request in PEM format, for the same key as the caller's certificate."
         return self._call('operators', 'Operators', 'RenewOperator', {'certificate_request': certificate_request}, changing=True)
@@ -1310,9 +1326,9 @@ class AdminMethods(ABC):
         "Sets the scrub period of the cluster.\n\ndays: The scrub period, in days. 0 means the default of the cluster's tier."
         return self._call('devices', 'Devices', 'SetScrubPeriod', {'days': days}, changing=True)
 
-    def set_sign_on(self, *, name: str | None = None, client_id: str | None = None, rules: Iterable[str] | None = None, scopes: Iterable[str] | None = None, client_secret: str | None = None) -> iam_pb2.OidcProvider:
-        'Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors: InvalidArgument, NotFound.\n\nname: The name of the provider.\n\nclient_id: A client with PKCE. Without a client ID and rules, single sign-on is disabled.\n\nrules: Each has the form ROLE:CLAIM=PATTERN.\n\nscopes: Requested in addition to openid, profile and email.\n\nclient_secret: Only for a confidential client. It is never returned.'
-        return self._call('iam', 'Iam', 'SetSignOn', {'name': name, 'client_id': client_id, 'rules': rules, 'scopes': scopes, 'client_secret': client_secret}, changing=True)
+    def set_sign_on(self, *, name: str | None = None, client_id: str | None = None, rules: Iterable[str] | None = None, scopes: Iterable[str] | None = None, client_secret: str | None = None, second_factors: Iterable[str] | None = None) -> iam_pb2.OidcProvider:
+        'Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors: InvalidArgument, NotFound.\n\nname: The name of the provider.\n\nclient_id: A client with PKCE. Without a client ID and rules, single sign-on is disabled.\n\nrules: Each has the form ROLE:CLAIM=PATTERN.\n\nscopes: Requested in addition to openid, profile and email.\n\nclient_secret: Only for a confidential client. It is never returned.\n\nsecond_factors: If any are given, the ID token must match one. Each has the form amr=METHOD, amr=METHOD+METHOD or acr=VALUE.'
+        return self._call('iam', 'Iam', 'SetSignOn', {'name': name, 'client_id': client_id, 'rules': rules, 'scopes': scopes, 'client_secret': client_secret, 'second_factors': second_factors}, changing=True)
 
     def set_storage_class(self, *, name: str | None = None, profile: str | None = None, depot: str | None = None) -> lifecycle_pb2.ListStorageClassesReply:
         'Configures a storage class. The change applies to objects that are stored afterward. Errors: InvalidArgument, NotFound, Unavailable (the remote tier cannot be used).\n\nprofile: The profile for the class. Empty means the default of the class.\n\ndepot: The remote tier that stores the blocks, as REMOTE/BUCKET/PREFIX. Use instead of `profile`.'
@@ -1394,9 +1410,9 @@ class AdminMethods(ABC):
         'Returns the status of an upgrade and the release that each node runs. Does not require a quorum. Errors: NotFound.\n\nnumber: The number of the upgrade. 0 means the latest.'
         return self._call('upgrades', 'Upgrades', 'ShowUpgrade', {'number': number}, changing=False)
 
-    def sign_in(self) -> compliance_pb2.SignInReply:
-        'Starts a new session for the caller after an automatic logoff.'
-        return self._call('compliance', 'Compliance', 'SignIn', {}, changing=True)
+    def sign_in(self, *, totp: str | None = None) -> compliance_pb2.SignInReply:
+        'Starts a new session for the caller after an automatic logoff. Errors: PermissionDenied (the caller is enrolled, and the code is missing or wrong), Busy (too many wrong codes), InvalidArgument, NotFound (not enrolled).\n\ntotp: The one-time code, if the caller has enrolled an authenticator.'
+        return self._call('compliance', 'Compliance', 'SignIn', {'totp': totp}, changing=True)
 
     def start_job(self, *, kind: str | None = None, arguments: Mapping[str, str] | None = None, plan_hash: str | None = None, force: bool | None = None) -> jobs_pb2.StartJobReply:
         'Calls Jobs/StartJob.\n\nplan_hash: The hash of the plan that was shown. Empty accepts the current plan.'

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.output import Output, confirm
+from dwctl.output import Output, can_ask, confirm
 from dwctl.session import Client, ContextOption, YesFlag, admin, as_document
 from dwctl.tables import Column, Table, format_utc, table
 from dwd.base.errors import DwError
@@ -109,9 +109,19 @@ def run_tests(
 
 
 @app.command("sign-in", epilog="Example: dwctl compliance sign-in")
-def sign_in(client: Client, sink: Output) -> None:
+def sign_in(
+    client: Client,
+    sink: Output,
+    code: Annotated[str, typer.Option(help="One-time code, if you are enrolled; default: ask for it.")] = "",
+) -> None:
     """Start a new session after an idle timeout."""
-    reply = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest())
+    try:
+        reply = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest(totp=code))
+    except DwError as error:
+        if error.code != "totp.required" or not can_ask():
+            raise
+        code = typer.prompt("Code", err=True)
+        reply = client.change(client.compliance.SignIn, client.compliance_pb.SignInRequest(totp=code))
     text = f"{reply.who} is signed in; the session expires after {format_period(reply.idle_seconds)} of inactivity"
     sink.print_result(as_document(reply), text)
 

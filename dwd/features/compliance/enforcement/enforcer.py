@@ -13,7 +13,7 @@ from collections.abc import Awaitable
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied
-from dwd.base.formats.compliance import PURPOSE_HEADER, REFUSAL, CheckId
+from dwd.base.formats.compliance import PURPOSE_HEADER, REFUSAL, CheckId, Framework
 from dwd.base.limits import CALL_SECONDS
 from dwd.features.compliance.enforcement.core.grants import Grant, Holder, Need, Purpose
 from dwd.features.compliance.enforcement.core.switches import Guard, Switches, refusal
@@ -43,6 +43,8 @@ _UNATTENDED = frozenset(
     }
 )
 """The methods that dwctl calls automatically. They do not count as a person's activity."""
+_ISSUE = "Operators/IssueOperator"
+"""The method of `dwd operator-issue`. Its caller has a node's keys, and so could read every TOTP secret anyway."""
 _READ_EFFECTS = frozenset({Effect.LIST, Effect.READ})
 _PRESENCE = "Admin/StatObject"
 """The only read of protected objects that runbooks may make. They use it to confirm that a restore worked."""
@@ -67,7 +69,7 @@ class Enforcer:
         """Raises PermissionDenied for a forbidden request, or returns an awaitable that finishes the check."""
         switches = get_enabled_frameworks(self._view)
         if not switches.scopes:
-            return None
+            return None if request.door is Interface.S3 else self._check_session(request, {}, switches)
         guard = switches.checks_for(request.bucket)
         waiting = None if request.door is Interface.S3 else self._check_session(request, guard, switches)
         writes = request.effect is Effect.WRITE and request.who  # anonymous callers are refused anyway
@@ -91,6 +93,10 @@ class Enforcer:
     def _check_session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
         """Checks and extends the caller's session. Reads of cluster state, such as monitoring, are exempt."""
         framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
+        if request.action == _ISSUE and self._sessions.is_enrolled(operator := f"operator/{request.target}"):
+            return self._sessions.start(operator)
+        if effect is not Effect.LOOK and self._sessions.is_enrolled(request.who):
+            return self._check_enrolled(request, framework)
         if framework is None or request.door not in _WITH_SESSIONS or request.action in _UNATTENDED:
             return None
         if effect not in _NEED_A_SESSION and not (effect in OF_OBJECTS and CheckId.LOGOFF in guard):
@@ -102,6 +108,16 @@ class Enforcer:
             request.notes += "signed-in "
             return self._sessions.sign_in(subject, framework)
         return self._sessions.record_activity(subject, framework)
+
+    def _check_enrolled(self, request: Request, framework: Framework | None) -> Awaitable[None] | None:
+        """Checks the session of a caller with a second factor. Compliance/SignIn verifies its own code."""
+        if request.action == "SignIn":
+            if request.door is Interface.POSTGRES:  # a pool that reconnects must not keep the session alive
+                return self._sessions.require_active(request.who)
+            return self._sessions.sign_in(request.who, framework, request.totp)
+        if request.door not in _WITH_SESSIONS or request.action in _UNATTENDED or request.action == "Compliance/SignIn":
+            return None
+        return self._sessions.record_activity(request.who, framework)
 
     def _enforce(self, request: Request, guard: Guard, switches: Switches) -> None:
         try:

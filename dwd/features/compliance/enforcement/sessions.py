@@ -15,12 +15,13 @@ from collections.abc import Awaitable
 from contextlib import suppress
 
 from dwd.base.clock import Clock
-from dwd.base.errors import DwError
+from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.formats.compliance import CheckId, Framework
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
 from dwd.base.units import format_period
 from dwd.features.compliance.enforcement.core.switches import refusal
+from dwd.features.compliance.enforcement.second_factors import SecondFactors
 from dwd.features.compliance.settings import LOGOFF
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
@@ -44,14 +45,15 @@ class Use:
 class Sessions:
     """Tracks the activity of sessions, and saves it as a background worker.
 
-    A session's subject is "operator/NAME" or "token/ID". A subject's first request signs it in.
+    A session's subject is "operator/NAME" or "token/ID". A subject's first request signs it in, unless it has
+    enrolled a second factor.
     """
 
     name = "compliance.sessions"
     idle_seconds = 10.0
 
-    def __init__(self, *, meta: MetaClient, clock: Clock) -> None:
-        self._meta, self._clock = meta, clock
+    def __init__(self, *, meta: MetaClient, clock: Clock, factors: SecondFactors | None = None) -> None:
+        self._meta, self._clock, self._factors = meta, clock, factors
         self._records = Records(KIND, Use, meta=meta, clock=clock)
         self._unsaved: dict[str, int] = {}
         self.canaries: dict[str, int] = {}
@@ -61,7 +63,19 @@ class Sessions:
     def limit_ms(self) -> int:
         return LOGOFF.effective_value(self._meta.view.topology()) * 1_000
 
-    def record_activity(self, subject: str, framework: Framework) -> Awaitable[None] | None:
+    def is_enrolled(self, subject: str) -> bool:
+        """Returns whether the subject needs a one-time code to start a session."""
+        return self._factors is not None and self._factors.find(subject) is not None
+
+    async def require_active(self, subject: str) -> None:
+        """Raises PermissionDenied unless the enrolled subject has a session. Does not extend the session."""
+        if not self._is_active(subject):
+            await self._refresh(subject)
+        if not self._is_active(subject) and self.is_enrolled(subject):
+            hint = "enter the code from your authenticator, or run `dwctl compliance sign-in --code CODE`"
+            raise PermissionDenied("totp.required", f"{subject} must sign in with a one-time code", hint=hint)
+
+    def record_activity(self, subject: str, framework: Framework | None) -> Awaitable[None] | None:
         """Records a request by the subject, which extends its session.
 
         If the session seems expired, returns an awaitable that rechecks it, and raises PermissionDenied if it has
@@ -72,14 +86,25 @@ class Sessions:
             return None
         return self._recheck_session(subject, framework)
 
-    async def sign_in(self, subject: str, framework: Framework | None = None) -> None:
-        """Starts a session on all nodes.
+    async def sign_in(self, subject: str, framework: Framework | None = None, code: str = "") -> None:
+        """Starts or extends a session. Raises PermissionDenied, and the errors of `SecondFactors.verify`.
 
-        Without a quorum the session starts on this node only, so that operators can still restore the quorum. If
-        `framework` is given, an expired single sign-on session cannot be restarted, and PermissionDenied is raised.
+        An enrolled subject needs `code` to start one. For other subjects, if `framework` is given, an expired single
+        sign-on session cannot be restarted.
         """
-        if framework and self._sso_token_issued_ms(subject) and not self._is_active(subject):
+        if code and self._factors is not None:
+            await self._factors.verify(subject, code)
+        elif self.is_enrolled(subject):
+            await self.require_active(subject)
+        elif framework and self._sso_token_issued_ms(subject) and not self._is_active(subject):
             await self._recheck_session(subject, framework)
+        await self.start(subject)
+
+    async def start(self, subject: str) -> None:
+        """Starts a session on all nodes, without asking for proof.
+
+        Without a quorum the session starts on this node only, so that operators can still restore the quorum.
+        """
         self._mark_active(subject)
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
@@ -98,19 +123,25 @@ class Sessions:
             if self._meta.view.api_token(record.name.split("/")[1]) is None:
                 await self._records.remove(record.name)
 
-    async def _recheck_session(self, subject: str, framework: Framework) -> None:
-        """Rechecks a session with the control group, since another node may have just accepted a sign-in."""
+    async def _refresh(self, subject: str) -> None:
+        """Catches up with the control group, since another node may have just accepted a sign-in."""
         with suppress(DwError, TimeoutError):
             async with asyncio.timeout(ASK_SECONDS):
                 await self._records.find(f"{subject}/")
+
+    async def _recheck_session(self, subject: str, framework: Framework | None) -> None:
+        await self._refresh(subject)
         if self._is_active(subject):
             self._mark_active(subject)
+        elif self.is_enrolled(subject):
+            hint = "run `dwctl compliance sign-in`, which asks for the code from your authenticator"
+            raise refusal(CheckId.LOGOFF, framework, f"{subject} is logged off", hint=hint)
         elif self._local_use_ms(subject) or self._saved_use_ms(subject):
             what = f"the session of {subject} expired after {format_period(self.limit_ms // 1000)} of inactivity"
             hint = "sign in again: run `dwctl login`" if self._sso_token_issued_ms(subject) else _AGAIN
             raise refusal(CheckId.LOGOFF, framework, what, hint=hint)
         else:
-            await self.sign_in(subject)
+            await self.start(subject)
 
     async def _save(self, subject: str) -> None:
         if used := self._unsaved.get(subject):
@@ -128,7 +159,9 @@ class Sessions:
         return self._local_use_ms(subject) > ended_ms or self._saved_use_ms(subject) > ended_ms
 
     def _local_use_ms(self, subject: str) -> int:
-        return self._unsaved.get(subject) or self.canaries.get(subject, 0) or self._sso_token_issued_ms(subject)
+        if used_ms := self._unsaved.get(subject) or self.canaries.get(subject):
+            return used_ms
+        return 0 if self.is_enrolled(subject) else self._sso_token_issued_ms(subject)
 
     def _sso_token_issued_ms(self, subject: str) -> int:
         """Returns when the subject's token was issued by single sign-on, or 0 if the subject is no such token."""

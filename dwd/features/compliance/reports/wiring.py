@@ -7,6 +7,7 @@ from functools import partial
 from dwd.api.admin.scopes import scope_of
 from dwd.features.audit.recording.context import AuditContext
 from dwd.features.compliance.enforcement.grant_store import GrantStore
+from dwd.features.compliance.enforcement.second_factors import SecondFactors
 from dwd.features.compliance.reports.holders import Holders
 from dwd.features.compliance.reports.reviews import Reviews, ReviewWatch
 from dwd.features.context import FeatureContext, per_node
@@ -15,6 +16,11 @@ from dwd.features.context import FeatureContext, per_node
 @per_node
 def grant_store(context: FeatureContext) -> GrantStore:
     return GrantStore(meta=context.meta, clock=context.clock, ring=context.keyring())
+
+
+@per_node
+def second_factors(context: FeatureContext) -> SecondFactors:
+    return SecondFactors(meta=context.meta, clock=context.clock, ring=context.keyring(), access=grant_store(context))
 
 
 @per_node

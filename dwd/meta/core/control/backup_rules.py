@@ -33,6 +33,8 @@ class Saved:
     """The field that holds a bucket's creation timestamp. A restore sets it to the restored bucket's timestamp."""
     merged: bool = False
     """Whether writes are merged into the record. Such a record is restored even if the cluster already has it."""
+    in_drills: bool = True
+    """Whether a recovery drill restores the record. It must omit those that would lock out its own operator."""
 
 
 @frozen(kw_only=False)

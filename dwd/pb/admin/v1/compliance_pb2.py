@@ -25,13 +25,19 @@ _sym_db = _symbol_database.Default()
 from google.api import annotations_pb2 as google_dot_api_dot_annotations__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/admin/v1/compliance.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"E\n\x10\x46rameworkRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"{\n\rFrameworkPlan\x12\r\n\x05title\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12+\n\x07refuses\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.CheckPromise\x12\x0c\n\x04sets\x18\x04 \x03(\t\x12\x0f\n\x07missing\x18\x05 \x03(\t\".\n\x0c\x43heckPromise\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\x0f\n\x07promise\x18\x02 \x01(\t\"&\n\x15\x44isableFrameworkReply\x12\r\n\x05title\x18\x01 \x01(\t\"<\n\x17\x43omplianceStatusRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"?\n\x10\x43omplianceStatus\x12+\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.CheckStanding\"\xa9\x01\n\rCheckStanding\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\r\n\x05\x63heck\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x05 \x01(\x03\x12\x0b\n\x03why\x18\x06 \x01(\t\x12\x0c\n\x04hint\x18\x07 \x01(\t\x12\r\n\x05proof\x18\x08 \x01(\t\x12\x16\n\x0etested_unix_ms\x18\t \x01(\x03\"\x0f\n\rSignInRequest\"0\n\x0bSignInReply\x12\x0b\n\x03who\x18\x01 \x01(\t\x12\x14\n\x0cidle_seconds\x18\x02 \x01(\r\"?\n\x10\x41ssignKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06person\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\"g\n\tKeyHolder\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06person\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12\x13\n\x0b\x61ssigned_by\x18\x04 \x01(\t\x12\x18\n\x10\x61ssigned_unix_ms\x18\x05 \x01(\x03\"\x17\n\x15ListKeyHoldersRequest\"<\n\x13ListKeyHoldersReply\x12%\n\x04keys\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.KeyHolder\"~\n\x0cGrantRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06person\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x0f\n\x07purpose\x18\x04 \x01(\t\x12\x0e\n\x06prefix\x18\x05 \x01(\t\x12\x0f\n\x07seconds\x18\x06 \x01(\r\x12\x0e\n\x06reason\x18\x07 \x01(\t\"\xf0\x01\n\x0b\x41\x63\x63\x65ssGrant\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06person\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0f\n\x07purpose\x18\x05 \x01(\t\x12\x0e\n\x06prefix\x18\x06 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x07 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x08 \x01(\x03\x12\x10\n\x08given_by\x18\t \x01(\t\x12\x0e\n\x06reason\x18\n \x01(\t\x12\r\n\x05state\x18\x0b \x01(\t\x12\x13\n\x0breviewed_by\x18\x0c \x01(\t\x12\x13\n\x0breview_note\x18\r \x01(\t\"#\n\x11ListGrantsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"<\n\x0fListGrantsReply\x12)\n\x06grants\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.AccessGrant\"\x15\n\x07GrantId\x12\n\n\x02id\x18\x01 \x01(\t\"F\n\x17ReviewBreakGlassRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tjustified\x18\x02 \x01(\x08\x12\x0c\n\x04note\x18\x03 \x01(\t2\xc7\x0e\n\nCompliance\x12\x84\x01\n\rPlanFramework\x12\x1e.dwd.admin.v1.FrameworkRequest\x1a\x1b.dwd.admin.v1.FrameworkPlan\"6\x82\xd3\xe4\x93\x02\x30\x12./api/v1/compliance/frameworks/{framework}/plan\x12\x8e\x01\n\x0f\x45nableFramework\x12\x1e.dwd.admin.v1.FrameworkRequest\x1a\x1e.dwd.admin.v1.ComplianceStatus\";\x82\xd3\xe4\x93\x02\x35\"0/api/v1/compliance/frameworks/{framework}/enable:\x01*\x12\x95\x01\n\x10\x44isableFramework\x12\x1e.dwd.admin.v1.FrameworkRequest\x1a#.dwd.admin.v1.DisableFrameworkReply\"<\x82\xd3\xe4\x93\x02\x36\"1/api/v1/compliance/frameworks/{framework}/disable:\x01*\x12\x7f\n\x13GetComplianceStatus\x12%.dwd.admin.v1.ComplianceStatusRequest\x1a\x1e.dwd.admin.v1.ComplianceStatus\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/compliance/status\x12\x7f\n\x0cRunSelfTests\x12%.dwd.admin.v1.ComplianceStatusRequest\x1a\x1e.dwd.admin.v1.ComplianceStatus\"(\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/compliance/self-tests:\x01*\x12h\n\x06SignIn\x12\x1b.dwd.admin.v1.SignInRequest\x1a\x19.dwd.admin.v1.SignInReply\"&\x82\xd3\xe4\x93\x02 \"\x1b/api/v1/compliance/sessions:\x01*\x12h\n\tAssignKey\x12\x1e.dwd.admin.v1.AssignKeyRequest\x1a\x17.dwd.admin.v1.KeyHolder\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/compliance/keys:\x01*\x12y\n\x0eListKeyHolders\x12#.dwd.admin.v1.ListKeyHoldersRequest\x1a!.dwd.admin.v1.ListKeyHoldersReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/compliance/keys\x12g\n\x08\x41\x64\x64Grant\x12\x1a.dwd.admin.v1.GrantRequest\x1a\x19.dwd.admin.v1.AccessGrant\"$\x82\xd3\xe4\x93\x02\x1e\"\x19/api/v1/compliance/grants:\x01*\x12o\n\nListGrants\x12\x1f.dwd.admin.v1.ListGrantsRequest\x1a\x1d.dwd.admin.v1.ListGrantsReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/compliance/grants\x12g\n\x0bRevokeGrant\x12\x15.dwd.admin.v1.GrantId\x1a\x19.dwd.admin.v1.AccessGrant\"&\x82\xd3\xe4\x93\x02 *\x1e/api/v1/compliance/grants/{id}\x12r\n\x0eOpenBreakGlass\x12\x1a.dwd.admin.v1.GrantRequest\x1a\x19.dwd.admin.v1.AccessGrant\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/compliance/break-glass:\x01*\x12x\n\x0eListBreakGlass\x12\x1f.dwd.admin.v1.ListGrantsRequest\x1a\x1d.dwd.admin.v1.ListGrantsReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/compliance/break-glass\x12y\n\x0f\x43loseBreakGlass\x12\x15.dwd.admin.v1.GrantId\x1a\x19.dwd.admin.v1.AccessGrant\"4\x82\xd3\xe4\x93\x02.\")/api/v1/compliance/break-glass/{id}/close:\x01*\x12\x8b\x01\n\x10ReviewBreakGlass\x12%.dwd.admin.v1.ReviewBreakGlassRequest\x1a\x19.dwd.admin.v1.AccessGrant\"5\x82\xd3\xe4\x93\x02/\"*/api/v1/compliance/break-glass/{id}/review:\x01*b\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1d\x64wd/admin/v1/compliance.proto\x12\x0c\x64wd.admin.v1\x1a\x1cgoogle/api/annotations.proto\"E\n\x10\x46rameworkRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06reason\x18\x03 \x01(\t\"{\n\rFrameworkPlan\x12\r\n\x05title\x18\x01 \x01(\t\x12\x0f\n\x07\x65nabled\x18\x02 \x01(\x08\x12+\n\x07refuses\x18\x03 \x03(\x0b\x32\x1a.dwd.admin.v1.CheckPromise\x12\x0c\n\x04sets\x18\x04 \x03(\t\x12\x0f\n\x07missing\x18\x05 \x03(\t\".\n\x0c\x43heckPromise\x12\r\n\x05\x63heck\x18\x01 \x01(\t\x12\x0f\n\x07promise\x18\x02 \x01(\t\"&\n\x15\x44isableFrameworkReply\x12\r\n\x05title\x18\x01 \x01(\t\"<\n\x17\x43omplianceStatusRequest\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\"?\n\x10\x43omplianceStatus\x12+\n\x06\x63hecks\x18\x01 \x03(\x0b\x32\x1b.dwd.admin.v1.CheckStanding\"\xa9\x01\n\rCheckStanding\x12\x11\n\tframework\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\r\n\x05\x63heck\x18\x03 \x01(\t\x12\r\n\x05state\x18\x04 \x01(\t\x12\x15\n\rsince_unix_ms\x18\x05 \x01(\x03\x12\x0b\n\x03why\x18\x06 \x01(\t\x12\x0c\n\x04hint\x18\x07 \x01(\t\x12\r\n\x05proof\x18\x08 \x01(\t\x12\x16\n\x0etested_unix_ms\x18\t \x01(\x03\"\x13\n\x11\x45nrollTotpRequest\"3\n\nTotpSecret\x12\x13\n\x06secret\x18\x01 \x01(\tB\x03\x80\x01\x01\x12\x10\n\x03uri\x18\x02 \x01(\tB\x03\x80\x01\x01\"!\n\x11RemoveTotpRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\"\x1e\n\x0fRemoveTotpReply\x12\x0b\n\x03who\x18\x01 \x01(\t\"\x1a\n\x18ListSecondFactorsRequest\"9\n\x0cSecondFactor\x12\x0b\n\x03who\x18\x01 \x01(\t\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0e\n\x06\x66\x61\x63tor\x18\x03 \x01(\t\"D\n\x16ListSecondFactorsReply\x12*\n\x06people\x18\x01 \x03(\x0b\x32\x1a.dwd.admin.v1.SecondFactor\"\"\n\rSignInRequest\x12\x11\n\x04totp\x18\x01 \x01(\tB\x03\x80\x01\x01\"0\n\x0bSignInReply\x12\x0b\n\x03who\x18\x01 \x01(\t\x12\x14\n\x0cidle_seconds\x18\x02 \x01(\r\"?\n\x10\x41ssignKeyRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06person\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\"g\n\tKeyHolder\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06person\x18\x02 \x01(\t\x12\x0f\n\x07purpose\x18\x03 \x01(\t\x12\x13\n\x0b\x61ssigned_by\x18\x04 \x01(\t\x12\x18\n\x10\x61ssigned_unix_ms\x18\x05 \x01(\x03\"\x17\n\x15ListKeyHoldersRequest\"<\n\x13ListKeyHoldersReply\x12%\n\x04keys\x18\x01 \x03(\x0b\x32\x17.dwd.admin.v1.KeyHolder\"~\n\x0cGrantRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\x12\x0e\n\x06person\x18\x02 \x01(\t\x12\x0c\n\x04role\x18\x03 \x01(\t\x12\x0f\n\x07purpose\x18\x04 \x01(\t\x12\x0e\n\x06prefix\x18\x05 \x01(\t\x12\x0f\n\x07seconds\x18\x06 \x01(\r\x12\x0e\n\x06reason\x18\x07 \x01(\t\"\xf0\x01\n\x0b\x41\x63\x63\x65ssGrant\x12\n\n\x02id\x18\x01 \x01(\t\x12\x0e\n\x06\x62ucket\x18\x02 \x01(\t\x12\x0e\n\x06person\x18\x03 \x01(\t\x12\x0c\n\x04role\x18\x04 \x01(\t\x12\x0f\n\x07purpose\x18\x05 \x01(\t\x12\x0e\n\x06prefix\x18\x06 \x01(\t\x12\x14\n\x0c\x66rom_unix_ms\x18\x07 \x01(\x03\x12\x15\n\runtil_unix_ms\x18\x08 \x01(\x03\x12\x10\n\x08given_by\x18\t \x01(\t\x12\x0e\n\x06reason\x18\n \x01(\t\x12\r\n\x05state\x18\x0b \x01(\t\x12\x13\n\x0breviewed_by\x18\x0c \x01(\t\x12\x13\n\x0breview_note\x18\r \x01(\t\"#\n\x11ListGrantsRequest\x12\x0e\n\x06\x62ucket\x18\x01 \x01(\t\"<\n\x0fListGrantsReply\x12)\n\x06grants\x18\x01 \x03(\x0b\x32\x19.dwd.admin.v1.AccessGrant\"\x15\n\x07GrantId\x12\n\n\x02id\x18\x01 \x01(\t\"F\n\x17ReviewBreakGlassRequest\x12\n\n\x02id\x18\x01 \x01(\t\x12\x11\n\tjustified\x18\x02 \x01(\x08\x12\x0c\n\x04note\x18\x03 \x01(\t2\xb6\x12\n\nCompliance\x12\x84\x01\n\rPlanFramework\x12\x1e.dwd.admin.v1.FrameworkRequest\x1a\x1b.dwd.admin.v1.FrameworkPlan\"6\x82\xd3\xe4\x93\x02\x30\x12./api/v1/compliance/frameworks/{framework}/plan\x12\x8e\x01\n\x0f\x45nableFramework\x12\x1e.dwd.admin.v1.FrameworkRequest\x1a\x1e.dwd.admin.v1.ComplianceStatus\";\x82\xd3\xe4\x93\x02\x35\"0/api/v1/compliance/frameworks/{framework}/enable:\x01*\x12\x95\x01\n\x10\x44isableFramework\x12\x1e.dwd.admin.v1.FrameworkRequest\x1a#.dwd.admin.v1.DisableFrameworkReply\"<\x82\xd3\xe4\x93\x02\x36\"1/api/v1/compliance/frameworks/{framework}/disable:\x01*\x12\x7f\n\x13GetComplianceStatus\x12%.dwd.admin.v1.ComplianceStatusRequest\x1a\x1e.dwd.admin.v1.ComplianceStatus\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/compliance/status\x12\x7f\n\x0cRunSelfTests\x12%.dwd.admin.v1.ComplianceStatusRequest\x1a\x1e.dwd.admin.v1.ComplianceStatus\"(\x82\xd3\xe4\x93\x02\"\"\x1d/api/v1/compliance/self-tests:\x01*\x12h\n\x06SignIn\x12\x1b.dwd.admin.v1.SignInRequest\x1a\x19.dwd.admin.v1.SignInReply\"&\x82\xd3\xe4\x93\x02 \"\x1b/api/v1/compliance/sessions:\x01*\x12r\n\nEnrollTotp\x12\x1f.dwd.admin.v1.EnrollTotpRequest\x1a\x18.dwd.admin.v1.TotpSecret\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/compliance/totp/enroll:\x01*\x12q\n\x0b\x43onfirmTotp\x12\x1b.dwd.admin.v1.SignInRequest\x1a\x19.dwd.admin.v1.SignInReply\"*\x82\xd3\xe4\x93\x02$\"\x1f/api/v1/compliance/totp/confirm:\x01*\x12w\n\nRemoveTotp\x12\x1f.dwd.admin.v1.RemoveTotpRequest\x1a\x1d.dwd.admin.v1.RemoveTotpReply\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/compliance/totp/remove:\x01*\x12\x8c\x01\n\x11ListSecondFactors\x12&.dwd.admin.v1.ListSecondFactorsRequest\x1a$.dwd.admin.v1.ListSecondFactorsReply\")\x82\xd3\xe4\x93\x02#\x12!/api/v1/compliance/second-factors\x12h\n\tAssignKey\x12\x1e.dwd.admin.v1.AssignKeyRequest\x1a\x17.dwd.admin.v1.KeyHolder\"\"\x82\xd3\xe4\x93\x02\x1c\"\x17/api/v1/compliance/keys:\x01*\x12y\n\x0eListKeyHolders\x12#.dwd.admin.v1.ListKeyHoldersRequest\x1a!.dwd.admin.v1.ListKeyHoldersReply\"\x1f\x82\xd3\xe4\x93\x02\x19\x12\x17/api/v1/compliance/keys\x12g\n\x08\x41\x64\x64Grant\x12\x1a.dwd.admin.v1.GrantRequest\x1a\x19.dwd.admin.v1.AccessGrant\"$\x82\xd3\xe4\x93\x02\x1e\"\x19/api/v1/compliance/grants:\x01*\x12o\n\nListGrants\x12\x1f.dwd.admin.v1.ListGrantsRequest\x1a\x1d.dwd.admin.v1.ListGrantsReply\"!\x82\xd3\xe4\x93\x02\x1b\x12\x19/api/v1/compliance/grants\x12g\n\x0bRevokeGrant\x12\x15.dwd.admin.v1.GrantId\x1a\x19.dwd.admin.v1.AccessGrant\"&\x82\xd3\xe4\x93\x02 *\x1e/api/v1/compliance/grants/{id}\x12r\n\x0eOpenBreakGlass\x12\x1a.dwd.admin.v1.GrantRequest\x1a\x19.dwd.admin.v1.AccessGrant\")\x82\xd3\xe4\x93\x02#\"\x1e/api/v1/compliance/break-glass:\x01*\x12x\n\x0eListBreakGlass\x12\x1f.dwd.admin.v1.ListGrantsRequest\x1a\x1d.dwd.admin.v1.ListGrantsReply\"&\x82\xd3\xe4\x93\x02 \x12\x1e/api/v1/compliance/break-glass\x12y\n\x0f\x43loseBreakGlass\x12\x15.dwd.admin.v1.GrantId\x1a\x19.dwd.admin.v1.AccessGrant\"4\x82\xd3\xe4\x93\x02.\")/api/v1/compliance/break-glass/{id}/close:\x01*\x12\x8b\x01\n\x10ReviewBreakGlass\x12%.dwd.admin.v1.ReviewBreakGlassRequest\x1a\x19.dwd.admin.v1.AccessGrant\"5\x82\xd3\xe4\x93\x02/\"*/api/v1/compliance/break-glass/{id}/review:\x01*b\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'dwd.admin.v1.compliance_pb2', _globals)
 if not _descriptor._USE_C_DESCRIPTORS:
   DESCRIPTOR._loaded_options = None
+  _globals['_TOTPSECRET'].fields_by_name['secret']._loaded_options = None
+  _globals['_TOTPSECRET'].fields_by_name['secret']._serialized_options = b'\200\001\001'
+  _globals['_TOTPSECRET'].fields_by_name['uri']._loaded_options = None
+  _globals['_TOTPSECRET'].fields_by_name['uri']._serialized_options = b'\200\001\001'
+  _globals['_SIGNINREQUEST'].fields_by_name['totp']._loaded_options = None
+  _globals['_SIGNINREQUEST'].fields_by_name['totp']._serialized_options = b'\200\001\001'
   _globals['_COMPLIANCE'].methods_by_name['PlanFramework']._loaded_options = None
   _globals['_COMPLIANCE'].methods_by_name['PlanFramework']._serialized_options = b'\202\323\344\223\0020\022./api/v1/compliance/frameworks/{framework}/plan'
   _globals['_COMPLIANCE'].methods_by_name['EnableFramework']._loaded_options = None
@@ -44,6 +50,14 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_COMPLIANCE'].methods_by_name['RunSelfTests']._serialized_options = b'\202\323\344\223\002\"\"\035/api/v1/compliance/self-tests:\001*'
   _globals['_COMPLIANCE'].methods_by_name['SignIn']._loaded_options = None
   _globals['_COMPLIANCE'].methods_by_name['SignIn']._serialized_options = b'\202\323\344\223\002 \"\033/api/v1/compliance/sessions:\001*'
+  _globals['_COMPLIANCE'].methods_by_name['EnrollTotp']._loaded_options = None
+  _globals['_COMPLIANCE'].methods_by_name['EnrollTotp']._serialized_options = b'\202\323\344\223\002#\"\036/api/v1/compliance/totp/enroll:\001*'
+  _globals['_COMPLIANCE'].methods_by_name['ConfirmTotp']._loaded_options = None
+  _globals['_COMPLIANCE'].methods_by_name['ConfirmTotp']._serialized_options = b'\202\323\344\223\002$\"\037/api/v1/compliance/totp/confirm:\001*'
+  _globals['_COMPLIANCE'].methods_by_name['RemoveTotp']._loaded_options = None
+  _globals['_COMPLIANCE'].methods_by_name['RemoveTotp']._serialized_options = b'\202\323\344\223\002#\"\036/api/v1/compliance/totp/remove:\001*'
+  _globals['_COMPLIANCE'].methods_by_name['ListSecondFactors']._loaded_options = None
+  _globals['_COMPLIANCE'].methods_by_name['ListSecondFactors']._serialized_options = b'\202\323\344\223\002#\022!/api/v1/compliance/second-factors'
   _globals['_COMPLIANCE'].methods_by_name['AssignKey']._loaded_options = None
   _globals['_COMPLIANCE'].methods_by_name['AssignKey']._serialized_options = b'\202\323\344\223\002\034\"\027/api/v1/compliance/keys:\001*'
   _globals['_COMPLIANCE'].methods_by_name['ListKeyHolders']._loaded_options = None
@@ -76,30 +90,44 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_COMPLIANCESTATUS']._serialized_end=486
   _globals['_CHECKSTANDING']._serialized_start=489
   _globals['_CHECKSTANDING']._serialized_end=658
-  _globals['_SIGNINREQUEST']._serialized_start=660
-  _globals['_SIGNINREQUEST']._serialized_end=675
-  _globals['_SIGNINREPLY']._serialized_start=677
-  _globals['_SIGNINREPLY']._serialized_end=725
-  _globals['_ASSIGNKEYREQUEST']._serialized_start=727
-  _globals['_ASSIGNKEYREQUEST']._serialized_end=790
-  _globals['_KEYHOLDER']._serialized_start=792
-  _globals['_KEYHOLDER']._serialized_end=895
-  _globals['_LISTKEYHOLDERSREQUEST']._serialized_start=897
-  _globals['_LISTKEYHOLDERSREQUEST']._serialized_end=920
-  _globals['_LISTKEYHOLDERSREPLY']._serialized_start=922
-  _globals['_LISTKEYHOLDERSREPLY']._serialized_end=982
-  _globals['_GRANTREQUEST']._serialized_start=984
-  _globals['_GRANTREQUEST']._serialized_end=1110
-  _globals['_ACCESSGRANT']._serialized_start=1113
-  _globals['_ACCESSGRANT']._serialized_end=1353
-  _globals['_LISTGRANTSREQUEST']._serialized_start=1355
-  _globals['_LISTGRANTSREQUEST']._serialized_end=1390
-  _globals['_LISTGRANTSREPLY']._serialized_start=1392
-  _globals['_LISTGRANTSREPLY']._serialized_end=1452
-  _globals['_GRANTID']._serialized_start=1454
-  _globals['_GRANTID']._serialized_end=1475
-  _globals['_REVIEWBREAKGLASSREQUEST']._serialized_start=1477
-  _globals['_REVIEWBREAKGLASSREQUEST']._serialized_end=1547
-  _globals['_COMPLIANCE']._serialized_start=1550
-  _globals['_COMPLIANCE']._serialized_end=3413
+  _globals['_ENROLLTOTPREQUEST']._serialized_start=660
+  _globals['_ENROLLTOTPREQUEST']._serialized_end=679
+  _globals['_TOTPSECRET']._serialized_start=681
+  _globals['_TOTPSECRET']._serialized_end=732
+  _globals['_REMOVETOTPREQUEST']._serialized_start=734
+  _globals['_REMOVETOTPREQUEST']._serialized_end=767
+  _globals['_REMOVETOTPREPLY']._serialized_start=769
+  _globals['_REMOVETOTPREPLY']._serialized_end=799
+  _globals['_LISTSECONDFACTORSREQUEST']._serialized_start=801
+  _globals['_LISTSECONDFACTORSREQUEST']._serialized_end=827
+  _globals['_SECONDFACTOR']._serialized_start=829
+  _globals['_SECONDFACTOR']._serialized_end=886
+  _globals['_LISTSECONDFACTORSREPLY']._serialized_start=888
+  _globals['_LISTSECONDFACTORSREPLY']._serialized_end=956
+  _globals['_SIGNINREQUEST']._serialized_start=958
+  _globals['_SIGNINREQUEST']._serialized_end=992
+  _globals['_SIGNINREPLY']._serialized_start=994
+  _globals['_SIGNINREPLY']._serialized_end=1042
+  _globals['_ASSIGNKEYREQUEST']._serialized_start=1044
+  _globals['_ASSIGNKEYREQUEST']._serialized_end=1107
+  _globals['_KEYHOLDER']._serialized_start=1109
+  _globals['_KEYHOLDER']._serialized_end=1212
+  _globals['_LISTKEYHOLDERSREQUEST']._serialized_start=1214
+  _globals['_LISTKEYHOLDERSREQUEST']._serialized_end=1237
+  _globals['_LISTKEYHOLDERSREPLY']._serialized_start=1239
+  _globals['_LISTKEYHOLDERSREPLY']._serialized_end=1299
+  _globals['_GRANTREQUEST']._serialized_start=1301
+  _globals['_GRANTREQUEST']._serialized_end=1427
+  _globals['_ACCESSGRANT']._serialized_start=1430
+  _globals['_ACCESSGRANT']._serialized_end=1670
+  _globals['_LISTGRANTSREQUEST']._serialized_start=1672
+  _globals['_LISTGRANTSREQUEST']._serialized_end=1707
+  _globals['_LISTGRANTSREPLY']._serialized_start=1709
+  _globals['_LISTGRANTSREPLY']._serialized_end=1769
+  _globals['_GRANTID']._serialized_start=1771
+  _globals['_GRANTID']._serialized_end=1792
+  _globals['_REVIEWBREAKGLASSREQUEST']._serialized_start=1794
+  _globals['_REVIEWBREAKGLASSREQUEST']._serialized_end=1864
+  _globals['_COMPLIANCE']._serialized_start=1867
+  _globals['_COMPLIANCE']._serialized_end=4225
 # @@protoc_insertion_point(module_scope)

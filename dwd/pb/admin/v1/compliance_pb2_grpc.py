@@ -65,6 +65,26 @@ class ComplianceStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInReply.FromString,
                 _registered_method=True)
+        self.EnrollTotp = channel.unary_unary(
+                '/dwd.admin.v1.Compliance/EnrollTotp',
+                request_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.EnrollTotpRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.TotpSecret.FromString,
+                _registered_method=True)
+        self.ConfirmTotp = channel.unary_unary(
+                '/dwd.admin.v1.Compliance/ConfirmTotp',
+                request_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInReply.FromString,
+                _registered_method=True)
+        self.RemoveTotp = channel.unary_unary(
+                '/dwd.admin.v1.Compliance/RemoveTotp',
+                request_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.RemoveTotpRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.RemoveTotpReply.FromString,
+                _registered_method=True)
+        self.ListSecondFactors = channel.unary_unary(
+                '/dwd.admin.v1.Compliance/ListSecondFactors',
+                request_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.ListSecondFactorsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.ListSecondFactorsReply.FromString,
+                _registered_method=True)
         self.AssignKey = channel.unary_unary(
                 '/dwd.admin.v1.Compliance/AssignKey',
                 request_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.AssignKeyRequest.SerializeToString,
@@ -155,7 +175,36 @@ class ComplianceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SignIn(self, request, context):
-        """Starts a new session for the caller after an automatic logoff.
+        """Starts a new session for the caller after an automatic logoff. Errors: PermissionDenied (the caller is enrolled,
+        and the code is missing or wrong), Busy (too many wrong codes), InvalidArgument, NotFound (not enrolled).
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def EnrollTotp(self, request, context):
+        """Creates a TOTP secret for the caller, to be confirmed within 15 minutes. Errors: AlreadyExists, Conflict.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ConfirmTotp(self, request, context):
+        """Completes the caller's enrollment with a code, and starts a session. Errors: those of SignIn.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RemoveTotp(self, request, context):
+        """Removes a person's enrollment. Errors: NotFound.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListSecondFactors(self, request, context):
+        """Lists who can operate this region, and their second factor.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -256,6 +305,26 @@ def add_ComplianceServicer_to_server(servicer, server):
                     servicer.SignIn,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInReply.SerializeToString,
+            ),
+            'EnrollTotp': grpc.unary_unary_rpc_method_handler(
+                    servicer.EnrollTotp,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.EnrollTotpRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.TotpSecret.SerializeToString,
+            ),
+            'ConfirmTotp': grpc.unary_unary_rpc_method_handler(
+                    servicer.ConfirmTotp,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInReply.SerializeToString,
+            ),
+            'RemoveTotp': grpc.unary_unary_rpc_method_handler(
+                    servicer.RemoveTotp,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.RemoveTotpRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.RemoveTotpReply.SerializeToString,
+            ),
+            'ListSecondFactors': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListSecondFactors,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.ListSecondFactorsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_compliance__pb2.ListSecondFactorsReply.SerializeToString,
             ),
             'AssignKey': grpc.unary_unary_rpc_method_handler(
                     servicer.AssignKey,
@@ -466,6 +535,114 @@ class Compliance:
             '/dwd.admin.v1.Compliance/SignIn',
             dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def EnrollTotp(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Compliance/EnrollTotp',
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.EnrollTotpRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.TotpSecret.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ConfirmTotp(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Compliance/ConfirmTotp',
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.SignInReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RemoveTotp(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Compliance/RemoveTotp',
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.RemoveTotpRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.RemoveTotpReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListSecondFactors(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Compliance/ListSecondFactors',
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.ListSecondFactorsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_compliance__pb2.ListSecondFactorsReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -50,7 +50,17 @@ class ComplianceStub:
     InvalidArgument, NotFound.
     """
     SignIn: _grpc.UnaryUnaryMultiCallable[_compliance_pb2.SignInRequest, _compliance_pb2.SignInReply]
-    """Starts a new session for the caller after an automatic logoff."""
+    """Starts a new session for the caller after an automatic logoff. Errors: PermissionDenied (the caller is enrolled,
+    and the code is missing or wrong), Busy (too many wrong codes), InvalidArgument, NotFound (not enrolled).
+    """
+    EnrollTotp: _grpc.UnaryUnaryMultiCallable[_compliance_pb2.EnrollTotpRequest, _compliance_pb2.TotpSecret]
+    """Creates a TOTP secret for the caller, to be confirmed within 15 minutes. Errors: AlreadyExists, Conflict."""
+    ConfirmTotp: _grpc.UnaryUnaryMultiCallable[_compliance_pb2.SignInRequest, _compliance_pb2.SignInReply]
+    """Completes the caller's enrollment with a code, and starts a session. Errors: those of SignIn."""
+    RemoveTotp: _grpc.UnaryUnaryMultiCallable[_compliance_pb2.RemoveTotpRequest, _compliance_pb2.RemoveTotpReply]
+    """Removes a person's enrollment. Errors: NotFound."""
+    ListSecondFactors: _grpc.UnaryUnaryMultiCallable[_compliance_pb2.ListSecondFactorsRequest, _compliance_pb2.ListSecondFactorsReply]
+    """Lists who can operate this region, and their second factor."""
     AssignKey: _grpc.UnaryUnaryMultiCallable[_compliance_pb2.AssignKeyRequest, _compliance_pb2.KeyHolder]
     """Assigns an access key or a token to a person. Errors: InvalidArgument, NotFound, Conflict (it is assigned to
     another person).
@@ -95,7 +105,17 @@ class ComplianceAsyncStub(ComplianceStub):
     InvalidArgument, NotFound.
     """
     SignIn: _aio.UnaryUnaryMultiCallable[_compliance_pb2.SignInRequest, _compliance_pb2.SignInReply]  # type: ignore[assignment]
-    """Starts a new session for the caller after an automatic logoff."""
+    """Starts a new session for the caller after an automatic logoff. Errors: PermissionDenied (the caller is enrolled,
+    and the code is missing or wrong), Busy (too many wrong codes), InvalidArgument, NotFound (not enrolled).
+    """
+    EnrollTotp: _aio.UnaryUnaryMultiCallable[_compliance_pb2.EnrollTotpRequest, _compliance_pb2.TotpSecret]  # type: ignore[assignment]
+    """Creates a TOTP secret for the caller, to be confirmed within 15 minutes. Errors: AlreadyExists, Conflict."""
+    ConfirmTotp: _aio.UnaryUnaryMultiCallable[_compliance_pb2.SignInRequest, _compliance_pb2.SignInReply]  # type: ignore[assignment]
+    """Completes the caller's enrollment with a code, and starts a session. Errors: those of SignIn."""
+    RemoveTotp: _aio.UnaryUnaryMultiCallable[_compliance_pb2.RemoveTotpRequest, _compliance_pb2.RemoveTotpReply]  # type: ignore[assignment]
+    """Removes a person's enrollment. Errors: NotFound."""
+    ListSecondFactors: _aio.UnaryUnaryMultiCallable[_compliance_pb2.ListSecondFactorsRequest, _compliance_pb2.ListSecondFactorsReply]  # type: ignore[assignment]
+    """Lists who can operate this region, and their second factor."""
     AssignKey: _aio.UnaryUnaryMultiCallable[_compliance_pb2.AssignKeyRequest, _compliance_pb2.KeyHolder]  # type: ignore[assignment]
     """Assigns an access key or a token to a person. Errors: InvalidArgument, NotFound, Conflict (it is assigned to
     another person).
@@ -173,7 +193,41 @@ class ComplianceServicer(metaclass=_abc_1.ABCMeta):
         request: _compliance_pb2.SignInRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_compliance_pb2.SignInReply, _abc.Awaitable[_compliance_pb2.SignInReply]]:
-        """Starts a new session for the caller after an automatic logoff."""
+        """Starts a new session for the caller after an automatic logoff. Errors: PermissionDenied (the caller is enrolled,
+        and the code is missing or wrong), Busy (too many wrong codes), InvalidArgument, NotFound (not enrolled).
+        """
+
+    @_abc_1.abstractmethod
+    def EnrollTotp(
+        self,
+        request: _compliance_pb2.EnrollTotpRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_compliance_pb2.TotpSecret, _abc.Awaitable[_compliance_pb2.TotpSecret]]:
+        """Creates a TOTP secret for the caller, to be confirmed within 15 minutes. Errors: AlreadyExists, Conflict."""
+
+    @_abc_1.abstractmethod
+    def ConfirmTotp(
+        self,
+        request: _compliance_pb2.SignInRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_compliance_pb2.SignInReply, _abc.Awaitable[_compliance_pb2.SignInReply]]:
+        """Completes the caller's enrollment with a code, and starts a session. Errors: those of SignIn."""
+
+    @_abc_1.abstractmethod
+    def RemoveTotp(
+        self,
+        request: _compliance_pb2.RemoveTotpRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_compliance_pb2.RemoveTotpReply, _abc.Awaitable[_compliance_pb2.RemoveTotpReply]]:
+        """Removes a person's enrollment. Errors: NotFound."""
+
+    @_abc_1.abstractmethod
+    def ListSecondFactors(
+        self,
+        request: _compliance_pb2.ListSecondFactorsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_compliance_pb2.ListSecondFactorsReply, _abc.Awaitable[_compliance_pb2.ListSecondFactorsReply]]:
+        """Lists who can operate this region, and their second factor."""
 
     @_abc_1.abstractmethod
     def AssignKey(

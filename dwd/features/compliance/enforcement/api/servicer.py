@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 from collections.abc import AsyncIterator, Iterable
 from contextlib import suppress
 from enum import StrEnum
@@ -25,9 +26,12 @@ from dwd.features.compliance.enforcement.core.catalogue import CHECKS, checks_of
 from dwd.features.compliance.enforcement.core.grants import Grant, GrantRole, Holder, Purpose
 from dwd.features.compliance.enforcement.core.history import NOBODY_LOOKED, CheckStatus, not_assessed_status
 from dwd.features.compliance.enforcement.core.switches import SCOPES_MAX, Switches, describe_scope
+from dwd.features.compliance.enforcement.core.totp import build_generator
 from dwd.features.compliance.enforcement.floors import find_unmet_floors
 from dwd.features.compliance.enforcement.guards import get_enabled_frameworks
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
+from dwd.features.compliance.reports.factor_list import list_factor_statuses
+from dwd.features.compliance.reports.wiring import second_factors
 from dwd.features.compliance.wiring import compliance_context
 from dwd.features.context import FeatureContext
 from dwd.features.runbooks.api.local_admin import find_token_creator
@@ -52,7 +56,8 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def EnableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.ComplianceStatus:
         scope = _parse_scope(request)
         await enable(self._context, scope, by=str(peer_of(context)), reason=request.reason)
-        await self._sessions.sign_in(str(peer_of(context)))  # an old session may still be stored
+        if not self._sessions.is_enrolled(who := str(peer_of(context))):
+            await self._sessions.start(who)  # an old session may still be stored
         return _encode_status((await self._assessor.assess(scope, test=True)).standings)
 
     async def DisableFramework(self, request: pb.FrameworkRequest, context: Context) -> pb.DisableFrameworkReply:
@@ -78,8 +83,36 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
         sessions, who = self._sessions, str(peer_of(context))
-        await sessions.sign_in(who, get_enabled_frameworks(self._context.meta.view).anywhere.get(CheckId.LOGOFF))
+        framework = get_enabled_frameworks(self._context.meta.view).anywhere.get(CheckId.LOGOFF)
+        await sessions.sign_in(who, framework, request.totp)
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
+
+    async def EnrollTotp(self, request: pb.EnrollTotpRequest, context: Context) -> pb.TotpSecret:
+        peer, view = peer_of(context), self._context.meta.view
+        secret = await second_factors(self._context).begin(str(peer))
+        cluster, token = view.topology().cluster, view.api_token(peer.name)
+        account = token.name if token else peer.name
+        uri = build_generator(secret).get_provisioning_uri(account, cluster.name if cluster else None)
+        return pb.TotpSecret(secret=base64.b32encode(secret).decode(), uri=uri)
+
+    async def ConfirmTotp(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
+        factors, who = second_factors(self._context), str(peer_of(context))
+        await factors.confirm(who, request.totp)
+        await self._sessions.start(who)
+        return pb.SignInReply(who=factors.name_person(who), idle_seconds=self._sessions.limit_ms // 1_000)
+
+    async def RemoveTotp(self, request: pb.RemoveTotpRequest, context: Context) -> pb.RemoveTotpReply:
+        await second_factors(self._context).remove(request.name)
+        await self._context.meta.refresh_view(deadline=self._context.deadline())
+        return pb.RemoveTotpReply(who=request.name)
+
+    async def ListSecondFactors(
+        self, request: pb.ListSecondFactorsRequest, context: Context
+    ) -> pb.ListSecondFactorsReply:
+        statuses = await list_factor_statuses(self._context)
+        return pb.ListSecondFactorsReply(
+            people=[pb.SecondFactor(who=status.who, name=status.name, factor=status.factor) for status in statuses]
+        )
 
     async def AssignKey(self, request: pb.AssignKeyRequest, context: Context) -> pb.KeyHolder:
         purpose = _parse_enum(Purpose, request.purpose, "purpose") if request.purpose else None

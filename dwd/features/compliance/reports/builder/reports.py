@@ -115,7 +115,9 @@ async def _collect_samples(context: FeatureContext, name: str, scope: Scope, per
             else:
                 async for member in SOURCES[name](context, period, evidence.path):
                     samples = heapq.nlargest(
-                        SAMPLES, {*samples, *member.samples}, key=lambda sample: (sample.unix_ms, sample.text)
+                        evidence.samples_max or SAMPLES,
+                        {*samples, *member.samples},
+                        key=lambda sample: (sample.unix_ms, sample.text),
                     )
     except TimeoutError:
         samples.append(Sample(unix_ms=0, text="the search for more samples timed out"))

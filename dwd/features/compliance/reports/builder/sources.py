@@ -21,6 +21,7 @@ from dwd.features.compliance.reports.builder.audited_history import read_audited
 from dwd.features.compliance.reports.core.incidents import CLOSED
 from dwd.features.compliance.reports.core.report import Period, Sample
 from dwd.features.compliance.reports.core.reviews import Stage
+from dwd.features.compliance.reports.factor_list import NONE, list_factor_statuses
 from dwd.features.compliance.reports.incidents import Incidents
 from dwd.features.compliance.reports.package_writer import Member, member_from_bytes
 from dwd.features.compliance.reports.wiring import reviews_of
@@ -147,6 +148,13 @@ async def _collect_disposals(context: FeatureContext, period: Period, path: str)
             yield member_from_bytes(f"{path}{certificate.job}.json", certificate.file, sample)
 
 
+async def _collect_second_factors(context: FeatureContext, _: Period, path: str) -> AsyncIterator[Member]:
+    statuses = await list_factor_statuses(context)
+    lacking = [Sample(unix_ms=0, text=f"{row.name}, {row.who}, has none") for row in statuses if row.factor == NONE]
+    total = Sample(unix_ms=context.clock.unix_ms(), text=f"without a second factor: {len(lacking)} of {len(statuses)}")
+    yield _build_json_member(path, partial(_return_value, statuses), total, *lacking)
+
+
 def _build_json_member(name: str, fetch: Callable[[], Awaitable[object]], *samples: Sample) -> Member:
     async def stream_content() -> AsyncGenerator[bytes, None]:
         yield (await asyncio.to_thread(json.dumps, await fetch(), default=_to_json_value, indent=1)).encode()
@@ -178,6 +186,7 @@ SOURCES: Mapping[str, Source] = {
     "availability": _collect_availability,
     "drills": _collect_drills,
     "access-reviews": _collect_reviews,
+    "second-factors": _collect_second_factors,
     "incidents": _collect_incidents,
     "disposals": _collect_disposals,
 }

@@ -32,7 +32,7 @@ access.break_glass:
     - tests/unit/features/compliance/enforcement/test_grant_store.py::test_emergency_access_is_short_has_a_reason_and_is_reviewed_by_another
 access.logoff:
   modules: [dwd.features.compliance.enforcement.enforcer, dwd.features.compliance.enforcement.sessions]
-  evidence: [sign-ins, self-tests]
+  evidence: [sign-ins, second-factors, self-tests]
   tests:
     - tests/unit/features/compliance/enforcement/test_sessions.py::test_idle_session_ends_on_every_node_until_its_operator_signs_in
     - tests/unit/features/compliance/enforcement/test_sessions.py::test_idle_token_ends_and_its_use_is_seldom_written

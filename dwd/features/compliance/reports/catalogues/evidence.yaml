@@ -69,6 +69,11 @@ access-reviews:
   about: Access reviews, with every decision.
   path: access-reviews/
   command: dwctl compliance review history
+second-factors:
+  about: Who can operate this region now with neither a TOTP nor a provider that must report a second factor.
+  path: second-factors.json
+  command: dwctl compliance totp list
+  samples_max: 100
 incidents:
   about: Incidents, with their timelines.
   path: incidents/

@@ -289,8 +289,8 @@ groups:
         text: Terminate sessions after a defined period of inactivity.
         checks: [access.logoff]
         yours: >-
-          Lock workstations, and expire sessions in your applications. Signing in again needs only the key file or token
-          on the idle terminal, so dwd records the new sign-in but does not reauthenticate the person.
+          Lock workstations, and expire sessions in your applications. Give every operator a second factor. Without one,
+          signing in again needs only the key file or token on the idle terminal.
       - paragraph: 164.312(a)(2)(iv)
         also: [SC-13]
         kind: addressable
@@ -325,7 +325,8 @@ groups:
         title: Person or entity authentication
         text: Verify the identity of anyone who requests PHI.
         checks: [access.anonymous, access.unique_user]
-        yours: Verify a person's identity before you issue a key. dwd has no multi-factor authentication.
+        yours: Verify a person's identity before you issue a key. Give every operator a second factor.
+        evidence: [second-factors]
       - paragraph: 164.312(e)(1)
         also: [SC-8]
         kind: standard

@@ -309,8 +309,8 @@ groups:
         title: Authentication
         text: Authentication strength matches the sensitivity of the information.
         checks: [access.anonymous, transit.tls]
-        yours: Add multi-factor authentication where you need it. dwd does not provide it.
-        evidence: [sign-ins, lockouts]
+        yours: Give operators a second factor where you need one. Access keys have none.
+        evidence: [sign-ins, second-factors, lockouts]
       - paragraph: A.8.6
         also: [A.12.1.3]
         title: Capacity

@@ -202,8 +202,8 @@ groups:
         text: A session that was idle for 15 minutes needs a new sign-in.
         checks: [access.logoff]
         yours: >-
-          Lock workstations, and expire sessions in your applications. Signing in again needs only the key file or token
-          on the idle terminal, so dwd records the new sign-in but does not reauthenticate the person.
+          Lock workstations, and expire sessions in your applications. Give every operator a second factor. Without one,
+          signing in again needs only the key file or token on the idle terminal.
       - paragraph: "8.3"
         title: Strong authentication
         text: All users authenticate, secrets are encrypted in transit, and repeated failures lock an account.
@@ -212,7 +212,8 @@ groups:
       - paragraph: "8.4"
         title: Multi-factor authentication
         text: Access to the environment needs more than one factor.
-        offered: dwd has no multi-factor authentication. Enforce it in front of dwd.
+        offered: Operators can enroll a TOTP, and a provider can be required to report a second factor. Keys have none.
+        evidence: [second-factors]
       - paragraph: "8.5"
         title: Secure multi-factor systems
         text: Multi-factor authentication cannot be bypassed or replayed.

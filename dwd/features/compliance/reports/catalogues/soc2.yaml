@@ -122,7 +122,7 @@ groups:
         text: The system's boundary is defended.
         checks: [access.anonymous, transit.tls]
         yours: Run firewalls, and require multi-factor authentication for administrators.
-        evidence: [lockouts]
+        evidence: [second-factors, lockouts]
       - paragraph: CC6.7
         title: Moving information
         text: Only authorized parties move information, and it is protected in transit.

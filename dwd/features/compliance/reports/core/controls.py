@@ -61,6 +61,8 @@ class Evidence:
     query: Mapping[str, str] = field(default_factory=dict)
     of_buckets: bool = False
     """Whether the evidence is specific to buckets. If so, a report on one bucket samples only its audit records."""
+    samples_max: int = 0
+    """How many samples a report shows, if it needs more than the usual few."""
 
 
 @frozen
