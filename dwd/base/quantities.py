@@ -12,7 +12,15 @@ from functools import lru_cache
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.numbers import NUMBER_MAX
-from dwd.base.units import DAY_SECONDS, HOUR_SECONDS, KIB, MINUTE_SECONDS, format_seconds, years_to_seconds
+from dwd.base.units import (
+    DAY_SECONDS,
+    HOUR_SECONDS,
+    KIB,
+    MINUTE_SECONDS,
+    format_bytes,
+    format_seconds,
+    years_to_seconds,
+)
 
 DURATION_SECONDS_MAX = 10**9 * DAY_SECONDS
 _CHARACTERS_MAX = 200
@@ -56,6 +64,16 @@ def parse_bytes(text: str) -> int:
     if not count and Fraction(number):  # 0 often stands for no limit
         raise _size_error(f"{text[:40]!r} is less than a byte")
     return count
+
+
+def format_exact_bytes(count: int) -> str:
+    """Formats a size as people type it, such as "500GiB". `parse_bytes` returns the same number for it."""
+    rounded = format_bytes(count).replace(" ", "")
+    spellings = [rounded] if KIB <= count <= NUMBER_MAX // 2 and parse_bytes(rounded) == count else []
+    for power, prefix in enumerate("KMGT", 1):
+        units = {f"{prefix}iB": KIB**power, f"{prefix}B": 1000**power}
+        spellings += [f"{count // size}{unit}" for unit, size in units.items() if count and not count % size]
+    return min(spellings, key=len, default=str(count))
 
 
 def parse_rate(text: str) -> int:

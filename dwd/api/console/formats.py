@@ -14,6 +14,7 @@ from dwd.api.console.options import ROOT
 from dwd.base.escaping import escape_invisible, escape_lines
 from dwd.base.failovers import describe_partition
 from dwd.base.manual import help_command
+from dwd.base.quantities import format_exact_bytes
 from dwd.base.step_titles import step_title
 from dwd.base.units import (
     counted,
@@ -146,6 +147,7 @@ FILTERS: dict[str, Callable[..., Any]] = {
     "counted": counted,
     "day": lambda unix_ms: format_time(unix_ms).partition(" ")[0],
     "duration": _wrap_with_none_as_dash(format_duration),
+    "exact_bytes": format_exact_bytes,
     "fill_tone": fill_tone,
     "first_few": join_first_few,
     "json_rows": json_rows,

@@ -18,7 +18,7 @@ from dwd.api.console.forms.fields import (
 from dwd.api.s3.core.lifecycle import lifecycle_document, read_lifecycle
 from dwd.base.escaping import escape_invisible
 from dwd.base.numbers import parse_number
-from dwd.base.quantities import parse_bytes
+from dwd.base.quantities import format_exact_bytes, parse_bytes
 from dwd.base.units import counted, format_bytes
 from dwd.base.work import Work
 from dwd.objects.core.lifecycle_actions import CHEAPER
@@ -78,7 +78,7 @@ def _convert_to_rows(rule: Rule) -> Rows:
     scope = rule.filter
     return {
         "rule": [(rule.id, "enabled" if rule.enabled else "disabled")],
-        "filter": [(scope.prefix or "", format_count(scope.larger_than), format_count(scope.smaller_than))],
+        "filter": [(scope.prefix or "", _format_size(scope.larger_than), _format_size(scope.smaller_than))],
         "tags": [(tag.key, tag.value) for tag in scope.tags],
         "expires": [(_format_when(rule.expires) if rule.expires else "",)],
         "moves": [(_format_when(move.when), move.storage_class) for move in rule.moves],
@@ -126,6 +126,10 @@ def _build_noncurrent_transition(days: str, kept: str, storage_class: str) -> Mo
         raise make_form_error("a transition of earlier versions has no time", "enter the days after being replaced")
     when = When(days=parse_count(days, "the days for earlier versions"))
     return Move(when=when, storage_class=storage_class, kept=parse_count(kept, "the number of exempt versions") or 0)
+
+
+def _format_size(size: int | None) -> str:
+    return "" if size is None else format_exact_bytes(size)
 
 
 def _parse_size(text: str) -> int | None:
