@@ -213,6 +213,7 @@ COMMENTS = {
     'dwd.admin.v1.BackupPolicyInfo.archive_every_seconds': 'The archive interval in effect. 0 if the policy is not continuous.',
     'dwd.admin.v1.BackupPolicyInfo.monthly_requests': 'The uploads and listings that the archive needs in 30 days if small writes never pause. 0 unless the policy is continuous and its repository is on an S3 server.',
     'dwd.admin.v1.BackupPolicyInfo.rpo_seconds': 'The age in seconds of the oldest change that is not in the repository, or 0. Absent before the first backup.',
+    'dwd.admin.v1.BackupPolicyInfo.scope_changed': 'Set if the policy had another bucket or prefix at its last backup.',
     'dwd.admin.v1.BackupSettings.archive_interval_seconds': 'The seconds for which a continuous policy collects changes. 0 means a third of the recovery point objective, and at most 300. If omitted, a new policy gets 0 if it has an objective, and 1 otherwise.',
     'dwd.admin.v1.BackupSettings.bucket': 'The bucket to back up. Empty means the whole cluster.',
     'dwd.admin.v1.BackupSettings.continuous': 'If true, archives every change for point-in-time restore.',

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator
 from dwd.api.console.formats import url, with_query
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.bucket_protection import load_protection
 from dwd.api.console.pages.lists import ROWS, ignore_not_found
 from dwd.api.console.pages.selection import SELECTED_MAX, delete_selected, encode_selection
 from dwd.api.console.rpc.api import Fields
@@ -36,7 +37,7 @@ async def _load_buckets(view: View) -> Values:
     later = with_query(view.path, after=rows[-1].name) if len(listing.buckets) > ROWS else ""
     names = [bucket.name for bucket in rows]
     public = dict(zip(names, await map_concurrent(names, lambda name: _is_public(view, name)), strict=True))
-    return {"rows": rows, "counted": counted, "later": later, "public": public}
+    return {"rows": rows, "counted": counted, "later": later, "public": public, **await load_protection(view, rows)}
 
 
 async def _is_public(view: View, bucket: str) -> bool | None:

@@ -168,6 +168,7 @@ async def _describe_policy(dr: DrContext, name: str, policy: Policy) -> pb.Backu
         settings=build_policy_settings(status.policy, status.schedule),
         last_backup=f"b{last.backup}" if last else "",
         last_backup_unix_ms=stamp_ms(last.cut) if last else 0,
+        scope_changed=True if last and status.track.source.scope != policy.scope else None,
         next_unix_ms=status.schedule.due_unix_ms if status.schedule else 0,
         running_job=job_name(job.job) if job and not job.is_finished else "",
         rpo_seconds=status.rpo_seconds,

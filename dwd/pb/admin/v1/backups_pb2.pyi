@@ -289,6 +289,7 @@ class BackupPolicyInfo(_message.Message):
     ALARMS_FIELD_NUMBER: _builtins.int
     ARCHIVE_EVERY_SECONDS_FIELD_NUMBER: _builtins.int
     MONTHLY_REQUESTS_FIELD_NUMBER: _builtins.int
+    SCOPE_CHANGED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     last_backup: _builtins.str
     last_backup_unix_ms: _builtins.int
@@ -304,6 +305,8 @@ class BackupPolicyInfo(_message.Message):
     """The uploads and listings that the archive needs in 30 days if small writes never pause. 0 unless the policy is
     continuous and its repository is on an S3 server.
     """
+    scope_changed: _builtins.bool
+    """Set if the policy had another bucket or prefix at its last backup."""
     @_builtins.property
     def settings(self) -> Global___BackupSettings: ...
     @_builtins.property
@@ -323,14 +326,20 @@ class BackupPolicyInfo(_message.Message):
         alarms: _abc.Iterable[_builtins.str] | None = ...,
         archive_every_seconds: _builtins.int = ...,
         monthly_requests: _builtins.int = ...,
+        scope_changed: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "rpo_seconds", b"rpo_seconds", "settings", b"settings"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_scope_changed", b"_scope_changed", "rpo_seconds", b"rpo_seconds", "scope_changed", b"scope_changed", "settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "alarms", b"alarms", "archive_every_seconds", b"archive_every_seconds", "held_bytes", b"held_bytes", "last_backup", b"last_backup", "last_backup_unix_ms", b"last_backup_unix_ms", "monthly_requests", b"monthly_requests", "name", b"name", "next_unix_ms", b"next_unix_ms", "recoverable_until_unix_ms", b"recoverable_until_unix_ms", "rpo_seconds", b"rpo_seconds", "running_job", b"running_job", "settings", b"settings"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds", "_scope_changed", b"_scope_changed", "alarms", b"alarms", "archive_every_seconds", b"archive_every_seconds", "held_bytes", b"held_bytes", "last_backup", b"last_backup", "last_backup_unix_ms", b"last_backup_unix_ms", "monthly_requests", b"monthly_requests", "name", b"name", "next_unix_ms", b"next_unix_ms", "recoverable_until_unix_ms", b"recoverable_until_unix_ms", "rpo_seconds", b"rpo_seconds", "running_job", b"running_job", "scope_changed", b"scope_changed", "settings", b"settings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__rpo_seconds: _TypeAlias = _typing.Literal["rpo_seconds"]  # noqa: Y015
     _WhichOneofArgType__rpo_seconds: _TypeAlias = _typing.Literal["_rpo_seconds", b"_rpo_seconds"]  # noqa: Y015
+    _WhichOneofReturnType__scope_changed: _TypeAlias = _typing.Literal["scope_changed"]  # noqa: Y015
+    _WhichOneofArgType__scope_changed: _TypeAlias = _typing.Literal["_scope_changed", b"_scope_changed"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__rpo_seconds) -> _WhichOneofReturnType__rpo_seconds | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__scope_changed) -> _WhichOneofReturnType__scope_changed | None: ...
 
 Global___BackupPolicyInfo: _TypeAlias = BackupPolicyInfo  # noqa: Y015
 

@@ -179,6 +179,7 @@ async def test_buckets_are_listed_when_a_shard_does_not_answer(renderer: Rendere
     text = html.unescape(await shown(renderer, PAGES["/ui/buckets"], Leaderless(SampleNode)))
     assert "/ui/buckets/holidays" in text
     assert "0 B" not in text
+    assert text.count(">unknown<") == 4
 
 
 @pytest.mark.parametrize(
