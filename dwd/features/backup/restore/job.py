@@ -289,7 +289,7 @@ class RestoreKind:
         await self._execute(job, settings.plan_commands(control), settings)
         if settings.restores_accounts and not spec.scope.bucket:
             await dr.meta.refresh_view(deadline=dr.deadline())
-            await records.restore_records(dr, job, control)
+            await records.restore_records(dr, job, control, drill=spec.drill)
         for record in (
             await records.list_paused_records(dr, Resumed.ON_CONNECT) if spec.connect and not spec.scope.bucket else ()
         ):

@@ -92,11 +92,15 @@ class Enforcer:
 
     def _check_session(self, request: Request, guard: Guard, switches: Switches) -> Awaitable[None] | None:
         """Checks and extends the caller's session. Reads of cluster state, such as monitoring, are exempt."""
-        framework, effect = switches.anywhere.get(CheckId.LOGOFF), request.effect
+        framework = switches.anywhere.get(CheckId.LOGOFF)
         if request.action == _ISSUE and self._sessions.is_enrolled(operator := f"operator/{request.target}"):
             return self._sessions.start(operator)
-        if effect is not Effect.LOOK and self._sessions.is_enrolled(request.who):
+        if request.effect is not Effect.LOOK and self._sessions.is_enrolled(request.who):
             return self._check_enrolled(request, framework)
+        return self._check_unenrolled(request, guard, framework)
+
+    def _check_unenrolled(self, request: Request, guard: Guard, framework: Framework | None) -> Awaitable[None] | None:
+        effect = request.effect
         if framework is None or request.door not in _WITH_SESSIONS or request.action in _UNATTENDED:
             return None
         if effect not in _NEED_A_SESSION and not (effect in OF_OBJECTS and CheckId.LOGOFF in guard):

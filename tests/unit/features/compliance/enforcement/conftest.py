@@ -24,6 +24,7 @@ from dwd.features.compliance.enforcement.enforcer import Enforcer
 from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.enforcement.repairs import SettingsRepairs
 from dwd.features.compliance.enforcement.safeguards import Safeguards
+from dwd.features.compliance.enforcement.second_factors import SecondFactors
 from dwd.features.compliance.enforcement.self_test_client import S3Endpoint, SelfTestClient
 from dwd.features.compliance.enforcement.sessions import Sessions
 from dwd.features.compliance.enforcement.settings_watch import SettingsWatch
@@ -78,7 +79,8 @@ class Clinic:
 
     def restart(self) -> None:
         """Forgets what is in memory, as another node or a new process has never known it."""
-        self.sessions = Sessions(meta=self.meta, clock=self.clock)
+        self.factors = SecondFactors(meta=self.meta, clock=self.clock, ring=self.dr.ring, access=self.access)
+        self.sessions = Sessions(meta=self.meta, clock=self.clock, factors=self.factors)
         enforcer = Enforcer(
             meta=self.meta, clock=self.clock, access=self.access, sessions=self.sessions, safeguards=self.safeguards
         )
