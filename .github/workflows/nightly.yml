@@ -30,7 +30,7 @@ jobs:
           sudo /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y # Ubuntu has no PostgreSQL 15
           sudo apt-get install --yes --no-install-recommends \
             ansible-core ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-15 \
-            prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl tinyproxy-bin
+            oathtool prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl tinyproxy-bin
           sudo apt-get install --yes --no-install-recommends faketime
           sudo systemctl stop haproxy nginx prometheus
           pipx install sagemaker-pyspark==1.4.5
