@@ -230,6 +230,9 @@ class Console(Section):
     """The web console, at /ui on the admin listener. `dwctl console` prints a sign-in link."""
 
     enabled: bool = Field(default=True, description="Whether this node serves the console.")
+    users: bool = Field(
+        default=False, description="Whether S3 users may sign in too. They see only their own objects and keys."
+    )
     url: str = Field(
         default="",
         pattern=r"^(https?://([A-Za-z0-9.-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?)?$",

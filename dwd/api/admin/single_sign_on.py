@@ -142,7 +142,7 @@ class SingleSignOn:
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
         """Issues an API token for verified OIDC claims. Returns its record and secret. Raises PermissionDenied."""
         context, subject, role = self._context, str(claims["sub"]), _choose_role(claims, through.settings.rules)
-        _require_second_factor(claims, through.settings.second_factors)
+        require_second_factor(claims, through.settings.second_factors)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")
         person, issued = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
@@ -153,7 +153,7 @@ class SingleSignOn:
             _ = await revoke_token(context, row.token, by=person)
         command = CreateApiToken(
             token=issued.id,
-            name=_choose_display_name(claims),
+            name=choose_display_name(claims),
             role=role,
             user="",
             scopes=(),
@@ -183,7 +183,7 @@ def list_missing_claims(claims: Claims, rules: tuple[str, ...]) -> list[str]:
     return sorted({claim for _, claim, _ in map(_split_rule, rules) if not read_claim(claims, claim)})
 
 
-def _require_second_factor(claims: Claims, accepted: tuple[str, ...]) -> None:
+def require_second_factor(claims: Claims, accepted: tuple[str, ...]) -> None:
     """Raises PermissionDenied unless the claims match an accepted second factor. Source: RFC 8176."""
     methods, levels = read_claim(claims, "amr"), read_claim(claims, "acr")
 
@@ -205,12 +205,10 @@ def _choose_role(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
         return ROLES[best]
     hint = "ask an admin to compare `dwctl oidc list` with the claims in your ID token"
     reasons = "".join(f"; {explain_missing(claims, name)}" for name in list_missing_claims(claims, rules))
-    raise PermissionDenied(
-        "sign_on.no_role", f"{_choose_display_name(claims)} has no operator role{reasons}", hint=hint
-    )
+    raise PermissionDenied("sign_on.no_role", f"{choose_display_name(claims)} has no operator role{reasons}", hint=hint)
 
 
-def _choose_display_name(claims: Claims) -> str:
+def choose_display_name(claims: Claims) -> str:
     names = (claims.get(name) for name in ("preferred_username", "email", "sub"))
     return next((name for name in names if isinstance(name, str) and name and name.isprintable()), "?")[
         :NAME_CHARACTERS_MAX

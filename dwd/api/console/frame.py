@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Awaitable, Sequence
+from typing import TypeVar
 
 import structlog
 from markupsafe import Markup
@@ -21,6 +22,7 @@ from dwd.api.plugins.access import role_name
 from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation
 from dwd.base.version import VERSION
 
+T = TypeVar("T")
 LOAD_SECONDS = 10.0
 _log = structlog.get_logger("dwd.console")
 
@@ -77,8 +79,16 @@ class Frame:
             return await self._renderer.render(FRAME.template, "alone", {"title": title, "content": content})
         return await self._render_layout(*viewer, title=title, content=content, cluster="", files=(), live="")
 
-    async def render_sign_in(self, go_to: str, providers: Sequence[str], error: DwError | None = None) -> Markup:
-        values = {"go_to": go_to, "providers": providers, "error": error}
+    async def render_sign_in(
+        self,
+        go_to: str,
+        providers: Sequence[str],
+        error: DwError | None = None,
+        *,
+        users: bool = False,
+        directory: bool = False,
+    ) -> Markup:
+        values = {"go_to": go_to, "providers": providers, "error": error, "users": users, "directory": directory}
         return await self._renderer.render(FRAME.template, "sign_in", values)
 
     async def _render_layout(self, session: Session, view: View, **values: object) -> Markup:
@@ -92,7 +102,7 @@ class Frame:
         return await self._renderer.render(FRAME.template, "whole", values)
 
 
-async def load_with_timeout(loading: Awaitable[Values]) -> Values:
+async def load_with_timeout(loading: Awaitable[T]) -> T:
     """Waits for the values of a page or part. Raises DeadlineExceeded when they take too long."""
     try:
         async with asyncio.timeout(LOAD_SECONDS):

@@ -60,6 +60,12 @@ class OidcClient:
         self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
     ) -> oidc.Claims:
         """Exchanges an authorization code for verified claims. `answer` is the query of the provider's redirect."""
+        return (await self.redeem_for_token(through, verifier, redirect_uri, answer))[0]
+
+    async def redeem_for_token(
+        self, through: SignOnProvider, verifier: str, redirect_uri: str, answer: Mapping[str, str]
+    ) -> tuple[oidc.Claims, str]:
+        """Works like `redeem_code`, and also returns the ID token."""
         if not verifier or not _equals_in_constant_time(answer.get("state"), _hash_verifier(verifier, "state")):
             raise _make_refusal("this sign-in was not started in this browser, or took too long")
         if answer.get("iss", through.provider.issuer) != through.provider.issuer:
@@ -67,10 +73,11 @@ class OidcClient:
         if "code" not in answer:
             raise _make_refusal(f"the provider refused the sign-in: {_describe_error(through, answer)}")
         grant = {"grant_type": "authorization_code", "code": answer["code"], "redirect_uri": redirect_uri}
-        claims = await self._verify_claims(through, await self._fetch_tokens(through, verifier, grant))
+        tokens = await self._fetch_tokens(through, verifier, grant)
+        claims = await self._verify_claims(through, tokens)
         if not _equals_in_constant_time(claims.get("nonce"), _hash_verifier(verifier, "nonce")):
             raise _make_refusal("the ID token belongs to another sign-in")
-        return claims
+        return claims, tokens["id_token"]
 
     async def begin_device_flow(self, through: SignOnProvider, verifier: str) -> Mapping[str, Any]:
         """Returns the provider's device authorization response."""

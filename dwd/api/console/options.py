@@ -7,6 +7,8 @@ from dwd.base.frozen import frozen
 ROOT = "/ui"
 SIGN_IN = f"{ROOT}/sign-in"
 SIGN_OUT = f"{ROOT}/sign-out"
+FILES = f"{ROOT}/files"
+"""Whoever signs in on the way to this path does so as a user, even with an operator's role."""
 LIVE = f"{ROOT}/live"
 STATIC = f"{ROOT}/static/"
 

@@ -56,6 +56,8 @@ class View:
     path: str
     arguments: Arguments
     """The URL's path variables, and the query parameters that the page declares in `Page.query`."""
+    is_operator: bool = True
+    """Tells templates that users' pages share whether to show the cluster's side of a bucket or object."""
 
     async def read(self, method: str, /, **fields: object) -> Any:
         """Calls a read-only method such as "Jobs/ListJobs".

@@ -85,14 +85,14 @@ class Sessions:
             )
         secret, now = secrets.token_urlsafe(SECRET_BYTES), self._clock.monotonic()
         token = secrets.token_urlsafe(SECRET_BYTES)
-        session = Session(peer=peer, name=name, digest=_hash_secret(secret), csrf_token=token, began=now, used=now)
+        session = Session(peer=peer, name=name, digest=hash_secret(secret), csrf_token=token, began=now, used=now)
         self._open[session.digest] = session
         _log.info("console session started", who=str(peer))
         return secret
 
     def find(self, secret: str) -> Session | None:
         """Returns the cookie's session if it is still valid. This does not reset its idle timer."""
-        session = self._open.get(_hash_secret(secret))
+        session = self._open.get(hash_secret(secret))
         return session if session is not None and self._revalidate(session) is not None else None
 
     def role(self, session: Session) -> Role:
@@ -156,17 +156,17 @@ class Links:
         if len(self._open) >= LINKS_MAX:
             raise Busy("console.links", f"too many unused sign-in links ({LINKS_MAX})", hint="retry in two minutes")
         code = secrets.token_urlsafe(SECRET_BYTES)
-        self._open[_hash_secret(code)] = peer, now + LINK_SECONDS
+        self._open[hash_secret(code)] = peer, now + LINK_SECONDS
         return code
 
     def redeem(self, code: str) -> Peer:
         """Consumes a link and returns its creator. Raises Unauthenticated."""
-        link = self._open.pop(_hash_secret(code), None)
+        link = self._open.pop(hash_secret(code), None)
         if link is None or link[1] <= self._clock.monotonic():
             message = "this link was already used, has expired, or belongs to another node"
             raise Unauthenticated("console.bad_link", message, hint="run `dwctl console` to get a new link")
         return link[0]
 
 
-def _hash_secret(secret: str) -> bytes:
+def hash_secret(secret: str) -> bytes:
     return hashlib.sha256(secret.encode(errors="replace")).digest()

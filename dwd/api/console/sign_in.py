@@ -1,4 +1,4 @@
-"""Authenticates users who sign in to the console with a one-time link, an API token or an OIDC provider."""
+"""Authenticates those who sign in to the console with a one-time link, an API token, OIDC or a directory."""
 
 from __future__ import annotations
 
@@ -9,13 +9,16 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, unquote
 
-from dwd.api.admin.single_sign_on import SingleSignOn
+from dwd.api.admin.single_sign_on import SingleSignOn, choose_display_name, require_second_factor
 from dwd.api.admin.tokens import operator_role
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.oidc_client import OidcClient
+from dwd.api.console.options import FILES
 from dwd.api.console.page import Arguments
+from dwd.api.console.user_site.sessions import Login
+from dwd.api.console.user_site.sign_in import SIGNED_IN_SECONDS, UserSignIn, get_keys
 from dwd.api.rest.authentication import bearer_of, require_valid_token
-from dwd.base.errors import Busy, NotFound, Unauthenticated
+from dwd.base.errors import Busy, NotFound, PermissionDenied, Unauthenticated
 from dwd.base.units import counted
 from dwd.base.validation.rates import Rate, Rates
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
@@ -23,20 +26,25 @@ from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.net.keys.api_tokens import parse_token_id
 from dwd.net.pki.peers import Peer
 from dwd.objects.iam.oidc import Claims
+from dwd.objects.iam.sessions import SessionRequest
 
 ATTEMPTS = Rate(per_second=0.1, burst=10)
 """The per-address rate limit on sign-ins with an API token. One-time links cannot be guessed, so they are exempt."""
 PROVIDER_CALLS = Rate(per_second=2, burst=30)
 """The per-address rate limit on requests that make this node call an OIDC provider."""
+OFFICE_CALLS = Rate(per_second=10, burst=300)
+"""Replaces PROVIDER_CALLS where S3 users sign in, because a whole office may share an address."""
 VERIFIER_BYTES = 32
+SignedIn = tuple[Peer, str] | Login
+"""An operator with their display name, or an S3 user."""
 
 
 class SignIn:
     """Authenticates the sign-ins of one node. Its methods raise Unauthenticated, PermissionDenied and Busy."""
 
-    def __init__(self, context: ConsoleContext) -> None:
-        self._context, self._clock = context, context.clock
-        self._attempts, self._calls = Rates(ATTEMPTS), Rates(PROVIDER_CALLS)
+    def __init__(self, context: ConsoleContext, users: UserSignIn | None = None) -> None:
+        self._context, self._clock, self._users = context, context.clock, users
+        self._attempts, self._calls = Rates(ATTEMPTS), Rates(OFFICE_CALLS if users else PROVIDER_CALLS)
         self._client = OidcClient(context.clock, lambda: context.logoff_seconds() < math.inf)
 
     def providers(self) -> list[str]:
@@ -64,6 +72,23 @@ class SignIn:
         _ = operator_role(row.role)
         return bearer_of(row), row.name
 
+    def has_directory(self) -> bool:
+        return self._context.directory is not None and self._context.directory.is_configured()
+
+    async def authenticate_password(self, form: Arguments, address: str) -> SignedIn:
+        """Authenticates `user` and `password` at the directory, which limits guessing itself."""
+        if (directory := self._context.directory) is None or not directory.is_configured():
+            raise NotFound("console.no_directory", "no directory is configured", hint="reload the page")
+        person = await directory.authenticate(form["user"].strip(), form["password"], address)
+        if person.operator_role is not None and not (self._users and form["next"] == FILES):
+            row, _ = await directory.issue_operator_token(person)
+            return bearer_of(row), row.name
+        if self._users is None:
+            hint = "an administrator can let in other users with [console] users"
+            raise PermissionDenied("sign_on.no_role", f"{person.login} has no operator role", hint=hint)
+        issued = await directory.issue_session(person, SessionRequest(seconds=SIGNED_IN_SECONDS))
+        return Login(name=person.login, keys=get_keys(issued))
+
     async def begin_code_flow(self, provider: str, redirect_uri: str, go_to: str, address: str) -> tuple[str, str]:
         """Starts the OIDC code flow. Returns the provider's URL, and the cookie that the browser must send back."""
         selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)
@@ -71,13 +96,24 @@ class SignIn:
 
     async def finish_code_flow(
         self, provider: str, redirect_uri: str, cookie: str, query: Mapping[str, str], address: str
-    ) -> tuple[Peer, str]:
-        """Completes the OIDC code flow. Returns the caller and the display name."""
+    ) -> SignedIn:
+        """Completes the OIDC code flow. Somebody without an operator's role gets the S3 roles of their ID token."""
         sign_on = self._require_sign_on(address)
         selected = sign_on.provider(provider)
-        claims = await self._client.redeem_code(selected, cookie.partition(".")[0], redirect_uri, query)
-        row, _ = await sign_on.sign_in(selected, claims)
-        return bearer_of(row), row.name
+        claims, id_token = await self._client.redeem_for_token(selected, cookie.partition(".")[0], redirect_uri, query)
+        if self._users is None or parse_return_url(cookie) != FILES:
+            try:
+                row, _ = await sign_on.sign_in(selected, claims)
+                return bearer_of(row), row.name
+            except PermissionDenied as error:
+                if self._users is None or error.code != "sign_on.no_role":
+                    raise
+        require_second_factor(claims, selected.settings.second_factors)
+        name = choose_display_name(claims)
+        if (login := await self._users.assume_roles(selected.name, id_token, claims, name)) is None:
+            hint = "ask an administrator to compare `dwctl role list` and `dwctl oidc list` with your ID token"
+            raise PermissionDenied("sign_on.no_role", f"{name} has no role", hint=hint)
+        return login
 
     async def begin_device_flow(self, provider: str, address: str) -> dict[str, Any]:
         """Starts the OIDC device flow. Returns the code and URL for dwctl to show, and a `handle` for polling."""

@@ -1,7 +1,7 @@
 """Serves the URLs under /ui/sign-in, which need no session.
 
 * GET /ui/sign-in shows the sign-in page.
-* POST /ui/sign-in signs in with a one-time link, or with an API token's name and secret.
+* POST /ui/sign-in signs in with a one-time link, an API token, an access key, or a directory's password.
 * GET /ui/sign-in/oidc/NAME redirects to an OIDC provider, and handles the provider's callback.
 * POST /ui/sign-in/device starts the OIDC device flow of `dwctl login`, or polls it if the form has a `handle`.
 """
@@ -17,16 +17,18 @@ from dwd.api.admin.rpc.middleware.interceptor import record_caller
 from dwd.api.console import browsers
 from dwd.api.console.context import ConsoleContext
 from dwd.api.console.frame import Frame
-from dwd.api.console.options import ROOT, SIGN_IN
+from dwd.api.console.options import FILES, ROOT, SIGN_IN
 from dwd.api.console.page import Arguments
 from dwd.api.console.replies import build_error_reply, html_reply, json_reply, read_form
 from dwd.api.console.sessions import Session, Sessions
-from dwd.api.console.sign_in import SignIn, parse_return_url
+from dwd.api.console.sign_in import SignedIn, SignIn, parse_return_url
+from dwd.api.console.user_site.sessions import Login
+from dwd.api.console.user_site.sign_in import UserSignIn
 from dwd.api.rest.authentication import bearer_of
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
-from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied
 from dwd.net.keys.api_tokens import parse_token_id
 from dwd.net.middleware.request import Effect, Request
 from dwd.net.pki.peers import Peer
@@ -42,35 +44,43 @@ class SignInRoutes:
     """Serves the sign-in routes. `end` is called to end the browser's previous session."""
 
     def __init__(
-        self, context: ConsoleContext, frame: Frame, sessions: Sessions, end: Callable[[Session, str], None]
+        self,
+        context: ConsoleContext,
+        frame: Frame,
+        sessions: Sessions,
+        end: Callable[[Session, str], None],
+        users: UserSignIn | None = None,
     ) -> None:
         self._context, self._frame, self._sessions, self._end = context, frame, sessions, end
-        self._sign_in, self._refusals = SignIn(context), Refusals("console")
+        self._sign_in, self._users, self._refusals = SignIn(context, users), users, Refusals("console")
 
     async def answer(self, incoming: MountRequest, path: str, before: Session | None) -> Reply:
-        head, address = incoming.head, incoming.request.address
+        head = incoming.head
         reads = head.method in {"GET", "HEAD"}
         if path == SIGN_IN and reads:
-            return html_reply(
-                await self._frame.render_sign_in(
-                    _sanitize_redirect(head.query.get("next", "")), self._sign_in.providers()
-                )
-            )
+            return html_reply(await self._render_page(_sanitize_redirect(head.query.get("next", ""))))
         if path == SIGN_IN:
-            form = await read_form(incoming)
-            authenticate = partial(self._sign_in.authenticate_form, form, address)
-            return await self._start_session(
-                incoming,
-                authenticate,
-                _sanitize_redirect(form["next"]),
-                before,
-                parse_token_id(form["key"].strip()) or "",
-            )
+            return await self._serve_form(incoming, await read_form(incoming), before)
         if path.startswith(OIDC) and head.method == "GET":
             return await self._serve_code_flow(incoming, path, before)
         if path == DEVICE and head.method == "POST":
             return await self._serve_device_flow(incoming, await read_form(incoming))
         raise NotFound("console.no_page", "page not found", hint=f"sign in at {SIGN_IN}")
+
+    async def _serve_form(self, incoming: MountRequest, form: Arguments, before: Session | None) -> Reply:
+        request, client = incoming.request, (incoming.client or incoming.record.sender).address
+        request.totp, credential = form["totp"], parse_token_id(form["key"].strip()) or ""
+        authenticate: Callable[[], Awaitable[SignedIn]]
+        if "password" in form:
+            request.address, credential = client, ""
+            authenticate = partial(self._sign_in.authenticate_password, form, client)
+        elif self._users is None or credential or form["code"]:
+            authenticate = partial(self._sign_in.authenticate_form, form, request.address)
+        else:
+            request.address, access_key = client, form["user"].strip()
+            credential = access_key if self._users.is_key(access_key) else ""  # other text may be a misplaced secret
+            authenticate = partial(self._users.authenticate_key, access_key, form["key"], client)
+        return await self._start_session(incoming, authenticate, _sanitize_redirect(form["next"]), before, credential)
 
     async def _serve_code_flow(self, incoming: MountRequest, path: str, before: Session | None) -> Reply:
         head, address, provider = incoming.head, incoming.request.address, unquote(path.removeprefix(OIDC))
@@ -119,7 +129,7 @@ class SignInRoutes:
     async def _start_session(
         self,
         incoming: MountRequest,
-        who: Callable[[], Awaitable[tuple[Peer, str]]],
+        who: Callable[[], Awaitable[SignedIn]],
         go_to: str,
         before: Session | None,
         credential: str = "",
@@ -129,10 +139,10 @@ class SignInRoutes:
 
         async def open_session() -> Reply:
             await self._context.middleware.check_before_auth(request)
-            peer, name = await who()
-            await self._admit_caller(request, peer)
-            cookie = browsers.session_cookie(self._context.options, self._sessions.begin(peer, name), incoming.secure)
-            return Reply(status=303, headers={"Location": go_to, **cookie})
+            secret = await self._begin_session(signed_in := await who(), request)
+            location = ROOT if go_to == FILES and not isinstance(signed_in, Login) else go_to
+            cookie = browsers.session_cookie(self._context.options, secret, incoming.secure)
+            return Reply(status=303, headers={"Location": location, **cookie})
 
         try:
             reply = await run_request(self._context.middleware, request, open_session())
@@ -143,13 +153,25 @@ class SignInRoutes:
             self._end(before, "this browser signed in again")
         return reply
 
+    async def _begin_session(self, signed_in: SignedIn, request: Request) -> str:
+        if not isinstance(signed_in, Login):
+            await self._admit_caller(request, signed_in[0])
+            return self._sessions.begin(*signed_in)
+        if self._users is None:
+            raise PermissionDenied("sign_on.no_role", "only operators can sign in")
+        return await self._users.open_session(signed_in, request)
+
     async def _admit_caller(self, request: Request, peer: Peer) -> None:
         record_caller(request, peer, self._context.role_of(peer))
         await self._context.middleware.admit(request)
 
     async def _render_refusal(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:
-        return build_error_reply(
-            incoming, error, await self._frame.render_sign_in(go_to, self._sign_in.providers(), error)
+        return build_error_reply(incoming, error, await self._render_page(go_to, error))
+
+    async def _render_page(self, go_to: str, error: DwError | None = None) -> str:
+        sign_in, users = self._sign_in, self._users is not None
+        return await self._frame.render_sign_in(
+            go_to, sign_in.providers(), error, users=users, directory=sign_in.has_directory()
         )
 
 

@@ -25,7 +25,7 @@ from dwd.api.console.context import ConsoleContext
 from dwd.api.console.formats import format_sentence, with_query
 from dwd.api.console.frame import CLUSTER, FRAME, Frame, load_with_timeout, sanitize_error
 from dwd.api.console.live import Live
-from dwd.api.console.options import LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
+from dwd.api.console.options import FILES, LIVE, ROOT, SIGN_IN, SIGN_OUT, STATIC
 from dwd.api.console.page import Arguments, Page, Part, Transfer, TransferRoute, View
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.replies import (
@@ -39,6 +39,8 @@ from dwd.api.console.replies import (
 from dwd.api.console.rpc.api import Api
 from dwd.api.console.sessions import SIGN_IN_AGAIN, SIGNED_OUT, Session, Sessions
 from dwd.api.console.sign_in_routes import SignInRoutes
+from dwd.api.console.user_site.sessions import UserSession
+from dwd.api.console.user_site.site import UserSite
 from dwd.api.rest.core.problems import build_problem_document
 from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
@@ -67,7 +69,9 @@ class Site:
         self.sessions = Sessions(
             context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
         )
-        self._sign_in = SignInRoutes(context, self._frame, self.sessions, self._end_session)
+        self._users = UserSite(context, context.users, self._renderer) if context.users else None
+        user_sign_in = self._users.sign_in if self._users else None
+        self._sign_in = SignInRoutes(context, self._frame, self.sessions, self._end_session, user_sign_in)
         self.live = Live(self._frame.render_part, self.sessions, context.clock)
         targets: list[tuple[str, Page | TransferRoute]] = [
             (route.method, route) for page in pages for route in page.transfers
@@ -84,21 +88,23 @@ class Site:
             self._check_transport(incoming)
             reply = await self._route(incoming, session)
         except Exception as error:  # noqa: BLE001 - whatever it is, this person gets a page that says so
-            reply = await self._render_error(incoming, session, sanitize_error(error))
+            operator = session if isinstance(session, Session) else None
+            reply = await self._render_error(incoming, operator, sanitize_error(error))
         return replace(reply, headers={**browsers.HEADERS, **reply.headers})
 
     async def close(self) -> None:
         """Ends the event streams of open pages."""
         await self.live.close()
 
-    def _find_session(self, incoming: MountRequest) -> Session | None:
+    def _find_session(self, incoming: MountRequest) -> Session | UserSession | None:
         """Returns the request's session, or None.
 
         If the request has cookies for two valid sessions, a server on another port of the host has planted one of them.
         Both are then ignored.
         """
         sent = browsers.cookies(incoming.head.headers, browsers.cookie_name(self._options, secure=incoming.secure))
-        sessions = {session for session in map(self.sessions.find, sent) if session is not None}
+        stores = (self.sessions, self._users.sessions) if self._users else (self.sessions,)
+        sessions = {session for store in stores for secret in sent if (session := store.find(secret)) is not None}
         return sessions.pop() if len(sessions) == 1 else None
 
     def _check_transport(self, incoming: MountRequest) -> None:
@@ -119,15 +125,30 @@ class Site:
             raise PermissionDenied("console.tls_needed", "this plain HTTP connection is not secure", hint=hint)
         browsers.require_origin(incoming.head.method, headers, secure=incoming.secure)
 
-    async def _route(self, incoming: MountRequest, session: Session | None) -> Reply:
+    async def _route(self, incoming: MountRequest, session: Session | UserSession | None) -> Reply:
         head = incoming.head
         path, reads = head.raw_path.removesuffix("/"), head.method in {"GET", "HEAD"}
         if reads and path.startswith(STATIC):
             return self._serve_static(path.removeprefix(STATIC))
         if f"{path}/".startswith(f"{SIGN_IN}/"):
-            return await self._sign_in.answer(incoming, path, session)
-        if session is None:
-            raise Unauthenticated("console.no_session", "you are not signed in", hint=SIGN_IN_AGAIN)
+            return await self._serve_sign_in(incoming, path, session)
+        if self._users and isinstance(session, UserSession):
+            return await self._users.answer(incoming, path, session)
+        if not isinstance(session, Session) or (self._users and path == FILES):
+            hint = "reload the page to sign in again" if self._users else SIGN_IN_AGAIN
+            raise Unauthenticated("console.no_session", "you are not signed in", hint=hint)
+        return await self._serve_operator(incoming, path, session, reads=reads)
+
+    async def _serve_sign_in(self, incoming: MountRequest, path: str, before: Session | UserSession | None) -> Reply:
+        reply = await self._sign_in.answer(incoming, path, before if isinstance(before, Session) else None)
+        cookie = reply.headers.get("Set-Cookie", "").partition("=")[0]
+        is_replaced = cookie == browsers.cookie_name(self._options, secure=incoming.secure)
+        if self._users and isinstance(before, UserSession) and is_replaced:
+            self._users.sessions.end(before)
+        return reply
+
+    async def _serve_operator(self, incoming: MountRequest, path: str, session: Session, *, reads: bool) -> Reply:
+        head = incoming.head
         incoming.record.caller = str(session.peer)
         await self._authorize_visit(incoming, session, reads=reads)
         if path == LIVE and reads:

@@ -6,17 +6,20 @@ from functools import partial
 from urllib.parse import urlsplit
 
 from dwd.api.admin.single_sign_on import SingleSignOn
-from dwd.api.console.context import ConsoleContext
+from dwd.api.console.context import ConsoleContext, UserServices
 from dwd.api.console.mount import Console
 from dwd.api.console.options import ROOT, ConsoleOptions
 from dwd.api.console.sessions import Links
 from dwd.api.points import session_seconds_max
 from dwd.api.rest.authentication import ControlTokens
 from dwd.api.rest.server import RestServer
+from dwd.api.s3.server import S3Server
 from dwd.base.ids import hex_id
 from dwd.features.context import FeatureContext
 from dwd.net.pki.trust import build_ca_bundle
 from dwd.node.config.settings import Settings
+from dwd.objects.context import Context
+from dwd.objects.credentials import ControlCredentials
 from dwd.runtime import lazy
 from dwd.runtime.config.values import Address
 
@@ -60,7 +63,18 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
             logoff_seconds=partial(session_seconds_max, context),
             sign_on=SingleSignOn(context),
             token_listener=get_token_endpoint,
+            users=_build_user_services(context) if settings.console.users else None,
         )
+    )
+
+
+def _build_user_services(context: FeatureContext) -> UserServices:
+    return UserServices(
+        node=context,
+        s3=context.get(S3Server),
+        credentials=context.get(ControlCredentials),
+        objects=context.get(Context),
+        load_issuer=partial(context.build, "dwd.node.serving.sts:session_issuer"),
     )
 
 

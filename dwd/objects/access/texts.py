@@ -64,6 +64,16 @@ def list_variables(texts: Iterable[str]) -> set[str]:
     return {_parse_variable(content, folded=False).key for content in contents if content not in _ESCAPED}
 
 
+def fill_variables(text: str, context: Context) -> str:
+    """Replaces each variable that has one value. The result is for display, since a value may contain a star."""
+
+    def fill(match: re.Match[str]) -> str:
+        values = context.values(match[1].partition(",")[0].strip().lower())
+        return values[0] if len(values) == 1 else match[0]
+
+    return _VARIABLE.sub(fill, text)
+
+
 def _build_matcher(
     exact: frozenset[str],
     prefixes: tuple[str, ...],

@@ -102,12 +102,18 @@ def _get_folder(prefix: str) -> str:
     return prefix[: prefix.rfind("/") + 1]
 
 
+def build_folder_key(prefix: str, name: str) -> str:
+    """Returns the key of a new folder in the folder of `prefix`. Raises InvalidArgument."""
+    name = name.removesuffix("/")
+    if any(part.strip() in {"", ".", ".."} for part in name.split("/")):
+        raise make_form_error("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
+    return f"{_get_folder(prefix)}{name}/"
+
+
 async def _create_folder(view: View, form: Arguments) -> Done:
     """Stores an empty object whose key ends with a slash, as S3's console does."""
     name = form["name"].removesuffix("/")
-    if any(part.strip() in {"", ".", ".."} for part in name.split("/")):
-        raise make_form_error("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
-    key = f"{_get_folder(view.arguments['prefix'])}{name}/"
+    key = build_folder_key(view.arguments["prefix"], form["name"])
 
     async def generate_requests() -> AsyncIterator[Fields]:
         place = {"bucket": view.arguments["bucket"], "key": key}

@@ -12,6 +12,9 @@ from dwd.api.s3.exchange import Reply
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import format_time
 
+LIFETIMES = (("900", "in 15 minutes"), ("3600", "in 1 hour"), ("86400", "in 1 day"), ("604800", "in 7 days"))
+"""The choices for a shared link, in seconds and in words."""
+
 
 def _get_bucket_and_key(view: View) -> dict[str, str]:
     """Returns the bucket and key from the URL.
@@ -26,7 +29,7 @@ def _get_bucket_and_key(view: View) -> dict[str, str]:
 
 
 async def _load_page(view: View) -> Values:
-    return _get_bucket_and_key(view)
+    return {**_get_bucket_and_key(view), "lifetimes": LIFETIMES}
 
 
 async def _load_metadata(view: View) -> Values:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Awaitable, Callable, Mapping
 
 from dwd.api.console.formats import with_query
 from dwd.api.console.forms.fields import make_form_error
@@ -30,22 +31,31 @@ def _decode_selection(value: str) -> dict[str, str]:
 
 
 async def delete_selected(view: View, form: Arguments) -> Done:
-    """Deletes the selected objects, continuing past failures.
+    query = dict(view.arguments)
+    bucket = query.pop("bucket")
+    configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=bucket)
+    message = await delete_each(
+        form, configuration.versioning, lambda target: view.call("Browsing/DeleteListedObject", bucket=bucket, **target)
+    )
+    return Done(message=message, go_to=with_query(view.path, **query))
+
+
+async def delete_each(
+    form: Arguments, versioning: str, delete_one: Callable[[Mapping[str, str]], Awaitable[object]]
+) -> str:
+    """Deletes the selected objects, continuing past failures, and returns the message to show.
 
     If any failed, it then raises Conflict, which names the first few.
     """
-    query = dict(view.arguments)
-    bucket = query.pop("bucket")
     selected = [_decode_selection(value) for name, value in form.items() if name.startswith("selected.")]
     if not 0 < len(selected) <= SELECTED_MAX:
         raise make_form_error(f"{len(selected)} objects are selected", f"select 1 to {SELECTED_MAX}")
-    configuration = await view.call("BucketConfiguration/GetBucketConfiguration", bucket=bucket)
-    if configuration.versioning != form["versioning"]:  # the confirmation said whether the data can be restored
+    if versioning != form["versioning"]:  # the confirmation said whether the data can be restored
         raise Conflict("meta.document_changed", "the bucket's versioning has changed", hint="reload the page")
 
     async def delete(target: dict[str, str]) -> str:
         try:
-            await view.call("Browsing/DeleteListedObject", bucket=bucket, **target)
+            await delete_one(target)
         except DwError as error:
             if error.code == "access.role":
                 raise
@@ -59,4 +69,4 @@ async def delete_selected(view: View, form: Arguments) -> Done:
         others = f"; and {len(failures) - FAILURES_SHOWN} more" if failures[FAILURES_SHOWN:] else ""
         message = f"deleted {len(selected) - len(failures)} of {amount}. Failed: {'; '.join(failures[:FAILURES_SHOWN])}"
         raise Conflict("console.not_deleted", message + others, hint="check the listing before you retry")
-    return Done(message=f"Deleted {amount}.", go_to=with_query(view.path, **query))
+    return f"Deleted {amount}."

@@ -48,6 +48,7 @@
     request.onloadend = () => {
       running -= 1;
       next();
+      if (!running) document.dispatchEvent(new Event("dwd:uploaded"));
     };
     cancel.onclick = () => {
       if (!queue.includes(send)) return request.abort();

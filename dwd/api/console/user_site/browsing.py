@@ -1,0 +1,265 @@
+"""A user's pages of one bucket and of one object. They use the operators' templates."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from urllib.parse import unquote_plus
+
+from dwd.api.admin.rpc.browsing import create_share_link, link_id_of_url
+from dwd.api.console.formats import with_query
+from dwd.api.console.forms.fields import make_form_error
+from dwd.api.console.page import Arguments, Done, Values
+from dwd.api.console.pages.downloads import attachment_headers
+from dwd.api.console.pages.objects import LIFETIMES
+from dwd.api.console.pages.selection import SELECTED_MAX, delete_each, encode_selection
+from dwd.api.console.replies import json_reply
+from dwd.api.console.user_site.home import read_quota
+from dwd.api.console.user_site.uploads import create_folder
+from dwd.api.console.user_site.view import Content, UserPage, UserView, simplify_error
+from dwd.api.s3.exchange import Reply
+from dwd.base.errors import DwError, NotFound
+from dwd.base.frozen import frozen
+from dwd.base.units import format_time
+from dwd.meta.core.control.commands import Holder
+from dwd.net.middleware.request import Effect
+from dwd.objects.access.actions import Action
+from dwd.objects.authorisation import BucketAccess
+from dwd.objects.core.names import KEY, NULL
+from dwd.objects.granted_folders import list_granted_folders, may_act_in, may_list
+from dwd.objects.s3client.core.answers import ListedVersion, parse_response, unquote_etag
+from dwd.objects.s3client.core.requests import Request, build_if_match
+from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
+from dwd.objects.s3protocol.encoded_words import decode_header_text
+from dwd.objects.s3protocol.encoding import encode
+from dwd.objects.s3protocol.xml_read import Element, child_texts_by_name, children, find_child_text
+from dwd.runtime.turns import run_in_steps
+
+_METADATA = "x-amz-meta-"
+_ENCRYPTION = ("x-amz-server-side-encryption", "x-amz-server-side-encryption-aws-kms-key-id")
+_FOR_RESUMING = ("ETag", "Last-Modified", "Accept-Ranges", "Content-Range")
+_UNTIL_EXPIRY = "expiry"
+
+
+@frozen
+class _Listing:
+    prefixes: tuple[str, ...] = ()
+    entries: tuple[ListedVersion, ...] = ()
+    next_key: str = ""
+    next_version: str = ""
+
+
+async def _list(view: UserView, prefix: str, after: str = "", after_version: str = "", *, versions: bool) -> _Listing:
+    query = {"prefix": prefix, "delimiter": "/", "max-keys": str(SELECTED_MAX), "encoding-type": "url"}
+    markers = {"key-marker": after, "version-id-marker": after_version} if versions else {"marker": after}
+    query |= {name: value for name, value in markers.items() if value} | ({"versions": ""} if versions else {})
+    reply = await view.s3.send(view.bucket, Request(method="GET", query=tuple(query.items())))
+    tree = await run_in_steps(
+        parse_response(bytes(reply.body), "ListVersionsResult" if versions else "ListBucketResult")
+    )
+    return _Listing(
+        prefixes=tuple(unquote_plus(find_child_text(row, "Prefix") or "") for row in children(tree, "CommonPrefixes")),
+        entries=tuple(
+            _parse_entry(row) for row in tree.children if row.name in {"Contents", "Version", "DeleteMarker"}
+        ),
+        next_key=unquote_plus(find_child_text(tree, "NextKeyMarker" if versions else "NextMarker") or ""),
+        next_version=find_child_text(tree, "NextVersionIdMarker") or "",
+    )
+
+
+def _parse_entry(row: Element) -> ListedVersion:
+    fields = child_texts_by_name(row)
+    return ListedVersion(
+        key=unquote_plus(fields["Key"]),
+        version=fields.get("VersionId", ""),
+        modified_unix_ms=parse_iso_date(fields["LastModified"]),
+        size=int(fields.get("Size", 0)),
+        etag=unquote_etag(fields.get("ETag", "")),
+        marker=row.name == "DeleteMarker",
+        latest=fields.get("IsLatest") == "true",
+    )
+
+
+async def _load_bucket(view: UserView) -> Content:
+    arguments, access = view.arguments, await view.load_access()
+    prefix, versions = arguments["prefix"], arguments["show"] == "versions"
+    folder = prefix[: prefix.rfind("/") + 1]
+    lists_versions = may_list(access, prefix, Action.LIST_BUCKET_VERSIONS)
+    writes, listing = may_act_in(access, Action.PUT_OBJECT, folder), _Listing()
+    if not (versions or may_list(access, prefix)):
+        listing = _Listing(prefixes=tuple(list_granted_folders(access, folder)))
+    is_listed = versions or may_list(access, prefix) or not (writes or listing.prefixes)
+    if is_listed:  # without any right here, this raises the refusal and has it audited
+        listing = await _list(view, prefix, arguments["after"], arguments["after_version"], versions=versions)
+    reads = may_act_in(access, Action.GET_OBJECT_VERSION if versions else Action.GET_OBJECT, folder)
+    first = {"prefix": prefix, "show": arguments["show"]}
+    later = with_query(view.path, **first, after=listing.next_key, after_version=listing.next_version)
+    keys = {
+        "versioning": _get_versioning(access),
+        "encode_selection": encode_selection,
+        "folder": folder,
+        "prefixes": listing.prefixes,
+        "objects": listing.entries,
+        "first": with_query(view.path, **first) if arguments["after"] else "",
+        "later": later if listing.next_key else "",
+        "is_listed": is_listed,
+        "quota": await read_quota(view.services.node, Holder.BUCKET, view.bucket) if writes else None,
+    }
+    deletion = Action.DELETE_OBJECT_VERSION if versions else Action.DELETE_OBJECT
+    buttons = {
+        "Admin/ListObjects": is_listed,
+        "Admin/PutObject": writes,
+        "Admin/GetObject": reads,
+        "Browsing/ListObjectVersions": lists_versions,
+        "Browsing/RestoreObjectVersion": reads and writes,
+        "Browsing/DeleteListedObject": may_act_in(access, deletion, folder),
+    }
+    values = {"bucket": {"name": view.bucket}, "folder": folder, "public": False}
+    return Content(values=values, parts={"keys": keys}, buttons=buttons)
+
+
+def _get_versioning(access: BucketAccess) -> str:
+    return access.row.versioning.name.lower()
+
+
+async def _delete_selected(view: UserView, form: Arguments) -> Done:
+    async def delete(target: Mapping[str, str]) -> None:
+        version = target["version"]
+        headers = build_if_match(target["seen_etag"]) if version in {"", NULL} else {}  # others never change
+        request = Request(method="DELETE", key=target["key"], query=_select_version(version), headers=headers)
+        try:
+            KEY.check(request.key)  # without a key, this would delete the bucket
+            _ = await view.s3.send(view.bucket, request)
+        except DwError as error:
+            raise simplify_error(error) from None
+
+    message = await delete_each(form, _get_versioning(await view.load_access()), delete)
+    return Done(message=message)
+
+
+async def _load_object(view: UserView) -> Content:
+    access, key = await view.load_access(), view.key
+    parts: dict[str, Values] = {"facts": {"found": await _read_metadata(view)}}
+    if may_list(access, key, Action.LIST_BUCKET_VERSIONS):
+        parts["versions"] = await _load_versions(view, access)
+    reads_versions = access.decide(Action.GET_OBJECT_VERSION, key).allowed
+    buttons = {
+        "Admin/GetObject": True,
+        "Browsing/ShareObject": parts["facts"]["found"] is not None,
+        "Browsing/RestoreObjectVersion": reads_versions and access.decide(Action.PUT_OBJECT, key).allowed,
+    }
+    left = _count_seconds_left(view)
+    lifetimes = [choice for choice in LIFETIMES if left is None or int(choice[0]) <= left]
+    if len(lifetimes) < len(LIFETIMES):
+        lifetimes.append((_UNTIL_EXPIRY, f"at {format_time(view.credential.expires_unix_ms)}"))
+    return Content(values={"bucket": view.bucket, "key": key, "lifetimes": lifetimes}, parts=parts, buttons=buttons)
+
+
+async def _read_metadata(view: UserView) -> Values | None:
+    try:
+        reply = await view.s3.send(view.bucket, Request(method="HEAD", key=view.key))
+    except NotFound:
+        return None
+    headers = {name.lower(): value for name, value in reply.headers.items()}
+    metadata = {name: value for name, value in headers.items() if name.startswith(_METADATA)}
+    return {
+        "size": reply.length or 0,
+        "modified_unix_ms": (parse_http_date(headers["last-modified"]) or 0) * 1_000,
+        "content_type": headers.get("content-type", ""),
+        "etag": unquote_etag(headers["etag"]),
+        "checksum": "",
+        "metadata": {name.removeprefix(_METADATA): decode_header_text(value) for name, value in metadata.items()},
+    }
+
+
+async def _load_versions(view: UserView, access: BucketAccess) -> Values:
+    key, after = view.key, view.arguments["after"]
+    newest = await _list(view, key, versions=True)
+    page = await _list(view, key, key, after, versions=True) if after else newest
+    return {
+        "found": {"versions": [row for row in page.entries if row.key == key], "versioning": _get_versioning(access)},
+        "seen": next((row.etag for row in newest.entries if row.latest and row.key == key), ""),
+        "first": with_query(view.path, key=key) if after else "",
+        "later": with_query(view.path, key=key, after=page.next_version) if page.next_key == key else "",
+        "readable": access.decide(Action.GET_OBJECT_VERSION, key).allowed,
+    }
+
+
+async def _restore_version(view: UserView, form: Arguments) -> Done:
+    """Copies a version onto its key, unless the object has changed since the page was shown."""
+    if not (version := form["version"]):
+        raise make_form_error("no version was specified", "reload the page")
+    earlier = await view.s3.send(view.bucket, Request(method="HEAD", key=view.key, query=_select_version(version)))
+    headers = {
+        "x-amz-copy-source": f"{view.bucket}/{encode(view.key, keep='/')}?versionId={encode(version)}",
+        **(build_if_match(form["seen"]) or {"if-none-match": "*"}),
+        **{name: earlier.headers[name] for name in _ENCRYPTION if name in earlier.headers},
+    }
+    _ = await view.s3.send(view.bucket, Request(method="PUT", key=view.key, headers=headers))
+    return Done(message=f"Restored version {version} as the latest version.")
+
+
+async def download(view: UserView) -> Reply:
+    """Sends the object as an attachment, with none of the headers that its writer chose."""
+    sent, query = view.incoming.head.headers, _select_version(view.arguments["version"])
+    ranges = {name: sent[name] for name in ("range", "if-range") if name in sent}
+    request = Request(method=view.incoming.head.method, key=view.key, query=query, headers=ranges)
+    reply = await view.s3.send(view.bucket, request)
+    kept = {name: reply.headers[name] for name in _FOR_RESUMING if name in reply.headers}
+    return replace(reply, headers=kept | attachment_headers(view.key))
+
+
+async def share(view: UserView) -> Reply:
+    """Creates a link with the user's own credentials, so that it ends with their rights."""
+    left = _count_seconds_left(view)
+    seconds = left if left and view.arguments["seconds"] == _UNTIL_EXPIRY else view.arguments.number("seconds")
+    if left is not None and seconds > left:
+        message = f"a link cannot outlive your access, which ends at {format_time(view.credential.expires_unix_ms)}"
+        raise make_form_error(message, "choose a shorter time")
+    await view.s3.try_link(view.bucket, view.key)
+    view.limit_creation()
+    request = view.incoming.request.create_sibling("ShareObject", Effect.POLICY)
+    request.bucket, request.key = view.bucket, view.key
+    async with view.middleware.wrap_request(request):
+        link = await create_share_link(
+            view.services.node,
+            view.bucket,
+            view.key,
+            version="",
+            seconds=seconds,
+            endpoint=view.arguments["endpoint"],
+            by=view.credential.who,
+            keys=view.session.login.keys,
+        )
+        request.target = link_id_of_url(link.url)
+    note = f"The link is valid until {format_time(link.expires_unix_ms)}, or until you lose access to the object."
+    return json_reply({"url": link.url, "note": f"{note} An operator can revoke it by its ID, `{request.target}`."})
+
+
+def _count_seconds_left(view: UserView) -> int | None:
+    expires_unix_ms = view.credential.expires_unix_ms
+    return (expires_unix_ms - view.services.node.clock.unix_ms()) // 1_000 if expires_unix_ms else None
+
+
+def _select_version(version: str) -> tuple[tuple[str, str], ...]:
+    return (("versionId", version),) if version else ()
+
+
+PAGES = (
+    UserPage(
+        path="/ui/buckets/{bucket}",
+        title="{bucket}",
+        template="bucket.html",
+        load=_load_bucket,
+        actions={"delete": _delete_selected, "create-folder": create_folder},
+        files=("upload.js", "selection.js"),
+    ),
+    UserPage(
+        path="/ui/buckets/{bucket}/object",
+        title="Object",
+        template="object.html",
+        load=_load_object,
+        actions={"restore": _restore_version},
+        files=("share.js",),
+    ),
+)

@@ -1,0 +1,89 @@
+"""Turns an access key or an ID token into the S3 credentials of a console session."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import math
+import re
+from contextlib import suppress
+
+from dwd.api.console.context import UserServices
+from dwd.api.console.user_site.sessions import Login, UserSessions, find_credential, record_user
+from dwd.base.errors import Busy, PermissionDenied, Unauthenticated
+from dwd.base.units import counted
+from dwd.base.validation.rates import Rate, Rates
+from dwd.meta.core.control.iam.entities import CLAIMS, SECONDS_MAX, Entity
+from dwd.net.http.limiter import grouped
+from dwd.net.middleware.chain import Middleware
+from dwd.net.middleware.request import Request
+from dwd.objects.access.principals import ROLE, user_arn
+from dwd.objects.iam.issuer import matches_claims
+from dwd.objects.iam.oidc import Claims
+from dwd.objects.iam.sessions import Issued, SessionRequest
+from dwd.objects.s3client.core.requests import Keys
+
+KEY_FAILURES = Rate(per_second=0.1, burst=10)
+"""Limits the failures for one key from one address. Intrusion detection counts those from all addresses."""
+ADDRESS_FAILURES = Rate(per_second=2, burst=200)
+"""Limits all failures from one address, which a whole office may share. Successful sign-ins never count."""
+SIGNED_IN_SECONDS = 12 * 3_600
+ROLES_MAX = 10
+KEY_CHARACTERS_MAX = 128
+_NOT_IN_SESSION_NAME = re.compile(r"[^\w+=,.@-]", re.ASCII)
+
+
+class UserSignIn:
+    """Signs in S3 users. Its methods raise Unauthenticated, PermissionDenied, Busy and Unavailable."""
+
+    def __init__(self, services: UserServices, sessions: UserSessions, middleware: Middleware) -> None:
+        self._services, self._sessions, self._middleware = services, sessions, middleware
+        self._view = services.node.meta.view
+        self._by_key, self._by_address = Rates(KEY_FAILURES), Rates(ADDRESS_FAILURES)
+
+    def is_key(self, access_key: str) -> bool:
+        return len(access_key) <= KEY_CHARACTERS_MAX and self._view.access_key(access_key).key is not None
+
+    async def authenticate_key(self, access_key: str, secret: str, address: str) -> Login:
+        network = grouped(address)
+        limits = ((self._by_key, f"{network} {access_key[:KEY_CHARACTERS_MAX]}"), (self._by_address, network))
+        for rates, caller in limits:
+            if wait := math.ceil(rates.take(caller, self._services.node.clock.monotonic())):
+                hint = f"wait {counted(wait, 'second')}"
+                raise Busy("console.attempts", "too many sign-in attempts", hint=hint, retry_after_seconds=wait)
+        for typed in {secret, secret.strip()} if self.is_key(access_key) else ():
+            keys = Keys(access_key=access_key, secret_key=typed)
+            if credential := await find_credential(self._services.credentials, keys):
+                for rates, caller in limits:
+                    rates.refund(caller)
+                return Login(name=credential.caller.user, keys=keys)
+        hint = "enter the ID and the secret of an access key that is enabled and has not expired"
+        raise Unauthenticated("console.wrong_key", "incorrect access key or secret", hint=hint)
+
+    async def assume_roles(self, provider: str, id_token: str, claims: Claims, name: str) -> Login | None:
+        """Assumes the roles that STS grants to this ID token. Returns None if there is none."""
+        issuer, roles = await self._services.load_issuer(), dict[str, Keys]()
+        for role in self._view.iam_names(Entity.ROLE, Entity.PROVIDER.reference(provider)):
+            await asyncio.sleep(0)
+            attributes = self._view.iam_attributes(Entity.ROLE, role)
+            if len(roles) < ROLES_MAX and matches_claims(claims, json.loads(attributes.get(CLAIMS, "{}"))):
+                request = SessionRequest(
+                    role_arn=user_arn(ROLE + role),
+                    name=_NOT_IN_SESSION_NAME.sub("-", name),
+                    seconds=int(attributes.get(SECONDS_MAX, SIGNED_IN_SECONDS)),
+                )
+                with suppress(PermissionDenied):
+                    roles[role] = get_keys(await issuer.issue_for_web_identity(id_token, request))
+        return Login(name=name, keys=next(iter(roles.values())), roles=roles) if roles else None
+
+    async def open_session(self, login: Login, request: Request) -> str:
+        """Runs the sign-in through the middleware, and returns the secret for the cookie."""
+        if (credential := await find_credential(self._services.credentials, login.keys)) is None:
+            raise PermissionDenied("console.ended", "your access was just revoked", hint="ask an administrator")
+        record_user(request, credential)
+        await self._middleware.admit(request)
+        return self._sessions.begin(login, credential)
+
+
+def get_keys(issued: Issued) -> Keys:
+    return Keys(access_key=issued.access_key, secret_key=issued.session.secret, session_token=issued.token)
