@@ -289,6 +289,9 @@ class ControlView:
             name, self._versions[Part.USERS], lambda: self._read(lambda reader: read.user(reader, name))
         )
 
+    def list_admin_users(self) -> list[str]:
+        return self._read(read.list_admin_users)
+
     def access_key(self, access_key: str) -> AccessKeyAnswer:
         return self._keys.get(
             access_key,
@@ -314,6 +317,15 @@ class ControlView:
     def iam_names(self, kind: Entity, attribute: str = CREATED) -> list[str]:
         """Returns the names of the IAM entities of a kind that have the attribute, without caching."""
         return self._read(partial(iam.list_names, kind=kind, attribute=attribute))
+
+    def list_iam_holders(self, *prefixes: str) -> list[tuple[Entity, str]]:
+        """Returns the IAM entities that have an attribute with one of these prefixes, without caching."""
+        lists = (self._read(partial(iam.list_with_prefix, prefix=prefix)) for prefix in prefixes)
+        return sorted({entity for entities in lists for entity in entities})
+
+    def list_iam_page(self, kind: Entity, start: str, limit: int, path_prefix: str = "/") -> list[str]:
+        """Returns the names of entities from `start` on, sorted without regard to case, and without caching."""
+        return self._read(partial(iam.list_page, kind=kind, start=start, path_prefix=path_prefix, limit=limit))
 
     def iam_entities(self) -> list[str]:
         return self._read(iam.describe_entities)

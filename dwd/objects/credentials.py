@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
+from dwd.meta.core.control.iam.details import may_assume
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, ISSUER, STS_USER, Attributes, Entity
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.core.control.state import Part
@@ -96,7 +97,7 @@ class ControlCredentials:
             return None
         document = limits.get(DOCUMENT, "")
         if session is not None and session.role:
-            if session.role not in Entity.ROLE.list_referenced(user_attributes):
+            if not may_assume(user_attributes, session.role, self._view.iam_attributes(Entity.ROLE, session.role)):
                 raise _build_revoked_error()
             caller = await self._build_role_caller(access_key, session, user_attributes, document)
         else:

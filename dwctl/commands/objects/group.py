@@ -36,7 +36,9 @@ def create(
 def list_(client: Client, sink: Output) -> None:
     """List groups with their policies and members."""
     reply = client.ask(client.iam.ListIamGroups, client.iam_pb.ListIamRequest())
-    rows = ((group.name, ", ".join(group.policies) or "-", ", ".join(group.users) or "-") for group in reply.groups)
+    rows = (
+        (group.name, ", ".join(_list_policies(group)) or "-", ", ".join(group.users) or "-") for group in reply.groups
+    )
     sink.table(table("groups", ("name", "policies", "members"), rows), as_document(reply))
 
 
@@ -64,6 +66,10 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.print_result({"deleted": name}, f"deleted group {name}")
 
 
+def _list_policies(group: iam_pb2.IamGroup) -> list[str]:
+    return [*group.policies, *(f"{name} (inline)" for name in group.inline_policies)]
+
+
 def _print_group(sink: Output, group: iam_pb2.IamGroup) -> None:
-    policies, users = (", ".join(names) or "none" for names in (group.policies, group.users))
+    policies, users = (", ".join(names) or "none" for names in (_list_policies(group), group.users))
     sink.print_result(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}")

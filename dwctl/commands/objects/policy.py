@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from dwctl.files import convert_file_errors
+from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
@@ -53,9 +54,10 @@ def list_(client: Client, sink: Output) -> None:
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a policy's document, and whom it is attached to."""
     policy = client.ask(client.iam.GetIamPolicy, client.iam_pb.IamName(name=name))
+    details = "".join(f"{label:<10}{text}\n" for label, text in list_details(policy.details))
     sink.print_result(
         as_document(policy),
-        f"policy {name}, attached to {_describe_attachments(policy)}\n{indent_json(policy.document)}",
+        f"policy {name}, attached to {_describe_attachments(policy)}\n{details}{indent_json(policy.document)}",
     )
 
 

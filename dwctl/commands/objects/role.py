@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, table
@@ -61,7 +62,7 @@ def list_(client: Client, sink: Output) -> None:
             role.name,
             "yes" if role.enabled else "no",
             format_duration(role.seconds_max),
-            ", ".join(role.policies) or "-",
+            ", ".join([*role.policies, *(f"{name} (inline)" for name in sorted(role.details.inline_policies))]) or "-",
             _describe_principals(role),
         )
         for role in reply.roles
@@ -132,7 +133,8 @@ def _parse_seconds(duration: str) -> int:
 
 def _describe_principals(role: iam_pb2.IamRole) -> str:
     tokens = [f"tokens of {role.provider} with {' '.join(role.claims)}"] if role.provider else []
-    return ", ".join([*(f"user {name}" for name in role.users), *tokens]) or "nobody"
+    users = ["every user"] if role.details.any_user else [f"user {name}" for name in role.users]
+    return ", ".join([*users, *tokens]) or "nobody"
 
 
 def _print_role(sink: Output, role: iam_pb2.IamRole) -> None:
@@ -142,5 +144,6 @@ def _print_role(sink: Output, role: iam_pb2.IamRole) -> None:
         f"  policies    {', '.join(role.policies) or 'none'}",
         f"  assumed by  {_describe_principals(role)}",
         f"  sessions    up to {format_duration(role.seconds_max)}",
+        *(f"  {label:<12}{text}" for label, text in list_details(role.details)),
     )
     sink.print_result(as_document(role), "\n".join(lines))

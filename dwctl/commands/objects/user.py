@@ -7,6 +7,7 @@ from typing import Annotated
 import typer
 
 from dwctl.commands.objects.key import describe_key_state
+from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota_command
 from dwctl.session import Client, YesFlag, as_document
@@ -74,6 +75,8 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     ]
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
+    lines += [f"{label:<10}{text}" for label, text in list_details(user.details)]
+    lines += ["may call the IAM API"] if user.iam_api else []
     lines += ["creates buckets only where a policy allows it"] * user.no_new_buckets
     lines += ["may assume a placeholder role, as in MinIO"] * user.minio_compatible
     lines.append(f"buckets   {', '.join(owned) or 'none'}")
@@ -92,16 +95,26 @@ def set_(
         bool | None,
         typer.Option("--minio-compatible/--no-minio-compatible", help="Whether AssumeRole accepts a placeholder role."),
     ] = None,
+    iam_api: Annotated[
+        bool | None,
+        typer.Option(
+            "--iam-api/--no-iam-api", help="Whether the user may manage users and policies, and so reach every bucket."
+        ),
+    ] = None,
 ) -> None:
-    """Set whether a user may create buckets, or assume a placeholder role."""
-    if create_buckets is None and minio_compatible is None:
-        raise typer.BadParameter("pass --create-buckets, --minio-compatible, or one of their --no- forms")
+    """Set whether a user may create buckets, call the IAM API, or assume a placeholder role."""
+    if create_buckets is None and minio_compatible is None and iam_api is None:
+        raise typer.BadParameter("pass --create-buckets, --minio-compatible, --iam-api, or one of their --no- forms")
     no_new_buckets = None if create_buckets is None else not create_buckets
-    request = client.pb.SetUserRequest(name=name, no_new_buckets=no_new_buckets, minio_compatible=minio_compatible)
+    request = client.pb.SetUserRequest(
+        name=name, no_new_buckets=no_new_buckets, minio_compatible=minio_compatible, iam_api=iam_api
+    )
     user = client.change(client.stub.SetUser, request)
     role = ", and may assume a placeholder role" * user.minio_compatible
     where = "only where a policy allows it" if user.no_new_buckets else "unless a policy denies it"
-    sink.print_result(as_document(user), f"user {name} may create buckets {where}{role}")
+    lines = [] if create_buckets is None and minio_compatible is None else [f"may create buckets {where}{role}"]
+    lines += [] if iam_api is None else [f"{'may' if user.iam_api else 'may not'} call the IAM API"]
+    sink.print_result(as_document(user), "\n".join(f"user {name} {line}" for line in lines))
 
 
 def _set_enabled(client: Client, sink: Output, name: str, *, enabled: bool) -> None:

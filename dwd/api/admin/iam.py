@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
+from dwd.base.errors import VersionRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
-from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey
+from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateUser
+from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION, compute_digest
 from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, build_edit
 from dwd.meta.core.control.iam.table import not_found_error
 from dwd.objects.access.document import read_policy
@@ -23,7 +26,7 @@ _NAME = register_field(
         rules=(
             length_rule(1, 128),
             pattern_rule(
-                "letters, digits and ._@+=-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=-]*"
+                "letters, digits and ._@+=,-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=,-]*"
             ),
         ),
         refusal=Refusal(code="iam.bad_name"),
@@ -37,10 +40,37 @@ def require_iam_support(context: AdminContext) -> None:
         raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
 
 
-async def commit_iam_edits(context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None) -> None:
+async def require_details_support(context: AdminContext) -> None:
+    """Checks that every region enforces inline policies. Raises Conflict, VersionRefused or Unavailable.
+
+    Once details are in use, no region can roll back and no older one can join. The others are then not asked again.
+    """
+    meta = context.meta
+    if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
+        raise version_needed_error("the IAM API, with its inline policies, tags and paths,", DETAILS_VERSION)
+    await meta.refresh_view(deadline=context.deadline())
+    if (federation := meta.view.federation()) and not meta.view.list_iam_holders(*AFFECT_ACCESS):
+        from dwd.regions.failover.lag_limit import list_older_regions  # noqa: PLC0415  # only regions load it
+
+        links = context.regions.links
+        if older := await list_older_regions(meta, links, federation, DETAILS_VERSION, deadline=context.deadline()):
+            message = f"the IAM API needs release 1.4 in every region, but it is not finalized in {', '.join(older)}"
+            raise VersionRefused("iam.unsupported", message, hint="upgrade there, and run `dwctl upgrade finalize`")
+
+
+def build_checked_edit(
+    kind: Entity, name: str, changes: Attributes, read: Attributes, verb: Verb = Verb.UPDATE
+) -> IamEdit:
+    """Returns an edit that fails with Conflict iam.changed unless the entity still has the attributes `read`."""
+    return replace(build_edit(kind, name, changes, verb), expected=compute_digest(read))
+
+
+async def commit_iam_edits(
+    context: AdminContext, *edits: IamEdit, key: CreateAccessKey | None = None, user: CreateUser | None = None
+) -> None:
     """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
     require_iam_support(context)
-    await context.meta.control(ChangeIam(edits=edits, key=key), deadline=context.deadline())
+    await context.meta.control(ChangeIam(edits=edits, key=key, user=user), deadline=context.deadline())
     await context.meta.refresh_view(deadline=context.deadline())
 
 

@@ -37,3 +37,5 @@ KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = Extensi
 """Hooks that describe what stays readable after an encryption key is disabled."""
 SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
 """Predicates that return whether only the cluster itself writes to a bucket."""
+PERSONAL_KEYS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
+"""Predicates that return whether an access key is assigned to a person."""

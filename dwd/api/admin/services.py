@@ -230,6 +230,7 @@ BUILT_IN_SERVICES = (
             "ListIamRoles": READ,
             "SetIamRole": ADMIN,
             "DeleteIamRole": ADMIN,
+            "SetIamDetails": ADMIN,
             "PutOidcProvider": ADMIN,
             "ListOidcProviders": READ,
             "DeleteOidcProvider": ADMIN,

@@ -14,7 +14,6 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, register_field
-from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
@@ -26,6 +25,7 @@ from dwd.meta.core.control.commands import (
     SetAccessKeyState,
     SetUserState,
 )
+from dwd.meta.core.control.iam.details import IAM_API
 from dwd.meta.core.control.iam.entities import (
     DOCUMENT,
     EXPIRES,
@@ -46,14 +46,15 @@ from dwd.objects.iam import child_keys
 from dwd.objects.iam.sessions import SESSION_PREFIX
 
 PAGE = 1_000
+USER_CHARACTERS_MAX = 64
 USER_NAME = register_field(
     TextField(
         name="user.name",
         about="The name of an S3 user. It can be an email address.",
         rules=(
-            length_rule(1, NAME_CHARACTERS_MAX),
+            length_rule(1, USER_CHARACTERS_MAX),
             pattern_rule(
-                "a-z, 0-9, dot, dash, underscore and @, starting with a letter or digit", r"[a-z0-9][a-z0-9._@-]*"
+                "letters, digits and ._@+=,-, starting with a letter or digit", r"[A-Za-z0-9][A-Za-z0-9._@+=,-]*"
             ),
         ),
         refusal=Refusal(code="user.bad_name"),
@@ -101,10 +102,13 @@ async def set_user(
     enabled: bool | None,
     no_new_buckets: bool | None = None,
     minio_compatible: bool | None = None,
+    iam_api: bool | None = None,
 ) -> UserView:
     """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
         raise version_needed_error("MinIO compatibility", MINIO_USER_VERSION)
+    if iam_api:
+        await iam.require_details_support(context)
     if no_new_buckets is not None:
         require_restrictable_user(context, admin=no_new_buckets and (await read_user(context, name)).user.admin)
         await iam.commit_iam_edits(
@@ -114,6 +118,8 @@ async def set_user(
         await iam.commit_iam_edits(
             context, build_edit(Entity.USER, name, {MINIO_USER: YES if minio_compatible else ""})
         )
+    if iam_api is not None:
+        await iam.commit_iam_edits(context, build_edit(Entity.USER, name, {IAM_API: YES if iam_api else ""}))
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         await context.meta.control(SetUserState(name=name, standing=status), deadline=context.deadline())

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from dwd.api.s3.core.routing import Operation
+from dwd.api.s3.core.sigv4 import is_signed_for_iam
 from dwd.api.s3.errors import S3Error, error_document, error_headers, s3_error
 from dwd.api.s3.exchange import XML_TYPE, Reply
+from dwd.api.s3.sts.dispatch import render_iam_error
 from dwd.api.s3.sts.documents import error_response
 from dwd.api.s3.telemetry import AccessRecord
 from dwd.base.errors import Busy, DwError
@@ -18,7 +20,8 @@ def error_reply(error: DwError, target: str, record: AccessRecord, *, region: st
     """
     answer, content_type = s3_error(error), XML_TYPE
     if record.operation == Operation.STS.value:
-        answer, document = error_response(error, record.request_id)
+        render = render_iam_error if record.head and is_signed_for_iam(record.head) else error_response
+        answer, document = render(error, record.request_id)
     elif record.operation == Operation.WEBSITE.value:
         document, content_type = _render_error_page(error, answer, record.request_id), "text/html; charset=utf-8"
     else:

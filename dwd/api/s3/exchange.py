@@ -23,6 +23,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 from dwd.objects.access.actions import Action
 from dwd.objects.access_port import AccessControl
+from dwd.objects.authentication import Credential
 from dwd.objects.ports import Objects
 from dwd.objects.values import Caller, ObjectInfo
 from dwd.runtime.budget import ByteBudget
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 XML_TYPE = "application/xml"
 Document = TypeVar("Document")
 LoadIssuer = Callable[[], Awaitable["SessionIssuer"]]
+LoadIam = Callable[[], Awaitable[Callable[["Exchange", Credential, bytes], Awaitable["Reply"]]]]
+"""Loads the handler of the IAM API, which also takes the caller's verified credential and the request body."""
 
 
 @fast_dataclass
@@ -58,6 +61,7 @@ class Exchange:
     middleware: Middleware
     request: Request
     issuer: LoadIssuer | None = None
+    iam: LoadIam | None = None
 
     @property
     def caller(self) -> Caller:

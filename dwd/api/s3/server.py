@@ -31,7 +31,7 @@ from dwd.api.s3.core.query_headers import with_query_headers
 from dwd.api.s3.core.routing import Operation, route
 from dwd.api.s3.cross_origin import handle_preflight, with_cors
 from dwd.api.s3.error_replies import build_overload_response, error_reply
-from dwd.api.s3.exchange import Exchange, LoadIssuer, Reply
+from dwd.api.s3.exchange import Exchange, LoadIam, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import build_middleware_request, run_request
 from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
@@ -116,6 +116,7 @@ class S3Server:
         self.queue = OverloadQueue(clock)
         self.other_regions: OtherRegions | None = None
         self.issuer: LoadIssuer | None = None
+        self.iam: LoadIam | None = None
         self.meter = SloMeter()
         """Records the outcome and latency of requests, from which the SLOs are computed."""
         self._http: HttpServer | None = None
@@ -355,6 +356,7 @@ class S3Server:
             middleware=self._middleware,
             request=request,
             issuer=self.issuer,
+            iam=self.iam,
         )
         try:
             if head.sent_key:

@@ -36,6 +36,7 @@ from dwd.meta.core.control.commands import (
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.iam import entities as iam
+from dwd.meta.core.control.iam.details import DETAILS_VERSION
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import SetRecord, SetRecords
 from dwd.meta.core.control.replication.commands import MERGE_BUCKETS_VERSION, FederationCommand, MergeBuckets
@@ -126,6 +127,8 @@ An entry must never change once it has been released.
 
 def needed_version(command: object, *, once: bool = False) -> int:
     """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
+    if isinstance(command, ChangeIam) and (command.user or any(edit.expected for edit in command.edits)):
+        return DETAILS_VERSION
     key = command.key if isinstance(command, ChangeIam) else command
     if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
         return KEY_OPTIONS_VERSION

@@ -119,6 +119,7 @@ def _make_s3_server(background: Background, context: FeatureContext, options: Ga
     server.other_regions, forwarding.carry_out = forwarding, server.carry_out
     server.health = context.health
     server.issuer = partial(context.build, "dwd.node.serving.sts:session_issuer")
+    server.iam = partial(context.build, "dwd.api.iam.handler:IamApi")
     key_uses = KeyUseRecorder(meta, node_context.clock)
     node_context.middleware.observers.append(key_uses.observe)
     background.workers.add(server.logs)

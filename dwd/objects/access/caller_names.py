@@ -17,6 +17,8 @@ from dwd.objects.access.context import Context
 from dwd.objects.access.principals import ACCOUNT, ROLE
 from dwd.objects.access.texts import Match
 
+PRINCIPAL_PATH = "dwd:principalpath"
+"""The internal condition key for the path of the calling user or role, if it has one."""
 _ACCOUNT_KEYS = frozenset({"aws:principalaccount", "aws:resourceaccount", "s3:resourceaccount"})
 _ARN = re.compile(r"(arn:[^:$]*:[^:$]*:[^:$]*:)([^:$]*):(.*)", re.DOTALL)
 _PATH = re.compile(r"^(user/|role/)[^$]*/(?=[^/*?]+$)")
@@ -62,7 +64,15 @@ def _compile_user_ids(given: tuple[str, ...], compile_values: Compile) -> Match:
 
 
 def _compile_arns(given: tuple[str, ...], compile_values: Compile) -> Match:
-    matches = compile_values(given)
+    matches_arn = compile_values(given)
+
+    def matches(arn: str, context: Context) -> bool:
+        return matches_arn(arn, context) or any(
+            matches_arn(arn.replace("/", path, 1), context)
+            for path in context.values(PRINCIPAL_PATH)
+            if ":user/" in arn or ":role/" in arn
+        )
+
     if not (session_arns := tuple(text for text in given if "assumed-role/" in text)):
         return matches
     matches_session = compile_values(session_arns)

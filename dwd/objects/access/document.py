@@ -85,7 +85,8 @@ def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
         raise
 
 
-def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
+def read_statements(data: bytes) -> tuple[str, list[object]]:
+    """Returns a document's version and its unchecked statements. Raises InvalidArgument access.malformed_policy."""
     check_policy_size(len(data))
     fields = _parse(data)
     _refuse_unknown_fields(fields, _FIELDS)
@@ -97,6 +98,11 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
     entries = fields["Statement"] if isinstance(fields["Statement"], list) else [fields["Statement"]]
     if not entries:
         raise policy_error(PolicyRule.GRAMMAR, "Could not parse the policy: Statement is empty!")
+    return str(version), entries
+
+
+def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
+    version, entries = read_statements(data)
     statements = []
     for number, entry in enumerate(entries, start=1):
         yield

@@ -104,7 +104,7 @@ def build_condition_context(
 
 def list_absent_keys(keys: Iterable[str]) -> list[str]:
     """Returns the given lowercase condition keys that no request to dwd ever has, such as VPC keys."""
-    return sorted({key for key in keys if _find_source(key) is None})
+    return sorted({key for key in keys if _find_source(key) is None and not key.startswith("aws:principaltag/")})
 
 
 def _find_source(key: str) -> Source | None:
@@ -121,6 +121,11 @@ def request_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
 def existing_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
     """Returns the condition keys for an object's existing tags."""
     return _build_tag_keys("s3:existingobjecttag/", tags)
+
+
+def principal_tag_keys(tags: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+    """Returns the condition keys for the tags of the calling user or role."""
+    return _build_tag_keys("aws:principaltag/", tags)
 
 
 def retention_keys(mode: str, until_unix_ms: int, unix_ms: int) -> Said:

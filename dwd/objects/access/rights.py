@@ -25,3 +25,5 @@ class Rights:
     claims: Mapping[str, tuple[str, ...]] = field(default_factory=dict, compare=False)
     """The values of the condition keys that come from the caller's session, such as `jwt:sub`."""
     documents: tuple[str, ...] = field(default=(), repr=False)
+    principal_keys: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    """The condition keys that come from the tags and the path of the user or role."""

@@ -17,6 +17,7 @@ from dwd.base.limits import CALL_SECONDS
 from dwd.meta.client import MetaClient
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, SetUserState
+from dwd.meta.core.control.iam.details import may_assume
 from dwd.meta.core.control.iam.entities import (
     CLAIMS,
     DISABLED,
@@ -72,7 +73,7 @@ class SessionIssuer:
         if request.role_arn and is_placeholder_role(self._meta.view, origin.caller.user, request.role_arn):
             request = replace(request, role_arn="")
         name, role = await self._load_role(request) if request.role_arn else ("", {})
-        if name and Entity.ROLE.reference(name) not in self._meta.view.iam_attributes(Entity.USER, origin.caller.user):
+        if name and not may_assume(self._meta.view.iam_attributes(Entity.USER, origin.caller.user), name, role):
             raise _build_role_denial(request)
         session = await self._build_session(request, name, role)
         expires_unix_ms = min(session.expires_unix_ms, origin.expires_unix_ms or session.expires_unix_ms)

@@ -11,9 +11,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
+from dwd.meta.core.control.iam.details import INLINE, PATH, read_tags, select_prefixed
 from dwd.meta.core.control.iam.entities import DOCUMENT, NO_NEW_BUCKETS, Attributes, Entity
 from dwd.meta.view import ControlView
+from dwd.objects.access.caller_names import PRINCIPAL_PATH
 from dwd.objects.access.document import read_policy
+from dwd.objects.access.facts import principal_tag_keys
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.rights import Rights
 from dwd.runtime.turns import run_in_steps
@@ -55,17 +58,18 @@ class PolicyReader:
         `key` and `session` are the policy documents that limit the access key and the session.
         """
         attached, limits = self._list_user_policies(own), _list_limiting_policies(key, session)
-        if not (attached or limits or NO_NEW_BUCKETS in own):
+        if not (attached or limits or NO_NEW_BUCKETS in own or _list_principal_keys(own)):
             return None
-        return await self._build_rights(attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
+        return await self._build_rights(own, attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
 
     async def build_role_rights(
         self, role: str, *, user: Attributes | None = None, key: str = "", session: str = ""
     ) -> Rights:
         """Returns the role's rights. The Deny statements of the user who assumed the role still apply."""
-        attached = self._list_attached(self._view.iam_attributes(Entity.ROLE, role))
+        own = self._view.iam_attributes(Entity.ROLE, role)
+        attached = self._list_attached(own)
         user_policies = self._list_user_policies(user or {})
-        rights = await self._build_rights(attached, _list_limiting_policies(key, session), creates_buckets=False)
+        rights = await self._build_rights(own, attached, _list_limiting_policies(key, session), creates_buckets=False)
         denials = [
             statement
             for policy in user_policies
@@ -89,10 +93,13 @@ class PolicyReader:
             (f"policy {name}{suffix}", read_policy_document(self._view, name))
             for name in Entity.POLICY.list_referenced(holder)
         )
-        return [(label, document) if document else _build_deny_all_policy(label) for label, document in policies]
+        return [
+            *((label, document) if document else _build_deny_all_policy(label) for label, document in policies),
+            *((f"inline policy {name}{suffix}", text) for name, text in select_prefixed(holder, INLINE).items()),
+        ]
 
     async def _build_rights(
-        self, attached: Sequence[Labelled], limits: Sequence[Labelled], *, creates_buckets: bool
+        self, own: Attributes, attached: Sequence[Labelled], limits: Sequence[Labelled], *, creates_buckets: bool
     ) -> Rights:
         return Rights(
             attached=Policy(
@@ -100,6 +107,7 @@ class PolicyReader:
             ),
             limits=tuple([Policy(await self._parse_statements(policy)) for policy in limits]),
             creates_buckets=creates_buckets,
+            principal_keys=_list_principal_keys(own),
             documents=tuple(text for policy in (*attached, *limits) for text in policy),
         )
 
@@ -115,6 +123,11 @@ class PolicyReader:
                 self._parsed.clear()
             self._parsed[policy] = labeled
         return labeled
+
+
+def _list_principal_keys(own: Attributes) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    path = {PRINCIPAL_PATH: (own[PATH],)} if PATH in own else {}
+    return (*principal_tag_keys(read_tags(own)).items(), *path.items())
 
 
 def _list_limiting_policies(key: str, session: str) -> list[Labelled]:

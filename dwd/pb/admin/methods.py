@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import jobs_pb2
     from dwd.pb.admin.v1 import keys_pb2
     from dwd.pb.admin.v1 import layout_pb2
+    from dwd.pb.admin.v1 import ldap_pb2
     from dwd.pb.admin.v1 import lifecycle_pb2
     from dwd.pb.admin.v1 import metrics_pb2
     from dwd.pb.admin.v1 import monitor_pb2
@@ -242,9 +243,9 @@ class AdminMethods(ABC):
         'Calls Admin/CreateBucket.\n\nowner: The user who owns the bucket. Empty means the first administrator.\n\nprofile: The fault-tolerance profile. Empty means the cluster\'s default.\n\nencryption: Either "off" or "on". Empty means the cluster\'s default.'
         return self._call('admin', 'Admin', 'CreateBucket', {'name': name, 'owner': owner, 'profile': profile, 'tier': tier, 'criticality': criticality, 'allow_fallback': allow_fallback, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
-    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None) -> iam_pb2.IamGroup:
-        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).'
-        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies}, changing=True)
+    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None) -> iam_pb2.IamGroup:
+        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.'
+        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies}, changing=True)
 
     def create_iam_role(self, *, name: str | None = None, policies: Iterable[str] | None = None, users: Iterable[str] | None = None, provider: str | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
         'Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider).\n\nclaims: Required with a provider.\n\nseconds_max: From 900 to 43,200. 0 means 3,600.'
@@ -297,6 +298,10 @@ class AdminMethods(ABC):
     def delete_iam_role(self, *, name: str | None = None) -> iam_pb2.DeleteIamReply:
         'Deletes a role, which ends its sessions. Errors: NotFound.'
         return self._call('iam', 'Iam', 'DeleteIamRole', {'name': name}, changing=True)
+
+    def delete_ldap(self) -> ldap_pb2.LdapStatus:
+        'Removes the settings, which suspends all users from the directory. Errors: NotFound.'
+        return self._call('ldap', 'Ldap', 'DeleteLdap', {}, changing=True)
 
     def delete_listed_object(self, *, bucket: str | None = None, key: str | None = None, version: str | None = None, seen_etag: str | None = None) -> browsing_pb2.DeleteListedObjectReply:
         'Deletes an object, or one version permanently, unless it was replaced since it was listed. It never bypasses retention. Errors: InvalidArgument, PermissionDenied (locked), Conflict (replaced).\n\nversion: Empty means the current object. A versioned bucket then gets a delete marker.\n\nseen_etag: The ETag in the listing. Empty for a delete marker.'
@@ -501,6 +506,10 @@ class AdminMethods(ABC):
     def get_job(self, *, job: str | None = None) -> jobs_pb2.JobInfo:
         'Calls Jobs/GetJob.'
         return self._call('jobs', 'Jobs', 'GetJob', {'job': job}, changing=False)
+
+    def get_ldap(self) -> ldap_pb2.LdapStatus:
+        "Returns the directory's settings, without the password."
+        return self._call('ldap', 'Ldap', 'GetLdap', {}, changing=False)
 
     def get_links(self) -> diagnosis_pb2.NodeLinks:
         'Returns the network links of the responding node. Nodes call this method on each other.'
@@ -1278,6 +1287,10 @@ class AdminMethods(ABC):
         'Changes the healing settings of the whole cluster. Errors: InvalidArgument.\n\npace: Either "auto" or a rate limit in bytes per second for each device.'
         return self._call('heal', 'Healing', 'SetHealing', {'pace': pace, 'exposure_minutes': exposure_minutes}, changing=True)
 
+    def set_iam_details(self, *, name: str | None = None, kind: str | None = None, details: admin_pb2.IamDetails | dict[str, Any] | None = None) -> admin_pb2.IamDetails:
+        'Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires active version 21 in every region. Errors: InvalidArgument, NotFound.\n\nkind: "user", "group", "role" or "policy".'
+        return self._call('iam', 'Iam', 'SetIamDetails', {'name': name, 'kind': kind, 'details': details}, changing=True)
+
     def set_iam_group(self, *, name: str | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None) -> iam_pb2.IamGroup:
         'Adds and removes members. Errors: NotFound.'
         return self._call('iam', 'Iam', 'SetIamGroup', {'name': name, 'add_users': add_users, 'remove_users': remove_users}, changing=True)
@@ -1293,6 +1306,14 @@ class AdminMethods(ABC):
     def set_layout_automatic(self, *, automatic: bool | None = None) -> layout_pb2.SetLayoutAutomaticReply:
         'Calls Layouts/SetLayoutAutomatic.'
         return self._call('layout', 'Layouts', 'SetLayoutAutomatic', {'automatic': automatic}, changing=True)
+
+    def set_ldap(self, *, settings: ldap_pb2.LdapSettings | dict[str, Any] | None = None, secret: str | None = None, verify: bool | None = None) -> ldap_pb2.LdapStatus:
+        "Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group).\n\nsecret: The lookup account's password. It may be empty if only mappings or the interval change.\n\nverify: If true, the settings are tried before they are saved."
+        return self._call('ldap', 'Ldap', 'SetLdap', {'settings': settings, 'secret': secret, 'verify': verify}, changing=True)
+
+    def set_ldap_sign_on(self, *, rules: Iterable[str] | None = None) -> ldap_pb2.LdapStatus:
+        'Replaces the operator roles of directory groups in this region. Errors: InvalidArgument, NotFound.\n\nrules: Each has the form ROLE:DN. Without any, no operator can sign in through the directory.'
+        return self._call('ldap', 'Ldap', 'SetLdapSignOn', {'rules': rules}, changing=True)
 
     def set_lifecycle_day(self, *, seconds: int | None = None) -> lifecycle_pb2.SetLifecycleDayReply:
         'Sets the length of a day for the lifecycle rules of all buckets. Errors: InvalidArgument.\n\nseconds: The length of a day, in seconds. 0 means a real day.'
@@ -1338,9 +1359,9 @@ class AdminMethods(ABC):
         'Sets the tier of the cluster. An empty tier changes nothing.'
         return self._call('profiles', 'Profiles', 'SetTier', {'tier': tier}, changing=True)
 
-    def set_user(self, *, name: str | None = None, enabled: bool | None = None, no_new_buckets: bool | None = None, minio_compatible: bool | None = None) -> admin_pb2.User:
+    def set_user(self, *, name: str | None = None, enabled: bool | None = None, no_new_buckets: bool | None = None, minio_compatible: bool | None = None, iam_api: bool | None = None) -> admin_pb2.User:
         'Calls Admin/SetUser.'
-        return self._call('admin', 'Admin', 'SetUser', {'name': name, 'enabled': enabled, 'no_new_buckets': no_new_buckets, 'minio_compatible': minio_compatible}, changing=True)
+        return self._call('admin', 'Admin', 'SetUser', {'name': name, 'enabled': enabled, 'no_new_buckets': no_new_buckets, 'minio_compatible': minio_compatible, 'iam_api': iam_api}, changing=True)
 
     def set_worker(self, *, name: str | None = None, node: str | None = None, paused: bool | None = None, pace: float | None = None) -> admin_pb2.SetWorkerReply:
         'Calls Admin/SetWorker.\n\nnode: The node to change. Empty means all nodes.\n\npace: Seconds of pause for each second of work. 0 means full speed.'
@@ -1469,6 +1490,10 @@ class AdminMethods(ABC):
     def test_field(self, *, name: str | None = None, value: bytes | None = None) -> validation_pb2.Verdict:
         'Tests a value against the rules of a field. A rejected value is reported in the response, not as an error. Errors: NotFound (no such field).\n\nvalue: The raw value to test. Any bytes are accepted.'
         return self._call('validation', 'Validation', 'TestField', {'name': name, 'value': value}, changing=True)
+
+    def test_ldap(self, *, name: str | None = None, secret: str | None = None) -> ldap_pb2.TestLdapReply:
+        "Explains one person's sign-in, and changes nothing. Errors: InvalidArgument, NotFound.\n\nname: The login name.\n\nsecret: The person's password, if it is to be checked."
+        return self._call('ldap', 'Ldap', 'TestLdap', {'name': name, 'secret': secret}, changing=True)
 
     def test_sink(self, *, name: str | None = None) -> siem_pb2.TestSinkReply:
         'Sends one test event from the responding node. A sink failure is reported in the response, not as an error. Errors: NotFound.'

@@ -14,6 +14,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
 from dwd.base.regions import LAG_LIMIT_VERSION, Federation, FederationConfig, Region
 from dwd.meta.client import MetaClient
+from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION
 from dwd.meta.core.control.queries import GetTopology, ListBuckets
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.control.replication.schema import VERSION
@@ -102,6 +103,9 @@ class Enrolment:
         if application.version < APPROVALS_VERSION and read_delay_seconds(self.meta.view):
             message = "approvals.delay is set, which needs release 1.4 in every region"
             raise SafetyRefused("approval.unsupported", message, hint="finalize 1.4 in this cluster first")
+        if application.version < DETAILS_VERSION and self.meta.view.list_iam_holders(*AFFECT_ACCESS):
+            message = "the IAM API is in use, which needs release 1.4 in every region"
+            raise SafetyRefused("iam.unsupported", message, hint="finalize 1.4 in this cluster first")
         amend = partial(
             config_changes.admit,
             token=token,

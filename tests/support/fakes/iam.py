@@ -22,6 +22,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from dwd.api.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.api.admin.rpc.iam import IamServicer
 from dwd.api.admin.rpc.servicer import AdminServicer
+from dwd.api.iam.handler import IamApi
 from dwd.api.s3.options import GatewayOptions
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
@@ -145,6 +146,8 @@ async def serving(node: Any, **options: Any) -> AsyncIterator[World]:
         async with gateway(GatewayOptions(port=0, **options), node.service, keys, middleware=middleware) as running:
             running.server.issuer = lambda: asyncio.sleep(0, issuer)
             world = World(node, admin_context(node, clock), ending, clock, f"http://127.0.0.1:{running.port}")
+            iam_api = IamApi(world.context)
+            running.server.iam = lambda: asyncio.sleep(0, iam_api)
             middleware.observers.append(world.seen.append)
             yield world
 

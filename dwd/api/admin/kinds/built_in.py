@@ -41,7 +41,7 @@ KINDS = (
         title="IAM policies",
         tables={"iam": Saved("IAM entity")},
         replication=Replication.ALL_REGIONS,
-        rollback_checks=(rollback_checks.IAM_IN_USE, rollback_checks.EXTENDED_POLICY),
+        rollback_checks=(rollback_checks.IAM_IN_USE, rollback_checks.EXTENDED_POLICY, rollback_checks.IAM_DETAILS),
         handler="dwd.api.admin.kinds.iam:PolicyHandler",
     ),
     Kind(

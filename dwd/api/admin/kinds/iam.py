@@ -10,9 +10,13 @@ from abc import abstractmethod
 from collections.abc import Iterable
 from typing import TypeVar
 
+from pydantic import Field
+
 from dwd.api.admin import iam
+from dwd.api.admin.iam_details import FIELDS, FIRST_VERSION
 from dwd.api.admin.kinds.fields import PolicyDocument, Seconds, attribute_errors_to, encode_policy, reserve_name
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, require_unchanged
+from dwd.api.admin.kinds.iam_details import decode_fields, plan_fields
 from dwd.api.admin.rpc.iam import encode_role_limits
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import collect
@@ -30,10 +34,19 @@ _SECTIONS = {Entity.POLICY: "policies", Entity.GROUP: "groups", Entity.ROLE: "ro
 class PolicyEntry(Entry):
     document: PolicyDocument
     """An IAM policy without Principal."""
+    path: str = "/"
+    description: str = ""
+    tags: dict[str, str] = Field(default={})
+    default_version: str = FIRST_VERSION
+    """The ID of `document` in the IAM API."""
+    versions: dict[str, PolicyDocument] = Field(default={})
+    """The other documents by ID."""
 
 
 class GroupEntry(Entry):
     policies: Names = ()
+    inline_policies: dict[str, PolicyDocument] = Field(default={})
+    path: str = "/"
 
 
 class RoleEntry(Entry):
@@ -45,6 +58,14 @@ class RoleEntry(Entry):
     """Conditions on those tokens, as CLAIM=PATTERN. A change revokes the role's sessions."""
     seconds_max: Seconds = SECONDS_DEFAULT
     """The longest session."""
+    inline_policies: dict[str, PolicyDocument] = Field(default={})
+    path: str = "/"
+    description: str = ""
+    tags: dict[str, str] = Field(default={})
+    any_user: bool = False
+    """Whether every user may assume the role."""
+    trust_policy: PolicyDocument | None = None
+    """Only the wording for the IAM API. `any_user`, `provider`, `claims` and the users' `roles` grant the access."""
 
 
 class EntityHandler(Handler[E]):
@@ -79,7 +100,9 @@ class PolicyHandler(EntityHandler[PolicyEntry]):
     read_method, removal_method = "Iam/GetIamPolicy", "Iam/DeleteIamPolicy"
 
     def decode(self, attributes: Attributes) -> PolicyEntry:
-        return PolicyEntry.model_validate({"document": attributes[entities.DOCUMENT]})
+        return PolicyEntry.model_validate(
+            {"document": attributes[entities.DOCUMENT], **decode_fields(self.entity, attributes)}
+        )
 
     async def plan_put(self, name: str, wanted: PolicyEntry, _current: PolicyEntry | None) -> list[Call]:
         """Validates the policy, and returns the call that stores it. Built-in policies cannot be replaced."""
@@ -88,7 +111,10 @@ class PolicyHandler(EntityHandler[PolicyEntry]):
             raise InvalidArgument("iam.built_in", f"policy {name} is built in", hint="choose another name")
         with attribute_errors_to("document"):
             document = await iam.validate_policy(encode_policy(wanted.document), self.context)
-        return [Call("Iam/PutIamPolicy", {"name": name, "document": document})]
+        details = await plan_fields(self.context, self.entity, name, wanted)
+        if details and _current and _current.document == wanted.document:
+            return details
+        return [Call("Iam/PutIamPolicy", {"name": name, "document": document}), *details]
 
 
 class GroupHandler(EntityHandler[GroupEntry]):
@@ -96,7 +122,9 @@ class GroupHandler(EntityHandler[GroupEntry]):
     read_method, removal_method = "Iam/ListIamGroups", "Iam/DeleteIamGroup"
 
     def decode(self, attributes: Attributes) -> GroupEntry:
-        return GroupEntry(policies=tuple(Entity.POLICY.list_referenced(attributes)))
+        return GroupEntry(
+            policies=tuple(Entity.POLICY.list_referenced(attributes)), **decode_fields(self.entity, attributes)
+        )
 
     def list_references(self, _name: str, entry: GroupEntry) -> Iterable[Reference]:
         return build_policy_references(entry.policies)
@@ -105,7 +133,10 @@ class GroupHandler(EntityHandler[GroupEntry]):
         """Returns the calls that create the group, or attach and detach its policies."""
         self.check_and_reserve_name(name)
         links = plan_links(Entity.GROUP, name, Entity.POLICY, wanted.policies, current.policies if current else ())
-        return links if current else [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies})]
+        details = await plan_fields(self.context, self.entity, name, wanted)
+        if current:
+            return insert_details(links, details)
+        return [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies}), *details]
 
 
 class RoleHandler(EntityHandler[RoleEntry]):
@@ -120,6 +151,7 @@ class RoleHandler(EntityHandler[RoleEntry]):
             provider="".join(Entity.PROVIDER.list_referenced(attributes)[-1:]),
             claims=tuple(f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns),
             seconds_max=int(attributes.get(entities.SECONDS_MAX, SECONDS_DEFAULT)),
+            **decode_fields(self.entity, attributes),
         )
 
     def normalize(self, name: str, wanted: RoleEntry, current: RoleEntry | None) -> RoleEntry:
@@ -141,19 +173,33 @@ class RoleHandler(EntityHandler[RoleEntry]):
         _ = encode_role_limits(wanted.claims, wanted.seconds_max)
         calls = []
         links = plan_links(Entity.ROLE, name, Entity.POLICY, wanted.policies, current.policies if current else ())
+        details = await plan_fields(self.context, self.entity, name, wanted)
         if current is None:
-            # An enabled role gets all its policies at once. A disabled one gets none until it is disabled.
-            current = wanted.model_copy(update={"enabled": True, "policies": wanted.policies if wanted.enabled else ()})
-            calls.append(Call("Iam/CreateIamRole", {"name": name, **current.model_dump(exclude={"enabled"})}))
-            links = [] if wanted.enabled else links
+            # A role gets all its policies at once, or else none until it is disabled.
+            at_once = wanted.enabled and not details
+            current = wanted.model_copy(update={"enabled": True, "policies": wanted.policies if at_once else ()})
+            fields = current.model_dump(exclude={"enabled", *FIELDS[self.entity]})
+            calls.append(Call("Iam/CreateIamRole", {"name": name, **fields}))
+            if at_once:
+                return calls
+            calls.append(Call("Iam/SetIamRole", {"name": name, "enabled": False}))
+            current = current.model_copy(update={"enabled": False})
+        links, separate = insert_details(links, details), {"policies", *FIELDS[self.entity]}
         require_unchanged(wanted, current, "provider", hint="create a role with another name")
-        changes = {key: value for key, value in wanted if key != "policies" and value != getattr(current, key)}
+        changes = {key: value for key, value in wanted if key not in separate and value != getattr(current, key)}
         update = [Call("Iam/SetIamRole", {"name": name, **changes})] if changes else []
         return calls + (update + links if current.enabled else links + update)
 
 
 def build_policy_references(names: Names) -> list[Reference]:
     return [Reference("policies", "policies", name) for name in names if name not in entities.BUILT_IN_POLICIES]
+
+
+def insert_details(links: list[Call], details: list[Call]) -> list[Call]:
+    """Changes inline policies before the first removal, so that a Deny stays in effect while it moves."""
+    removals = (at for at, call in enumerate(links) if "Detach" in call.method or "remove_users" in call.fields)
+    position = next(removals, len(links))
+    return [*links[:position], *details, *links[position:]]
 
 
 def plan_links(holder: Entity, name: str, kind: Entity, wanted: Names, current: Names) -> list[Call]:

@@ -7,6 +7,7 @@ from dwd.api.admin.single_sign_on import SECOND_FACTOR_VERSION, SECRET_VERSION, 
 from dwd.base.json_form import from_json
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
+from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.net.keys import vault
@@ -23,6 +24,10 @@ async def _list_iam_entities(state: StoredState) -> list[str]:
     return view.iam_entities() + [
         f"bucket {name}" for name, text in policies.items() if text and mentions_sessions(text)
     ]
+
+
+async def _list_iam_details(state: StoredState) -> list[str]:
+    return [f"{kind.label} {name}" for kind, name in state.meta.view.list_iam_holders(*AFFECT_ACCESS)]
 
 
 async def _list_extended_policies(state: StoredState) -> list[str]:
@@ -64,6 +69,13 @@ IAM_IN_USE = RollbackCheck(
     find=_list_iam_entities,
     message="earlier releases would ignore the access settings of {}",
     hint="delete the policies, groups, roles, providers and limited or imported keys, and reset the users",
+)
+IAM_DETAILS = RollbackCheck(
+    version=DETAILS_VERSION,
+    when="the IAM API",
+    find=_list_iam_details,
+    message="earlier releases would ignore the inline policies, tags, paths, any_user or iam_api of {}",
+    hint="remove those fields with `dwctl export` and `dwctl apply`",
 )
 EXTENDED_POLICY = RollbackCheck(
     version=EXTENDED_VERSION,

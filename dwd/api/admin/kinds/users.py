@@ -33,12 +33,14 @@ from dwd.api.admin.kinds.handler import (
     require_unchanged,
     reveal_secret,
 )
-from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, build_policy_references, plan_links
+from dwd.api.admin.kinds.iam import ENTRIES_A_TURN, build_policy_references, insert_details, plan_links
+from dwd.api.admin.kinds.iam_details import decode_fields, plan_fields
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
 from dwd.meta.core.control.commands import KEY_OPTIONS_VERSION, NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.iam import entities
+from dwd.meta.core.control.iam.details import IAM_API
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListBoxes, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
@@ -74,6 +76,11 @@ class UserEntry(Entry):
     """The roles that the user may assume."""
     quota: UserQuota = _UNLIMITED
     quota_all_regions: UserQuota = _UNLIMITED
+    iam_api: bool = False
+    """Whether the user's keys may call the IAM API."""
+    inline_policies: dict[str, PolicyDocument] = Field(default={})
+    path: str = "/"
+    tags: dict[str, str] = Field(default={})
 
 
 class KeyEntry(Entry):
@@ -134,6 +141,9 @@ class UserHandler(Handler[UserEntry]):
             *plan_links(Entity.USER, name, Entity.GROUP, wanted.groups, current.groups),
             *plan_links(Entity.USER, name, Entity.ROLE, wanted.roles, current.roles),
         ]
+        links = insert_details(links, await plan_fields(self.context, Entity.USER, name, wanted))
+        if changes.get("iam_api"):
+            await iam.require_details_support(self.context)
         for key, all_regions in (("quota", False), ("quota_all_regions", True)):
             if (quota := getattr(wanted, key)) != getattr(current, key):
                 fields = {"holder": "user", "name": name, "all_regions": all_regions, **dict(quota)}
@@ -171,6 +181,8 @@ class UserHandler(Handler[UserEntry]):
             roles=tuple(Entity.ROLE.list_referenced(attributes)),
             quota=_decode_quota(self.view.quota(Holder.USER, row.name)),
             quota_all_regions=_decode_quota(shared),
+            iam_api=IAM_API in attributes,
+            **decode_fields(Entity.USER, attributes),
         )
 
 

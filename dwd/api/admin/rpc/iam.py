@@ -7,15 +7,17 @@ import json
 import secrets
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
-from dwd.api.admin import iam, users
+from dwd.api.admin import iam, iam_details, users
 from dwd.api.admin.rpc.base import Context, Servicer
+from dwd.api.admin.rpc.iam_details import describe_details
 from dwd.api.admin.rpc.servicer import key_message
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.base.errors import InvalidArgument, NotFound, Unavailable
 from dwd.base.units import KIB, format_duration
 from dwd.meta.core.control.iam import entities
+from dwd.meta.core.control.iam.details import INLINE, select_prefixed
 from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, build_edit
 from dwd.net.http.tls import require_certificates
 from dwd.net.rpc.guard import peer_of
@@ -52,6 +54,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         )
         policy = self._describe_policy(request.name)
         policy.document = read_policy_document(self._context.meta.view, request.name)
+        attributes = self._context.meta.view.iam_attributes(Entity.POLICY, request.name)
+        if details := describe_details(attributes, with_documents=True):
+            policy.details.CopyFrom(details)
         return policy
 
     async def ListIamPolicies(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamPoliciesReply:
@@ -70,6 +75,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return await self._attach_or_detach_policy(request, present=False)
 
     async def CreateIamGroup(self, request: pb.IamGroup, context: Context) -> pb.IamGroup:
+        if request.inline_policies:
+            raise InvalidArgument("iam.invalid", "a new group has no inline policies", hint="call SetIamDetails next")
         group = iam.build_create_edit(
             self._context, Entity.GROUP, request.name, iam.build_references(Entity.POLICY, request.policies)
         )
@@ -138,6 +145,16 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             Entity.USER, self._list_linked_entities(Entity.USER, reference), reference, present=False
         )
         return await self._delete(Entity.ROLE, request.name, *trusted)
+
+    async def SetIamDetails(self, request: pb.SetIamDetailsRequest, context: Context) -> admin_pb2.IamDetails:
+        kinds = {kind.label: kind for kind in iam_details.FIELDS}
+        if request.kind not in kinds:
+            raise InvalidArgument("iam.invalid", "the kind is unknown", hint=f"use one of {', '.join(kinds)}")
+        given: dict[str, Any] = {
+            field.name: dict(value) if field.message_type else value for field, value in request.details.ListFields()
+        }
+        await iam_details.set_details(self._context, kinds[request.kind], request.name, iam_details.Details(**given))
+        return request.details
 
     async def PutOidcProvider(self, request: pb.OidcProvider, context: Context) -> pb.OidcProvider:
         iam.require_iam_support(self._context)
@@ -244,9 +261,12 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return pb.IamPolicy(name=name, built_in=name in BUILT_IN, users=holders[0], groups=holders[1], roles=holders[2])
 
     def _describe_group(self, name: str) -> pb.IamGroup:
-        policies = Entity.POLICY.list_referenced(self._context.meta.view.iam_attributes(Entity.GROUP, name))
+        group = self._context.meta.view.iam_attributes(Entity.GROUP, name)
         return pb.IamGroup(
-            name=name, users=self._list_linked_entities(Entity.USER, Entity.GROUP.reference(name)), policies=policies
+            name=name,
+            users=self._list_linked_entities(Entity.USER, Entity.GROUP.reference(name)),
+            policies=Entity.POLICY.list_referenced(group),
+            inline_policies=list(select_prefixed(group, INLINE)),
         )
 
     def _describe_role(self, name: str) -> pb.IamRole:
@@ -261,6 +281,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             provider="".join(Entity.PROVIDER.list_referenced(role)[-1:]),
             claims=[f"{claim}={pattern}" for claim, patterns in claims.items() for pattern in patterns],
             seconds_max=int(role.get(entities.SECONDS_MAX, 0)),
+            details=describe_details(role),
         )
 
     def _describe_provider(self, name: str) -> pb.OidcProvider:

@@ -11,12 +11,14 @@ from dwd.api.admin.context import OPERATOR, PEER_SECONDS, AdminContext
 from dwd.api.admin.join_request import JoiningNode
 from dwd.api.admin.rpc import objects, status, workers
 from dwd.api.admin.rpc.base import Context
+from dwd.api.admin.rpc.iam_details import describe_details
 from dwd.api.admin.scopes import is_bucket_in_scope, scope_of
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
+from dwd.meta.core.control.iam.details import IAM_API
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, MINIO_USER, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
@@ -184,6 +186,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
             enabled=enabled,
             no_new_buckets=no_new_buckets,
             minio_compatible=minio_compatible,
+            iam_api=request.iam_api if request.HasField("iam_api") else None,
         )
         return _describe_user(self._context.meta.view, user, await self._read_last_key_uses())
 
@@ -287,6 +290,8 @@ def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str
         roles=Entity.ROLE.list_referenced(attributes),
         no_new_buckets=NO_NEW_BUCKETS in attributes,
         minio_compatible=MINIO_USER in attributes,
+        iam_api=IAM_API in attributes,
+        details=describe_details(attributes),
     )
 
 

@@ -45,6 +45,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "SetBucketSetting": {"name": "block_public_access", "content": '{"block_public_access":true}'},
     "SetDefaults": {"compression": 3},
     "SetHealing": {"pace": "auto", "exposure_minutes": 30},
+    "SetIamDetails": {"kind": "user", "details": {"path": "/apps/"}},
     "SetIamGroup": {"add_users": ["bob"]},
     "SetIamRole": {"revoke_sessions": True},
     "SetJob": {"action": "JOB_ACTION_PAUSE"},

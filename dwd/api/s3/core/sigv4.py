@@ -161,6 +161,17 @@ def _signature_matches(method: str, path: str, tail: str, claim: Claim, key: byt
     return hmac.compare_digest(compute_signature(key, text), claim.signature)
 
 
+def is_signed_for_iam(head: RequestHead) -> bool:
+    """Returns whether the signature's scope names IAM. Nothing else tells its requests from those of STS."""
+    return "/iam/aws4_request" in (head.headers.get("authorization") or head.query.get("X-Amz-Credential", ""))
+
+
+def _choose_service(head: RequestHead, sts_payload: str) -> str:
+    if not sts_payload:
+        return "s3"
+    return "iam" if is_signed_for_iam(head) else "sts"
+
+
 def _parse_header_claim(header: str, head: RequestHead, sts_payload: str, default_payload: str | None) -> Claim:
     algorithm, _, rest = header.partition(" ")
     if algorithm != ALGORITHM:
@@ -177,7 +188,7 @@ def _parse_header_claim(header: str, head: RequestHead, sts_payload: str, defaul
     payload = sts_payload or stated
     if payload is None:
         raise InvalidArgument("s3.invalid_request", "Missing required header for this request: x-amz-content-sha256")
-    stamp, service = _read_timestamp(head.headers), "sts" if sts_payload else "s3"
+    stamp, service = _read_timestamp(head.headers), _choose_service(head, sts_payload)
     return _build_claim(credential, signed, signature, stamp=stamp, payload=payload, presigned=False, service=service)
 
 
@@ -196,7 +207,7 @@ def _parse_query_claim(head: RequestHead, sts_payload: str) -> Claim:
         stamp=query["X-Amz-Date"],
         payload=sts_payload or payload,
         presigned=True,
-        service="sts" if sts_payload else "s3",
+        service=_choose_service(head, sts_payload),
     )
 
 

@@ -23,12 +23,12 @@ from dwd.api.s3.operations import (
     object_tagging,
     uploads,
 )
-from dwd.api.s3.sts.handler import handle_sts
+from dwd.api.s3.sts.dispatch import handle_sts_or_iam
 from dwd.api.s3.website import handlers as website
 from dwd.base.errors import InvariantViolation
 
 HANDLERS: dict[Operation, Handler] = {
-    Operation.STS: handle_sts,
+    Operation.STS: handle_sts_or_iam,
     Operation.WEBSITE: website.handle_page,
     Operation.GET_BUCKET_WEBSITE: website.handle_get,
     Operation.PUT_BUCKET_WEBSITE: website.handle_put,

@@ -34,6 +34,7 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.queries import GetAccessKey, GetApiToken, GetBucket
 from dwd.meta.events import record
+from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.net.middleware.request import Request
 from dwd.objects.core.names import KEY
@@ -43,6 +44,11 @@ GRANTS_PER_PERSON_MAX = 50
 REVIEWED_KEPT = 300
 """The number of reviewed uses of emergency access to keep. Older uses remain only in the audit log."""
 REASON_CHARACTERS_MIN = 10
+
+
+def is_assigned(view: ControlView, credential: str) -> bool:
+    path = f"compliance.holder/{credential}"
+    return any(row.path == path for row in view.records(path))
 
 
 class GrantStore:

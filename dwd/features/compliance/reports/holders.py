@@ -18,7 +18,17 @@ from dwd.features.compliance.enforcement.grant_store import GrantStore
 from dwd.features.compliance.reports.core.reviews import EVERYONE, Entry
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ChangeIam, ControlCommand, RevokeApiToken, RevokeOperator, SetUserState
-from dwd.meta.core.control.iam.entities import CLAIMS, CREATED, DISABLED, GENERATION, YES, Entity, build_edit
+from dwd.meta.core.control.iam.details import ANY_USER, IAM_API, INLINE, select_prefixed
+from dwd.meta.core.control.iam.entities import (
+    CLAIMS,
+    CREATED,
+    DISABLED,
+    GENERATION,
+    YES,
+    Attributes,
+    Entity,
+    build_edit,
+)
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
 from dwd.meta.view import ControlView
@@ -156,7 +166,8 @@ def _describe_user(row: UserRow, view: ControlView) -> Entry:
     iam_record = view.iam_attributes(Entity.USER, row.name)
     rights = (
         *(("admin of all buckets",) if row.admin else ()),
-        *(f"policy {name}" for name in Entity.POLICY.list_referenced(iam_record)),
+        *(("manages users and policies through the IAM API",) if IAM_API in iam_record else ()),
+        *(f"policy {name}" for name in _list_policies(iam_record)),
         *(
             _format_policies(view, kind, name)
             for kind in (Entity.GROUP, Entity.ROLE)
@@ -166,8 +177,12 @@ def _describe_user(row: UserRow, view: ControlView) -> Entry:
     return Entry(holder=f"user/{row.name}", created=row.created, admin=row.admin, rights=rights)
 
 
+def _list_policies(holder: Attributes) -> list[str]:
+    return [*Entity.POLICY.list_referenced(holder), *(f"{name} (inline)" for name in select_prefixed(holder, INLINE))]
+
+
 def _format_policies(view: ControlView, kind: Entity, name: str) -> str:
-    policies = ", ".join(Entity.POLICY.list_referenced(view.iam_attributes(kind, name))) or "none"
+    policies = ", ".join(_list_policies(view.iam_attributes(kind, name))) or "none"
     return f"{kind.label} {name} with the policies {policies}"
 
 
@@ -176,8 +191,11 @@ def _describe_role(view: ControlView, name: str) -> Entry:
     trusted = (
         f"assumed by tokens of {provider} with {role.get(CLAIMS)}" for provider in Entity.PROVIDER.list_referenced(role)
     )
-    policies = (f"policy {policy}" for policy in Entity.POLICY.list_referenced(role))
-    return Entry(holder=ROLE + name, created=stamp_from_unix_ms(int(role[CREATED])), rights=(*trusted, *policies))
+    policies = (f"policy {policy}" for policy in _list_policies(role))
+    anyone = ("assumed by every user",) if ANY_USER in role else ()
+    return Entry(
+        holder=ROLE + name, created=stamp_from_unix_ms(int(role[CREATED])), rights=(*anyone, *trusted, *policies)
+    )
 
 
 def _describe_token(row: ApiTokenRow) -> Entry:

@@ -342,14 +342,15 @@ class SetAccessKeyState:
 
 @frozen
 class ChangeIam:
-    """Applies the IAM edits in order, after creating the access key `key` if one is given.
+    """Applies the IAM edits in order, after creating the `user` and the access `key`, if they are given.
 
-    Both happen atomically, so that a key never exists without its restrictions. Refused: NotFound iam.not_found;
-    AlreadyExists iam.exists; Conflict iam.in_use; Busy iam.limit; any error of CreateAccessKey.
+    All happens atomically, so that neither exists without its restrictions. Refused: NotFound iam.not_found;
+    AlreadyExists iam.exists; Conflict iam.in_use, iam.changed; Busy iam.limit; errors of CreateUser or CreateAccessKey.
     """
 
     edits: tuple[IamEdit, ...]
     key: CreateAccessKey | None = None
+    user: CreateUser | None = None
 
 
 @frozen

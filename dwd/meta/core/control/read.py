@@ -264,6 +264,10 @@ def user(reader: Reader, name: str) -> UserRow | None:
     return None if row is None else _decode_user(row)
 
 
+def list_admin_users(reader: Reader) -> list[str]:
+    return [name for (name,) in reader.rows("SELECT name FROM users WHERE admin ORDER BY 1")]
+
+
 def users(reader: Reader, query: queries.ListUsers) -> queries.UsersAnswer:
     limit = max(1, min(query.limit, PAGE_MAX))
     rows = list(

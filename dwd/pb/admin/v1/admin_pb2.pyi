@@ -2470,6 +2470,8 @@ class User(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     MINIO_COMPATIBLE_FIELD_NUMBER: _builtins.int
+    IAM_API_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     admin: _builtins.bool
     enabled: _builtins.bool
@@ -2478,6 +2480,8 @@ class User(_message.Message):
     """If true, the user creates buckets only where a policy allows s3:CreateBucket."""
     minio_compatible: _builtins.bool
     """If true, the user may call AssumeRole with a placeholder role, as in MinIO."""
+    iam_api: _builtins.bool
+    """If true, the user's keys may call the IAM API."""
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[Global___AccessKey]: ...
     @_builtins.property
@@ -2490,6 +2494,8 @@ class User(_message.Message):
     def roles(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The roles that the user may assume."""
 
+    @_builtins.property
+    def details(self) -> Global___IamDetails: ...
     def __init__(
         self,
         *,
@@ -2503,14 +2509,132 @@ class User(_message.Message):
         roles: _abc.Iterable[_builtins.str] | None = ...,
         no_new_buckets: _builtins.bool = ...,
         minio_compatible: _builtins.bool = ...,
+        iam_api: _builtins.bool = ...,
+        details: Global___IamDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "groups", b"groups", "keys", b"keys", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "details", b"details", "enabled", b"enabled", "groups", b"groups", "iam_api", b"iam_api", "keys", b"keys", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___User: _TypeAlias = User  # noqa: Y015
+
+@_typing.final
+class IamDetails(_message.Message):
+    """What the IAM API adds to a user, a group, a role or a policy."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    @_typing.final
+    class TagsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class InlinePoliciesEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    @_typing.final
+    class VersionsEntry(_message.Message):
+        DESCRIPTOR: _descriptor.Descriptor
+
+        KEY_FIELD_NUMBER: _builtins.int
+        VALUE_FIELD_NUMBER: _builtins.int
+        key: _builtins.str
+        value: _builtins.str
+        def __init__(
+            self,
+            *,
+            key: _builtins.str = ...,
+            value: _builtins.str = ...,
+        ) -> None: ...
+        _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+        def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+        _ClearFieldArgType: _TypeAlias = _typing.Literal["key", b"key", "value", b"value"]  # noqa: Y015
+        def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+        def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+    PATH_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    TAGS_FIELD_NUMBER: _builtins.int
+    INLINE_POLICIES_FIELD_NUMBER: _builtins.int
+    DEFAULT_VERSION_FIELD_NUMBER: _builtins.int
+    VERSIONS_FIELD_NUMBER: _builtins.int
+    TRUST_POLICY_FIELD_NUMBER: _builtins.int
+    ANY_USER_FIELD_NUMBER: _builtins.int
+    path: _builtins.str
+    """Empty means "/"."""
+    description: _builtins.str
+    """Roles and policies only."""
+    default_version: _builtins.str
+    """The ID of a policy's document. Empty means "v1"."""
+    trust_policy: _builtins.str
+    """The wording that GetRole returns while it is accurate. It grants nothing."""
+    any_user: _builtins.bool
+    """If true, every user may assume the role."""
+    @_builtins.property
+    def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Groups have none."""
+
+    @_builtins.property
+    def inline_policies(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """Documents by name. Users and roles list just the names."""
+
+    @_builtins.property
+    def versions(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
+        """A policy's other documents by ID."""
+
+    def __init__(
+        self,
+        *,
+        path: _builtins.str = ...,
+        description: _builtins.str = ...,
+        tags: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        inline_policies: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        default_version: _builtins.str = ...,
+        versions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
+        trust_policy: _builtins.str = ...,
+        any_user: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "tags", b"tags", "trust_policy", b"trust_policy", "versions", b"versions"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___IamDetails: _TypeAlias = IamDetails  # noqa: Y015
 
 @_typing.final
 class AccessKey(_message.Message):
@@ -2593,10 +2717,12 @@ class SetUserRequest(_message.Message):
     ENABLED_FIELD_NUMBER: _builtins.int
     NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     MINIO_COMPATIBLE_FIELD_NUMBER: _builtins.int
+    IAM_API_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     no_new_buckets: _builtins.bool
     minio_compatible: _builtins.bool
+    iam_api: _builtins.bool
     def __init__(
         self,
         *,
@@ -2604,19 +2730,24 @@ class SetUserRequest(_message.Message):
         enabled: _builtins.bool | None = ...,
         no_new_buckets: _builtins.bool | None = ...,
         minio_compatible: _builtins.bool | None = ...,
+        iam_api: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "minio_compatible", b"minio_compatible", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_iam_api", b"_iam_api", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "iam_api", b"iam_api", "minio_compatible", b"minio_compatible", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_iam_api", b"_iam_api", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "iam_api", b"iam_api", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
     _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015
+    _WhichOneofReturnType__iam_api: _TypeAlias = _typing.Literal["iam_api"]  # noqa: Y015
+    _WhichOneofArgType__iam_api: _TypeAlias = _typing.Literal["_iam_api", b"_iam_api"]  # noqa: Y015
     _WhichOneofReturnType__minio_compatible: _TypeAlias = _typing.Literal["minio_compatible"]  # noqa: Y015
     _WhichOneofArgType__minio_compatible: _TypeAlias = _typing.Literal["_minio_compatible", b"_minio_compatible"]  # noqa: Y015
     _WhichOneofReturnType__no_new_buckets: _TypeAlias = _typing.Literal["no_new_buckets"]  # noqa: Y015
     _WhichOneofArgType__no_new_buckets: _TypeAlias = _typing.Literal["_no_new_buckets", b"_no_new_buckets"]  # noqa: Y015
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__enabled) -> _WhichOneofReturnType__enabled | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__iam_api) -> _WhichOneofReturnType__iam_api | None: ...
     @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__minio_compatible) -> _WhichOneofReturnType__minio_compatible | None: ...
     @_typing.overload

@@ -4,6 +4,7 @@ isort:skip_file
 Identity and access management: named policies, groups, roles and OIDC providers. All replicate between regions."""
 
 from collections import abc as _abc
+from dwd.pb.admin.v1 import admin_pb2 as _admin_pb2
 from google.protobuf import descriptor as _descriptor
 from google.protobuf import message as _message
 from google.protobuf.internal import containers as _containers
@@ -36,6 +37,33 @@ class IamName(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___IamName: _TypeAlias = IamName  # noqa: Y015
+
+@_typing.final
+class SetIamDetailsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    kind: _builtins.str
+    """"user", "group", "role" or "policy"."""
+    @_builtins.property
+    def details(self) -> _admin_pb2.IamDetails: ...
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        details: _admin_pb2.IamDetails | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["details", b"details", "kind", b"kind", "name", b"name"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetIamDetailsRequest: _TypeAlias = SetIamDetailsRequest  # noqa: Y015
 
 @_typing.final
 class ListIamRequest(_message.Message):
@@ -138,6 +166,7 @@ class IamPolicy(_message.Message):
     GROUPS_FIELD_NUMBER: _builtins.int
     ROLES_FIELD_NUMBER: _builtins.int
     ABSENT_KEYS_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     document: _builtins.str
     """The policy in JSON, as it was submitted."""
@@ -154,6 +183,10 @@ class IamPolicy(_message.Message):
     def absent_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """When it is saved: condition keys that it uses, but that no request has."""
 
+    @_builtins.property
+    def details(self) -> _admin_pb2.IamDetails:
+        """Only GetIamPolicy returns them."""
+
     def __init__(
         self,
         *,
@@ -164,10 +197,11 @@ class IamPolicy(_message.Message):
         groups: _abc.Iterable[_builtins.str] | None = ...,
         roles: _abc.Iterable[_builtins.str] | None = ...,
         absent_keys: _abc.Iterable[_builtins.str] | None = ...,
+        details: _admin_pb2.IamDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "document", b"document", "groups", b"groups", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -255,21 +289,27 @@ class IamGroup(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     USERS_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
+    INLINE_POLICIES_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     @_builtins.property
     def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def inline_policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Their names. Only SetIamDetails changes them."""
+
     def __init__(
         self,
         *,
         name: _builtins.str = ...,
         users: _abc.Iterable[_builtins.str] | None = ...,
         policies: _abc.Iterable[_builtins.str] | None = ...,
+        inline_policies: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["inline_policies", b"inline_policies", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -334,6 +374,7 @@ class IamRole(_message.Message):
     PROVIDER_FIELD_NUMBER: _builtins.int
     CLAIMS_FIELD_NUMBER: _builtins.int
     SECONDS_MAX_FIELD_NUMBER: _builtins.int
+    DETAILS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     arn: _builtins.str
     """What clients pass as RoleArn."""
@@ -352,6 +393,8 @@ class IamRole(_message.Message):
     def claims(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Conditions on such tokens, as CLAIM=PATTERN. Each claim that is named must match one of its patterns."""
 
+    @_builtins.property
+    def details(self) -> _admin_pb2.IamDetails: ...
     def __init__(
         self,
         *,
@@ -363,10 +406,11 @@ class IamRole(_message.Message):
         provider: _builtins.str = ...,
         claims: _abc.Iterable[_builtins.str] | None = ...,
         seconds_max: _builtins.int = ...,
+        details: _admin_pb2.IamDetails | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arn", b"arn", "claims", b"claims", "enabled", b"enabled", "name", b"name", "policies", b"policies", "provider", b"provider", "seconds_max", b"seconds_max", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arn", b"arn", "claims", b"claims", "details", b"details", "enabled", b"enabled", "name", b"name", "policies", b"policies", "provider", b"provider", "seconds_max", b"seconds_max", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

@@ -111,6 +111,11 @@ class IamStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.DeleteIamReply.FromString,
                 _registered_method=True)
+        self.SetIamDetails = channel.unary_unary(
+                '/dwd.admin.v1.Iam/SetIamDetails',
+                request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.SetIamDetailsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.IamDetails.FromString,
+                _registered_method=True)
         self.PutOidcProvider = channel.unary_unary(
                 '/dwd.admin.v1.Iam/PutOidcProvider',
                 request_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.OidcProvider.SerializeToString,
@@ -252,6 +257,14 @@ class IamServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def SetIamDetails(self, request, context):
+        """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
+        active version 21 in every region. Errors: InvalidArgument, NotFound.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def PutOidcProvider(self, request, context):
         """Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument.
         """
@@ -373,6 +386,11 @@ def add_IamServicer_to_server(servicer, server):
                     servicer.DeleteIamRole,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_iam__pb2.DeleteIamReply.SerializeToString,
+            ),
+            'SetIamDetails': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetIamDetails,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_iam__pb2.SetIamDetailsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.IamDetails.SerializeToString,
             ),
             'PutOidcProvider': grpc.unary_unary_rpc_method_handler(
                     servicer.PutOidcProvider,
@@ -811,6 +829,33 @@ class Iam:
             '/dwd.admin.v1.Iam/DeleteIamRole',
             dwd_dot_admin_dot_v1_dot_iam__pb2.IamName.SerializeToString,
             dwd_dot_admin_dot_v1_dot_iam__pb2.DeleteIamReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetIamDetails(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Iam/SetIamDetails',
+            dwd_dot_admin_dot_v1_dot_iam__pb2.SetIamDetailsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.IamDetails.FromString,
             options,
             channel_credentials,
             insecure,

@@ -64,6 +64,10 @@ class IamStub:
     """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
     DeleteIamRole: _grpc.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]
     """Deletes a role, which ends its sessions. Errors: NotFound."""
+    SetIamDetails: _grpc.UnaryUnaryMultiCallable[_iam_pb2.SetIamDetailsRequest, _admin_pb2.IamDetails]
+    """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
+    active version 21 in every region. Errors: InvalidArgument, NotFound.
+    """
     PutOidcProvider: _grpc.UnaryUnaryMultiCallable[_iam_pb2.OidcProvider, _iam_pb2.OidcProvider]
     """Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument."""
     ListOidcProviders: _grpc.UnaryUnaryMultiCallable[_iam_pb2.ListIamRequest, _iam_pb2.ListOidcProvidersReply]
@@ -116,6 +120,10 @@ class IamAsyncStub(IamStub):
     """Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound."""
     DeleteIamRole: _aio.UnaryUnaryMultiCallable[_iam_pb2.IamName, _iam_pb2.DeleteIamReply]  # type: ignore[assignment]
     """Deletes a role, which ends its sessions. Errors: NotFound."""
+    SetIamDetails: _aio.UnaryUnaryMultiCallable[_iam_pb2.SetIamDetailsRequest, _admin_pb2.IamDetails]  # type: ignore[assignment]
+    """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
+    active version 21 in every region. Errors: InvalidArgument, NotFound.
+    """
     PutOidcProvider: _aio.UnaryUnaryMultiCallable[_iam_pb2.OidcProvider, _iam_pb2.OidcProvider]  # type: ignore[assignment]
     """Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument."""
     ListOidcProviders: _aio.UnaryUnaryMultiCallable[_iam_pb2.ListIamRequest, _iam_pb2.ListOidcProvidersReply]  # type: ignore[assignment]
@@ -255,6 +263,16 @@ class IamServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_iam_pb2.DeleteIamReply, _abc.Awaitable[_iam_pb2.DeleteIamReply]]:
         """Deletes a role, which ends its sessions. Errors: NotFound."""
+
+    @_abc_1.abstractmethod
+    def SetIamDetails(
+        self,
+        request: _iam_pb2.SetIamDetailsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.IamDetails, _abc.Awaitable[_admin_pb2.IamDetails]]:
+        """Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires
+        active version 21 in every region. Errors: InvalidArgument, NotFound.
+        """
 
     @_abc_1.abstractmethod
     def PutOidcProvider(

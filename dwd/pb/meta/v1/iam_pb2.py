@@ -25,7 +25,7 @@ _sym_db = _symbol_database.Default()
 from dwd.pb.meta.v1 import control_pb2 as dwd_dot_meta_dot_v1_dot_control__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x64wd/meta/v1/iam.proto\x12\x0b\x64wd.meta.v1\x1a\x19\x64wd/meta/v1/control.proto\"+\n\x0cIamAttribute\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"b\n\x07IamEdit\x12\x0c\n\x04kind\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04verb\x18\x03 \x01(\r\x12-\n\nattributes\x18\x04 \x03(\x0b\x32\x19.dwd.meta.v1.IamAttribute\"h\n\tChangeIam\x12#\n\x05\x65\x64its\x18\x01 \x03(\x0b\x32\x14.dwd.meta.v1.IamEdit\x12.\n\x03key\x18\x02 \x01(\x0b\x32\x1c.dwd.meta.v1.CreateAccessKeyH\x00\x88\x01\x01\x42\x06\n\x04_keyb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x15\x64wd/meta/v1/iam.proto\x12\x0b\x64wd.meta.v1\x1a\x19\x64wd/meta/v1/control.proto\"+\n\x0cIamAttribute\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\r\n\x05value\x18\x02 \x01(\t\"t\n\x07IamEdit\x12\x0c\n\x04kind\x18\x01 \x01(\r\x12\x0c\n\x04name\x18\x02 \x01(\t\x12\x0c\n\x04verb\x18\x03 \x01(\r\x12-\n\nattributes\x18\x04 \x03(\x0b\x32\x19.dwd.meta.v1.IamAttribute\x12\x10\n\x08\x65xpected\x18\x05 \x01(\t\"\x9d\x01\n\tChangeIam\x12#\n\x05\x65\x64its\x18\x01 \x03(\x0b\x32\x14.dwd.meta.v1.IamEdit\x12.\n\x03key\x18\x02 \x01(\x0b\x32\x1c.dwd.meta.v1.CreateAccessKeyH\x00\x88\x01\x01\x12*\n\x04user\x18\x03 \x01(\x0b\x32\x17.dwd.meta.v1.CreateUserH\x01\x88\x01\x01\x42\x06\n\x04_keyB\x07\n\x05_userb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
@@ -35,7 +35,7 @@ if not _descriptor._USE_C_DESCRIPTORS:
   _globals['_IAMATTRIBUTE']._serialized_start=65
   _globals['_IAMATTRIBUTE']._serialized_end=108
   _globals['_IAMEDIT']._serialized_start=110
-  _globals['_IAMEDIT']._serialized_end=208
-  _globals['_CHANGEIAM']._serialized_start=210
-  _globals['_CHANGEIAM']._serialized_end=314
+  _globals['_IAMEDIT']._serialized_end=226
+  _globals['_CHANGEIAM']._serialized_start=229
+  _globals['_CHANGEIAM']._serialized_end=386
 # @@protoc_insertion_point(module_scope)

@@ -49,9 +49,11 @@ class IamEdit(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     VERB_FIELD_NUMBER: _builtins.int
     ATTRIBUTES_FIELD_NUMBER: _builtins.int
+    EXPECTED_FIELD_NUMBER: _builtins.int
     kind: _builtins.int
     name: _builtins.str
     verb: _builtins.int
+    expected: _builtins.str
     @_builtins.property
     def attributes(self) -> _containers.RepeatedCompositeFieldContainer[Global___IamAttribute]: ...
     def __init__(
@@ -61,10 +63,11 @@ class IamEdit(_message.Message):
         name: _builtins.str = ...,
         verb: _builtins.int = ...,
         attributes: _abc.Iterable[Global___IamAttribute] | None = ...,
+        expected: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes", "kind", b"kind", "name", b"name", "verb", b"verb"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes", "expected", b"expected", "kind", b"kind", "name", b"name", "verb", b"verb"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -76,22 +79,31 @@ class ChangeIam(_message.Message):
 
     EDITS_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def edits(self) -> _containers.RepeatedCompositeFieldContainer[Global___IamEdit]: ...
     @_builtins.property
     def key(self) -> _control_pb2.CreateAccessKey: ...
+    @_builtins.property
+    def user(self) -> _control_pb2.CreateUser: ...
     def __init__(
         self,
         *,
         edits: _abc.Iterable[Global___IamEdit] | None = ...,
         key: _control_pb2.CreateAccessKey | None = ...,
+        user: _control_pb2.CreateUser | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "key", b"key"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "_user", b"_user", "key", b"key", "user", b"user"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "edits", b"edits", "key", b"key"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_key", b"_key", "_user", b"_user", "edits", b"edits", "key", b"key", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__key: _TypeAlias = _typing.Literal["key"]  # noqa: Y015
     _WhichOneofArgType__key: _TypeAlias = _typing.Literal["_key", b"_key"]  # noqa: Y015
+    _WhichOneofReturnType__user: _TypeAlias = _typing.Literal["user"]  # noqa: Y015
+    _WhichOneofArgType__user: _TypeAlias = _typing.Literal["_user", b"_user"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__key) -> _WhichOneofReturnType__key | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__user) -> _WhichOneofReturnType__user | None: ...
 
 Global___ChangeIam: _TypeAlias = ChangeIam  # noqa: Y015

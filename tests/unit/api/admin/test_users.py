@@ -32,7 +32,7 @@ async def admin(tmp_path: Path) -> AsyncIterator[Any]:
         yield SimpleNamespace(clock=SystemClock(), meta=nodes[NodeId(1)].client, keyring=lambda: ring, deadline=soon)
 
 
-@pytest.mark.parametrize("name", ["", "-a", ".a", "A", "a b", "a/b", "ü", "a\n", "a" * 64])
+@pytest.mark.parametrize("name", ["", "-a", ".a", "_a", "a b", "a/b", "ü", "a\n", "a" * 65])
 async def test_user_is_refused_when_the_name_is_bad(admin: Any, name: str) -> None:
     with pytest.raises(InvalidArgument) as caught:
         await users.create_user(admin, name, admin=False)

@@ -43,6 +43,7 @@ Drills/LendDrillIdentity Drills/ScheduleDrill Drills/SetCanaries Drills/StopDril
 Failovers/UndrainRegion Geo/RetryDeadLetters Geo/SetBandwidth Geo/SyncRegions Healing/RetryRepairs Healing/SetHealing
 Iam/AttachIamPolicy Iam/CreateIamGroup Iam/CreateIamRole Iam/DeleteIamGroup Iam/DeleteIamPolicy Iam/DeleteIamRole
 Iam/DeleteOidcProvider Iam/DetachIamPolicy Iam/PutIamPolicy Iam/PutOidcProvider Iam/SetIamGroup Iam/SetIamRole
+Iam/SetIamDetails
 Incidents/CloseIncident Incidents/OpenIncident Incidents/UpdateIncident Keys/CreateNamedKey
 Keys/SetBucketAtRest Keys/SetDefaults Layouts/ApplyLayout Layouts/DropStagedLayout Layouts/PlanLayout
 Layouts/SetLayoutAutomatic Lifecycle/SetQuota Lifecycle/SetStorageClass Monitor/AddAllowance Monitor/RemoveAllowance

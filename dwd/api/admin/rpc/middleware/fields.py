@@ -26,7 +26,7 @@ AUDITED = frozenset(
     "reason region regions relearn_without remove_devices remove_nodes role rpo_guard s3_url schedule seen seen_etag "
     "strategy suffix tier types unset upload user value version voters zone "
     "access_key add_users audiences claims document groups issuer policies policy provider remove_users roles "
-    "client_id namespace rules scopes users".split()
+    "client_id default_version details inline_policies namespace rules scopes users".split()
 )
 AUDITED_ARGUMENTS = frozenset(
     """

@@ -15,6 +15,9 @@ from dwd.meta.core.tx import At
 def change_iam(control: Control, command: ChangeIam, at: At) -> Receipt:
     """Applies all edits atomically, or raises DwError and changes nothing."""
     with control.tx.tentatively():
+        if command.user is not None:
+            _ = users.create_user(control, command.user, at)
+            local_changes.record_local_change(control, command.user, at)
         if command.key is not None:
             _ = users.create_access_key(control, command.key, at)
             local_changes.record_local_change(control, command.key, at)

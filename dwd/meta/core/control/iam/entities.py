@@ -9,6 +9,8 @@ An entity is a set of attributes with text values. An attribute named KIND:NAME 
     role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
     user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets, minio-compatible
     key        expires, document, generation (set if the key was imported)
+
+The module `details` defines more attributes, such as tags and inline policies.
 """
 
 from __future__ import annotations
@@ -82,6 +84,8 @@ class IamEdit:
     name: str
     verb: Verb = Verb.UPDATE
     attributes: tuple[IamAttribute, ...] = ()
+    expected: str = ""
+    """If set, the edit is refused unless the entity's attributes have this digest."""
 
 
 def build_edit(kind: Entity, name: str, attributes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:

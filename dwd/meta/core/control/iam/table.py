@@ -12,6 +12,7 @@ from dwd.base.errors import AlreadyExists, Busy, Conflict, NotFound
 from dwd.base.migrations import Scope
 from dwd.base.units import join_first_few
 from dwd.meta.core.control.api_tokens import disable_sso_provider
+from dwd.meta.core.control.iam.details import PATH, compute_digest
 from dwd.meta.core.control.iam.entities import (
     BUILT_IN_POLICIES,
     CREATED,
@@ -48,6 +49,15 @@ _REQUIRE_EMPTY = (
 
 An earlier version would give a restricted access key all the rights of its user.
 """
+_PAGE = """
+SELECT name FROM (
+    SELECT name FROM users WHERE ?1 = ?2 UNION ALL SELECT name FROM iam WHERE kind = ?1 AND attribute = ?3
+) AS entity
+WHERE (name COLLATE NOCASE, name) >= (?4, ?4) AND (?5 = '/' OR EXISTS (
+    SELECT 1 FROM iam WHERE kind = ?1 AND name = entity.name AND attribute = ?6 AND instr(value, ?5) = 1
+))
+ORDER BY name COLLATE NOCASE, name LIMIT ?7
+"""
 
 MIGRATION = Migration(
     number=3,
@@ -74,6 +84,19 @@ def list_names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[s
     """Returns the names of the entities of one kind that have the attribute."""
     statement = "SELECT name FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
     return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_supported(reader) else []
+
+
+def list_with_prefix(reader: Reader, prefix: str) -> list[tuple[Entity, str]]:
+    """Returns the entities that have an attribute whose name starts with `prefix`."""
+    statement = "SELECT DISTINCT kind, name FROM iam WHERE attribute >= ? AND attribute < ? ORDER BY 1, 2"
+    rows = reader.rows(statement, (prefix, prefix + "\U0010ffff")) if is_supported(reader) else ()
+    return [(Entity(kind), name) for kind, name in rows]
+
+
+def list_page(reader: Reader, kind: Entity, start: str, path_prefix: str, limit: int) -> list[str]:
+    """Returns names from `start` on. They are sorted without regard to case, and then with upper case first."""
+    parameters = kind, Entity.USER, CREATED, start, path_prefix, PATH, limit
+    return [name for (name,) in reader.rows(_PAGE, parameters)]
 
 
 def describe_entities(reader: Reader) -> list[str]:
@@ -104,6 +127,8 @@ def apply_edit(control: Control, edit: IamEdit) -> None:
         _require_creatable(tx, kind, name)
     elif not _exists(tx, kind, name):
         raise not_found_error(kind, name)
+    if edit.expected and edit.expected != compute_digest(read_attributes(tx, kind, name)):
+        raise Conflict("iam.changed", f"{kind.label} {name} was changed at the same time", hint="try again")
     if edit.verb is Verb.DELETE:
         _require_unused(tx, kind, name)
         write(control, kind, name, {})

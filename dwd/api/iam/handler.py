@@ -1,0 +1,91 @@
+"""Authorizes, audits and answers IAM requests. A node loads this package at its first authenticated IAM request.
+
+Invariant: a request sees every change that any node of the region acknowledged before it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Mapping
+
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.rpc.middleware.fields import TEXT_CHARACTERS_MAX
+from dwd.api.iam.access import require_grant
+from dwd.api.iam.actions import ACTIONS, Run
+from dwd.api.iam.call import Call, Result
+from dwd.api.iam.parameters import Parameters
+from dwd.api.s3.exchange import Exchange, Reply
+from dwd.api.s3.sts.dispatch import render_iam_document
+from dwd.base.errors import Busy, Conflict, InvalidArgument
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.redaction import REDACTED, redact_text
+from dwd.meta.core.command_versions import version_needed_error
+from dwd.meta.core.control.iam.details import DETAILS_VERSION
+from dwd.net.middleware.request import Effect, Request
+from dwd.objects.authentication import Credential
+from dwd.objects.s3protocol.xml_write import element
+
+_TARGETS = ("UserName", "GroupName", "RoleName", "PolicyArn", "PolicyName")
+
+
+class IamApi:
+    def __init__(self, context: AdminContext) -> None:
+        self._context = context
+        self._changing = asyncio.Lock()
+        """Keeps this node's changes from conflicting with each other."""
+
+    async def __call__(self, exchange: Exchange, credential: Credential, body: bytes) -> Reply:
+        meta, request, parameters = self._context.meta, exchange.request, Parameters(exchange.head.pairs, body)
+        action = parameters.action
+        request.action = f"iam:{action if action in ACTIONS else 'Unsupported'}"
+        await meta.refresh_view(deadline=self._context.deadline())
+        require_grant(meta.view, credential)
+        if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
+            raise version_needed_error("the IAM API", DETAILS_VERSION)
+        if action not in ACTIONS:
+            hint = "it offers users, access keys, groups, roles and policies; add OIDC providers with `dwctl oidc set`"
+            raise InvalidArgument("sts.invalid_action", f"dwd does not offer the action {action[:64]!r}", hint=hint)
+        run, supported = ACTIONS[action]
+        parameters.refuse_others(supported.split())
+        if is_change := not action.startswith(("Get", "List")):
+            _describe_change(request, parameters)
+        await exchange.middleware.admit(request)
+        call = Call(self._context, parameters, credential.caller.user)
+        result = await (self._change(run, call) if is_change else run(call))
+        if isinstance(key := (result or {}).get("AccessKey"), Mapping):
+            request.after = key["AccessKeyId"]
+        content = _render(f"{action}Result", result) + _render("ResponseMetadata", {"RequestId": request.id})
+        headers = {"Content-Type": "text/xml", "Cache-Control": "no-store", "x-amzn-RequestId": request.id}
+        return Reply(headers=headers, body=render_iam_document(f"{action}Response", content))
+
+    async def _change(self, run: Run, call: Call) -> Result | None:
+        """Runs an action, and starts it again whenever another node has changed its entity meanwhile."""
+        deadline = self._context.deadline()
+        async with self._changing:
+            while self._context.clock.monotonic() < deadline:
+                try:
+                    return await run(call)
+                except Conflict as error:
+                    if error.code != "iam.changed":
+                        raise
+                await self._context.meta.refresh_view(deadline=deadline)
+        raise Busy("s3.slow_down", "too many changes are waiting", hint="try again")
+
+
+def _describe_change(request: Request, parameters: Parameters) -> None:
+    """Fills in the audit record. The values of tags and descriptions are free text, which could hold a secret."""
+    fields = {
+        name: REDACTED if name.endswith((".Value", "Description")) else redact_text(value[:TEXT_CHARACTERS_MAX])
+        for name, value in parameters.values.items()
+    }
+    request.effect, request.fields = Effect.ADMIN, json.dumps(fields, ensure_ascii=False, separators=(",", ":"))
+    request.target = next((fields[name] for name in _TARGETS if name in fields), "")
+
+
+def _render(name: str, value: object) -> str:
+    if isinstance(value, Mapping):
+        return f"<{name}>{''.join(_render(*field) for field in value.items())}</{name}>"
+    if isinstance(value, list):
+        return f"<{name}>{''.join(_render('member', member) for member in value)}</{name}>"
+    return element(name, value) if isinstance(value, str | int) else ""
