@@ -244,14 +244,16 @@ class IdentityPlanner:
             return
         translated = translate_minio_policy(key.policy or {})
         policy = translated.document
-        problem = translated.problem or self._find_field_problem("key.id", key.id) or self._find_key_reuse_problem(key)
+        problem = translated.problem or self._find_field_problem("key.id", key.id)
         if key.policy is not None and not problem:
             problem = plan.check("iam-policy", policy).problem if policy else "its policy allows nothing in S3"
             problem = problem or (
                 "its policy depends on the user's name" if is_renamed and "aws:user" in policy else ""
             )
-        if problem or not (8 <= len(key.secret) <= 128 and key.secret.isprintable()):
-            plan.omissions.append(f"key {key.id}: {problem or 'its secret must have 8 to 128 printable characters'}")
+        if not problem and not (8 <= len(key.secret) <= 128 and key.secret.isprintable()):
+            problem = "its secret must have 8 to 128 printable characters"
+        if problem := problem or self._find_key_reuse_problem(key):
+            plan.omissions.append(f"key {key.id}: {problem}")
             return
         if translated.dropped:
             plan.notes.append(f"key {key.id} loses {join_first_few(translated.dropped)}, which dwd does not have")
@@ -270,7 +272,7 @@ class IdentityPlanner:
             plan.add("key setting", client.stub.SetAccessKey, client.pb.SetAccessKeyRequest(id=key.id, enabled=False))
         elif differing := self._find_key_difference(key, stored):
             advice = (
-                f"regions cannot use an ID twice, so replace it with a new key, and pass --keep-user {stored.user}"
+                f"replace it with a new key, and pass --keep-user {stored.user}"
                 if self._has_regions
                 else f"delete it with `dwctl key delete {key.id}`, and it is created again"
             )
@@ -293,11 +295,14 @@ class IdentityPlanner:
 
     def _find_key_reuse_problem(self, key: Key) -> str:
         try:
-            _ = self._has_regions and self._has_same_secret(key)
+            _ = self._has_same_secret(key)
         except AlreadyExists:
             return "it was deleted here, and regions cannot use an ID twice; give its application a new key"
-        except NotFound:
-            pass
+        except NotFound as error:
+            if error.fields.get("revoked"):
+                if self._has_regions:
+                    return "it was deleted here with this secret; give it a new secret in MinIO"
+                self._plan.notes.append(f"key {key.id} was deleted here, and returns unless you delete it in MinIO too")
         return ""
 
     def _has_same_key_policy(self, key: admin_pb2.AccessKey, policy: object) -> bool:

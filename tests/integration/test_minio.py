@@ -394,7 +394,7 @@ def test_again_is_refused_for_a_finished_bucket_that_the_remote_lacks(sides: Sid
     assert "the buckets forced, which minio does not list" in again[-1]
 
 
-def test_plan_names_key_ids_that_regions_cannot_use_again(sides: Sides) -> None:
+def test_deleted_key_returns_to_regions_only_with_a_new_secret(sides: Sides) -> None:
     dwctl, chosen = sides.node.dwctl, ("--keep-user=yardstick", "--bucket=docs", "--accept-omissions")
     dwctl("region", "init", "eu", "--endpoint", sides.regions, "--yes").good()
     changed = ("--secret-key=s3cr3t-another", "--policy=policy.json")  # MinIO drops a policy that is not repeated
@@ -402,10 +402,12 @@ def test_plan_names_key_ids_that_regions_cannot_use_again(sides: Sides) -> None:
     sides.minio.mc("admin", "user", "svcacct", "add", "old", "Writer", "--access-key", "fresh")
     sides.minio.export()
     (conflict,) = sides.migrate(*chosen, "--dry-run").good().json["conflicts"]
-    assert conflict.startswith("key narrow has another secret than in the export; regions cannot use an ID twice")
+    assert conflict.startswith("key narrow has another secret than in the export; replace it with a new key")
+    dwctl("key", "delete", "narrow", "--yes").good()
+    assert sides.migrate(*chosen, "--yes").good().json["additions"] == {"key": 2}
     dwctl("key", "delete", "narrow", "--yes").good()
     moved = sides.migrate(*chosen, "--yes").good().json
-    assert moved["additions"] == {"key": 1}
+    assert moved["additions"] == {}
     assert any(one.startswith("key narrow: it was deleted here") for one in moved["omissions"])
 
 

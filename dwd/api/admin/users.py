@@ -8,7 +8,7 @@ from dataclasses import field
 
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
-from dwd.api.admin.deleted_keys import DeletedKeys, require_ordinary_key
+from dwd.api.admin.deleted_keys import DeletedKeys, is_revoked, require_ordinary_key
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -274,12 +274,16 @@ async def set_access_key(context: AdminContext, access_key: str, *, enabled: boo
 async def matches_key_secret(context: AdminContext, access_key: str, secret: str) -> bool:
     """Returns whether `secret` is the key's secret.
 
-    Raises NotFound, or AlreadyExists for a deleted key whose id cannot be reused.
+    Raises NotFound, with the field `revoked` if a key with this id and secret was deleted. Raises AlreadyExists
+    for a deleted key whose id cannot be reused.
     """
     try:
         row = await set_access_key(context, access_key, enabled=None)
-    except NotFound:
+    except NotFound as error:
         await require_unused_key_id(context, access_key)
+        await context.meta.refresh_view(deadline=context.deadline())
+        if is_revoked(context.meta.view, context.keyring(), access_key, secret):
+            error.fields["revoked"] = True
         raise
     stored = decrypt_secret(context.keyring().for_purpose(PURPOSE), access_key, row.sealed_secret)
     return secrets.compare_digest(stored.encode(), secret.encode())
