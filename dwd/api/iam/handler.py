@@ -76,7 +76,7 @@ class IamApi:
 def _describe_change(request: Request, parameters: Parameters) -> None:
     """Fills in the audit record. The values of tags and descriptions are free text, which could hold a secret."""
     fields = {
-        name: REDACTED if name.endswith((".Value", "Description")) else redact_text(value[:TEXT_CHARACTERS_MAX])
+        name: REDACTED if name.endswith((".Value", "Description")) else redact_text(value[:TEXT_CHARACTERS_MAX])[0]
         for name, value in parameters.values.items()
     }
     request.effect, request.fields = Effect.ADMIN, json.dumps(fields, ensure_ascii=False, separators=(",", ":"))

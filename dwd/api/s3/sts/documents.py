@@ -13,7 +13,9 @@ from dwd.api.s3.core.head import QUERY_PAIRS_MAX, RequestHead
 from dwd.api.s3.errors import S3Error, s3_error
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.numbers import parse_number
+from dwd.objects.access.caller_names import PRINCIPAL_PATH
 from dwd.objects.access.principals import ACCOUNT
+from dwd.objects.access.rights import Rights
 from dwd.objects.iam.sessions import Issued, Session, SessionRequest
 from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.xml_write import DECLARATION, element
@@ -104,8 +106,9 @@ def render_session_result(issued: Issued) -> str:
     return result + "".join(element(name, claims[claim][0]) for name, claim in claim_names.items() if claims.get(claim))
 
 
-def render_identity_result(user: str, session: Session | None) -> str:
-    arn = f"arn:aws:iam::{ACCOUNT}:user/{user}"
+def render_identity_result(user: str, session: Session | None, rights: Rights | None = None) -> str:
+    (path,) = dict(rights.principal_keys if rights else ()).get(PRINCIPAL_PATH, ("/",))
+    arn = f"arn:aws:iam::{ACCOUNT}:user{path}{user}"
     if session is not None and session.role:
         arn, user = _format_role_arn(session), _format_role_id(session)
     return element("Arn", arn) + element("UserId", user) + element("Account", ACCOUNT)

@@ -35,7 +35,9 @@ async def handle_sts(exchange: Exchange) -> Reply:
         await exchange.middleware.admit(request)
         if action == "GetCallerIdentity":
             return _build_reply(
-                action, documents.render_identity_result(origin.caller.user, origin.session), request.id
+                action,
+                documents.render_identity_result(origin.caller.user, origin.session, origin.caller.rights),
+                request.id,
             )
         issued = await (await exchange.issuer()).issue_for_key(origin, session_request)
     request.effect, request.notes = Effect.SIGN_IN, issued.session.describe(issued.access_key)
