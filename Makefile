@@ -33,6 +33,10 @@ IN_PARALLEL = $(PYTEST) --workers $(TEST_WORKERS)
 
 setup: $(READY) ## install dwd and its dependencies into .venv
 
+ldap: $(READY) ## add LDAP support to .venv
+## needs gcc, libldap-dev, libsasl2-dev and python3-dev
+	$(PY) -m pip install --quiet --disable-pip-version-check --require-hashes --no-build-isolation -r requirements-ldap.lock
+
 run: $(READY) ## run six nodes with a live view; data stays in ./data
 	$(VENV)/bin/dwctl dev run --dir data
 
@@ -286,6 +290,7 @@ dist: $(READY) ## build wheel, sdist, SBOM and checksums in dist/release
 	$(PY) -m tools.release.dist dist/release $(if $(KEY),--key "$(KEY)")
 
 deb: $(READY) ## build Debian packages for this system in dist/release
+## LDAP=1 compiles LDAP support in, also for dist
 	$(PY) -m tools.release.deb dist/release
 
 ENGINE ?= docker

@@ -1,5 +1,6 @@
 """Write the locks, pinned and with hashes: `requirements.lock`, every dependency of pyproject.toml with its development
 group; `requirements-s3.lock`, the clients of `make s3`; and `requirements-security.lock`, the tools of `make analyse`.
+`requirements-ldap.lock` has the extra of that name, which needs a compiler.
 
 Run it through `make lock`, which provides pip-tools. The files name no registry and no path: pip takes the packages
 from wherever it is configured to, and the hashes hold whichever that is. `--runtime` prints the part that the daemon
@@ -23,8 +24,8 @@ from packaging.utils import NormalizedName, canonicalize_name
 
 ROOT = Path(__file__).resolve().parent.parent
 LOCK = ROOT / "requirements.lock"
-APART = ("s3", "security")
-"""These dependency groups have a lock and an environment of their own."""
+APART = ("s3", "security", "ldap")
+"""These dependency groups and extras have a lock of their own."""
 HEADER = "# Written by `make lock` from pyproject.toml; do not edit.\n"
 
 
@@ -41,7 +42,8 @@ def requirements(pyproject: str) -> list[str]:
 
 def locks(pyproject: str) -> dict[Path, list[str]]:
     """Every lock file, and what it must satisfy."""
-    groups = tomllib.loads(pyproject)["dependency-groups"]
+    tables = tomllib.loads(pyproject)
+    groups = tables["dependency-groups"] | tables["project"]["optional-dependencies"]
     return {LOCK: requirements(pyproject)} | {ROOT / f"requirements-{group}.lock": groups[group] for group in APART}
 
 

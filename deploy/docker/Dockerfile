@@ -5,8 +5,10 @@ ARG BASE=docker.io/library/python:3.13-slim
 
 FROM $BASE AS system
 # PDF reports need these fonts for keys and names in non-Latin scripts. Unused styles are removed.
+# The name of libldap differs between releases of Debian.
 RUN apt-get update -qq \
  && apt-get install -y -qq --no-install-recommends fonts-noto-core fonts-noto-cjk fonts-symbola \
+      '?name(^libldap-?2)?not(?name(dev))' \
  && find /usr/share/fonts -type f \( -name '*Bold*' -o -name '*Italic*' -o -name 'NotoSerifCJK*' \) -delete \
  && apt-get clean && rm -rf /var/lib/apt/lists/*
 
@@ -20,6 +22,11 @@ RUN python -m venv /build && /build/bin/pip install --quiet --no-compile --requi
  && /build/bin/python tools/lock.py --runtime >/runtime.lock \
  && python -m venv --without-pip /opt/dwd \
  && /build/bin/pip --python /opt/dwd/bin/python install --quiet --require-hashes -r /runtime.lock
+COPY requirements-ldap.lock ./
+RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends gcc libc6-dev libldap-dev libsasl2-dev python3-dev \
+ && PIP_ONLY_BINARY=:none: /build/bin/pip wheel --quiet --require-hashes --no-build-isolation --wheel-dir /ldap \
+      -r requirements-ldap.lock \
+ && /build/bin/pip --python /opt/dwd/bin/python install --quiet --no-index --no-deps /ldap/*.whl
 COPY README.md LICENSE ./
 COPY dwd dwd
 COPY dwctl dwctl

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -21,10 +22,18 @@ def build(out: Path) -> None:
 
 
 def fetch_dependencies(lock: Path, out: Path) -> list[Path]:
-    """Returns their wheels, for this Python and this machine. pip checks every hash."""
+    """Returns their wheels, for this Python and this machine. pip checks every hash. LDAP=1 adds that extra."""
     options = ("--quiet", "--disable-pip-version-check", "--require-hashes", "--no-deps", "--only-binary", ":all:")
     python("-m", "pip", "download", *options, "--requirement", str(lock), "--dest", str(out))
+    if os.environ.get("LDAP") == "1":
+        compile_ldap(out)
     return sorted(out.glob("*.whl"))
+
+
+def compile_ldap(out: Path) -> None:
+    """Writes the wheels of the extra `ldap`, which link to this system's libldap."""
+    options = ("--quiet", "--disable-pip-version-check", "--require-hashes", "--no-build-isolation")
+    python("-m", "pip", "wheel", *options, "--requirement", "requirements-ldap.lock", "--wheel-dir", str(out))
 
 
 def make_slot(wheels: list[Path], root: Path, home: Path) -> None:
