@@ -45,6 +45,7 @@ if TYPE_CHECKING:
         jobs_pb2_grpc,
         keys_pb2_grpc,
         layout_pb2_grpc,
+        ldap_pb2_grpc,
         lifecycle_pb2_grpc,
         metrics_pb2_grpc,
         monitor_pb2_grpc,
@@ -96,6 +97,8 @@ class Services:
     )
     alerts_pb = _make_messages_property("alerts")
     alerts: cached_property[alerts_pb2_grpc.AlertsStub] = _make_stub_property("alerts", "AlertsStub")
+    ldap_pb = _make_messages_property("ldap")
+    ldap: cached_property[ldap_pb2_grpc.LdapStub] = _make_stub_property("ldap", "LdapStub")
     approvals_pb = _make_messages_property("approvals")
     approvals: cached_property[approvals_pb2_grpc.ApprovalsStub] = _make_stub_property("approvals", "ApprovalsStub")
     siem_pb = _make_messages_property("siem")

@@ -10,6 +10,7 @@ from dwd.features.compliance.feature import FEATURE as COMPLIANCE
 from dwd.features.diagnosis.feature import FEATURE as DIAGNOSIS
 from dwd.features.drills.feature import FEATURE as DRILLS
 from dwd.features.intrusion.feature import FEATURE as INTRUSION
+from dwd.features.ldap.feature import FEATURE as LDAP
 from dwd.features.metrics.feature import FEATURE as METRICS
 from dwd.features.readiness.feature import FEATURE as READINESS
 from dwd.features.runbooks.feature import FEATURE as RUNBOOKS
@@ -35,6 +36,7 @@ FEATURES = (
     DIAGNOSIS,
     COMPLIANCE,
     SQL,
+    LDAP,
     APPLY,
     READINESS,
     APPROVALS,

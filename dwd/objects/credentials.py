@@ -8,7 +8,17 @@ from datetime import UTC, datetime
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
 from dwd.meta.core.control.iam.details import may_assume
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, GENERATION, ISSUER, STS_USER, Attributes, Entity
+from dwd.meta.core.control.iam.entities import (
+    DOCUMENT,
+    EXPIRES,
+    GENERATION,
+    ISSUER,
+    LDAP_DISABLED_AT,
+    LDAP_LOGIN,
+    STS_USER,
+    Attributes,
+    Entity,
+)
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.core.control.state import Part
 from dwd.meta.freshness import Freshness
@@ -21,6 +31,7 @@ from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import sessions
 from dwd.objects.iam.child_keys import PARENT, is_parent_active
+from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.iam.sessions import Session, invalid_token_error
 from dwd.objects.revoked_links import is_revoked
@@ -95,6 +106,8 @@ class ControlCredentials:
             return None
         if PARENT in limits and not is_parent_active(self._view, limits[PARENT]):
             return None
+        if explain_suspension(self._view, user.name):
+            return None
         document = limits.get(DOCUMENT, "")
         if session is not None and session.role:
             if not may_assume(user_attributes, session.role, self._view.iam_attributes(Entity.ROLE, session.role)):
@@ -125,6 +138,8 @@ class ControlCredentials:
             if origin is None or sessions.compute_key_digest(origin.secret, limits) != session.key_digest:
                 raise _build_revoked_error()
             caller, who = origin.caller, origin.who
+        elif session.user:
+            caller, who = await self._build_person_caller(access_key, session), f"user/{session.user}"
         else:
             if session.provider not in Entity.PROVIDER.list_referenced(
                 self._view.iam_attributes(Entity.ROLE, session.role)
@@ -135,6 +150,20 @@ class ControlCredentials:
         return Credential(
             caller=caller, secret=session.secret, expires_unix_ms=session.expires_unix_ms, session=session, who=who
         )
+
+    async def _build_person_caller(self, access_key: str, session: Session) -> Caller:
+        """Returns the caller for a session from the directory. Raises PermissionDenied if the session has ended."""
+        user, attributes = self._view.user(session.user), self._view.iam_attributes(Entity.USER, session.user)
+        is_current = LDAP_LOGIN in attributes and attributes.get(LDAP_DISABLED_AT, "") == session.generation
+        if (
+            user is None
+            or user.standing is Standing.DISABLED
+            or not is_current
+            or explain_suspension(self._view, user.name)
+        ):
+            raise _build_revoked_error()
+        rights = await self._policies.build_user_rights(attributes, session=session.policy)
+        return Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
 
     async def _build_role_caller(
         self, access_key: str, session: Session, user: Attributes, key_policy: str = ""

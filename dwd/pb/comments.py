@@ -822,6 +822,8 @@ COMMENTS = {
     'dwd.admin.v1.IamDetails.default_version': 'The ID of a policy\'s document. Empty means "v1".',
     'dwd.admin.v1.IamDetails.description': 'Roles and policies only.',
     'dwd.admin.v1.IamDetails.inline_policies': 'Documents by name. Users and roles list just the names.',
+    'dwd.admin.v1.IamDetails.ldap_login': 'The login name, if the user is from the directory.',
+    'dwd.admin.v1.IamDetails.ldap_suspended': 'Why the directory bars the user. It is empty if it does not.',
     'dwd.admin.v1.IamDetails.path': 'Empty means "/".',
     'dwd.admin.v1.IamDetails.tags': 'Groups have none.',
     'dwd.admin.v1.IamDetails.trust_policy': 'The wording that GetRole returns while it is accurate. It grants nothing.',

@@ -22,6 +22,15 @@ sign_on:
   corp: {client_id: other, rules: ["admin:sub=bob"], scopes: [groups], client_secret: {from_env: ROTATED}}
 groups:
   staff: {policies: []}
+ldap:
+  default:
+    servers: ["ldap://127.0.0.1:1"]
+    bind_dn: cn=dwd,dc=corp
+    secret: {from_env: ROTATED}
+    user_base: dc=other
+    groups: ["staff:cn=staff,dc=corp"]
+ldap_sign_on:
+  default: {rules: ["auditor:cn=storage,dc=corp"]}
 roles:
   etl: {enabled: false, policies: [], claims: ["sub=*"], seconds_max: 1h}
 users:

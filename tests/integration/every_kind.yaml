@@ -17,6 +17,15 @@ sign_on:
   corp: {client_id: dwd, rules: ["admin:sub=ann"], client_secret: {from_env: SECRET}}
 groups:
   staff: {policies: [photos]}
+ldap:
+  default:
+    servers: ["ldap://127.0.0.1:1"]
+    bind_dn: cn=dwd,dc=corp
+    secret: {from_env: SECRET}
+    user_base: dc=corp
+    groups: ["staff:cn=staff,dc=corp"]
+ldap_sign_on:
+  default: {rules: ["admin:cn=storage,dc=corp"]}
 roles:
   etl: {policies: [readonly], provider: corp, claims: ["sub=app:*"], seconds_max: 7200}
   paused: {enabled: false, policies: [photos]}

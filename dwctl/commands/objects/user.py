@@ -39,9 +39,9 @@ def list_(client: Client, sink: Output) -> None:
     users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
     rows = (
         (
-            u.name,
+            f"{u.name} ({u.ldap_login})" if u.ldap_login else u.name,
             "yes" if u.admin else "no",
-            "yes" if u.enabled else "no",
+            ("suspended" if u.ldap_suspended else "yes") if u.enabled else "no",
             format_utc(u.created_unix_ms),
             ", ".join(k.id + f" ({describe_key_state(k)})".removesuffix(" (enabled)") for k in u.keys) or "-",
         )
@@ -73,6 +73,8 @@ def show(client: Client, sink: Output, name: NameArgument) -> None:
     lines += [
         f"key       {key.id}  {describe_key_state(key)}  created {format_utc(key.created_unix_ms)}" for key in user.keys
     ]
+    from_directory = {"login": user.ldap_login, "suspended": user.ldap_suspended}
+    lines += [f"{label:<10}{text}" for label, text in from_directory.items() if text]
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
     lines += [f"{label:<10}{text}" for label, text in list_details(user.details)]

@@ -24,7 +24,7 @@ from dwd.base.errors import Busy, Conflict, Corrupt, InvalidArgument, NoSpace, V
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.base.json_form import from_json
-from dwd.meta.core.control.iam.entities import DIGEST_KEY_PREFIX, STS_USER
+from dwd.meta.core.control.iam.entities import DIGEST_KEY_PREFIX, LDAP_KEY, STS_USER
 from dwd.meta.core.control.records.commands import ABSENT
 from dwd.meta.core.control.replication.accounts import DISABLED, USER
 from dwd.meta.core.control.replication.commands import Account, AccountKind, MergeAccount
@@ -123,6 +123,8 @@ class DeletedKeys:
 
 
 def require_ordinary_key(key_id: str) -> None:
+    if key_id == LDAP_KEY:
+        raise InvalidArgument("key.bad_id", "this key holds the directory's settings", hint="use `dwctl ldap`")
     if key_id.startswith(DIGEST_KEY_PREFIX):
         message = "the cluster needs this key to recognize revoked secrets"
         raise InvalidArgument("key.bad_id", message, hint="leave it as it is: it grants no access")

@@ -8,7 +8,7 @@ and the tokens issued under them become invalid.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import field, replace
 
 import structlog
@@ -141,11 +141,20 @@ class SingleSignOn:
 
     async def sign_in(self, through: SignOnProvider, claims: Claims) -> tuple[ApiTokenRow, str]:
         """Issues an API token for verified OIDC claims. Returns its record and secret. Raises PermissionDenied."""
-        context, subject, role = self._context, str(claims["sub"]), _choose_role(claims, through.settings.rules)
+        subject, role = str(claims["sub"]), _choose_role(claims, through.settings.rules)
         require_second_factor(claims, through.settings.second_factors)
         if len(subject) > SUBJECT_CHARACTERS_MAX or not subject.isprintable():
             raise PermissionDenied("sign_on.subject", "the provider's subject is too long or not printable")
-        person, issued = f"{SINGLE_SIGN_ON}{through.name}/{subject}", new_api_token()
+        person, name = f"{SINGLE_SIGN_ON}{through.name}/{subject}", choose_display_name(claims)
+        return await self.issue_token(
+            person, name, role, is_current=lambda: self.providers().get(through.name) == through
+        )
+
+    async def issue_token(
+        self, person: str, name: str, role: TokenRole, *, is_current: Callable[[], bool]
+    ) -> tuple[ApiTokenRow, str]:
+        """Issues a person's API token. `is_current` tells whether the settings that granted the role still hold."""
+        context, issued = self._context, new_api_token()
         existing = sorted(
             (row for row in await self._list_active_tokens() if row.created_by == person), key=lambda r: -r.created
         )
@@ -153,7 +162,7 @@ class SingleSignOn:
             _ = await revoke_token(context, row.token, by=person)
         command = CreateApiToken(
             token=issued.id,
-            name=choose_display_name(claims),
+            name=name,
             role=role,
             user="",
             scopes=(),
@@ -163,7 +172,7 @@ class SingleSignOn:
         )
         await propose(context, command, deadline=context.deadline())
         await context.meta.refresh_view(deadline=context.deadline())
-        if self.providers().get(through.name) != through or (token := context.meta.view.api_token(issued.id)) is None:
+        if not is_current() or (token := context.meta.view.api_token(issued.id)) is None:
             _ = await revoke_token(context, issued.id, by=person)
             raise PermissionDenied("sign_on.changed", "single sign-on was reconfigured", hint="sign in again")
         _log.warning("operator signed in", id=issued.id, role=role.name.lower(), person=person)

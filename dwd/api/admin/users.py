@@ -30,10 +30,10 @@ from dwd.meta.core.control.iam.entities import (
     DOCUMENT,
     EXPIRES,
     GENERATION,
+    INTERNAL_USERS,
     MINIO_USER,
     MINIO_USER_VERSION,
     NO_NEW_BUCKETS,
-    STS_USER,
     YES,
     Entity,
     build_edit,
@@ -193,7 +193,7 @@ async def create_access_key(
     """
     if parent and context.meta.version(CONTROL_GROUP) < child_keys.VERSION:
         raise version_needed_error("creating a key from another key", child_keys.VERSION)
-    if user == STS_USER:
+    if user in INTERNAL_USERS:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if (disabled or replace) and context.meta.version(CONTROL_GROUP) < KEY_OPTIONS_VERSION:
         raise version_needed_error("replacing a key or creating it disabled", KEY_OPTIONS_VERSION)

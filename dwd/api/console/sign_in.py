@@ -89,6 +89,13 @@ class SignIn:
         issued = await directory.issue_session(person, SessionRequest(seconds=SIGNED_IN_SECONDS))
         return Login(name=person.login, keys=get_keys(issued))
 
+    async def issue_token_for_password(self, form: Arguments, address: str) -> tuple[ApiTokenRow, str]:
+        if (directory := self._context.directory) is None:
+            raise NotFound("console.no_directory", "no directory is configured")
+        return await directory.issue_operator_token(
+            await directory.authenticate(form["user"], form["password"], address)
+        )
+
     async def begin_code_flow(self, provider: str, redirect_uri: str, go_to: str, address: str) -> tuple[str, str]:
         """Starts the OIDC code flow. Returns the provider's URL, and the cookie that the browser must send back."""
         selected, verifier = self._require_sign_on(address).provider(provider), secrets.token_urlsafe(VERIFIER_BYTES)

@@ -4,6 +4,7 @@
 * POST /ui/sign-in signs in with a one-time link, an API token, an access key, or a directory's password.
 * GET /ui/sign-in/oidc/NAME redirects to an OIDC provider, and handles the provider's callback.
 * POST /ui/sign-in/device starts the OIDC device flow of `dwctl login`, or polls it if the form has a `handle`.
+  With a `password`, it signs in through the directory instead.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied
+from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.net.keys.api_tokens import parse_token_id
 from dwd.net.middleware.request import Effect, Request
 from dwd.net.pki.peers import Peer
@@ -107,6 +109,12 @@ class SignInRoutes:
         if (listener := self._context.token_listener()) is None:
             hint = "set [listen] tokens in the node's configuration file, and restart the node"
             raise Conflict("sign_on.no_listener", "this node does not accept tokens from dwctl", hint=hint)
+        if "password" in form:
+            request = incoming.request
+            request.address, request.totp = (incoming.client or incoming.record.sender).address, form["totp"]
+            return await self._grant_token(
+                incoming, listener, partial(self._sign_in.issue_token_for_password, form, request.address)
+            )
         if not form["handle"]:
             return json_reply(await self._sign_in.begin_device_flow(provider, address))
         try:
@@ -116,11 +124,16 @@ class SignInRoutes:
             raise
         if isinstance(claims, str):
             return json_reply({"waiting": claims})
+        return await self._grant_token(incoming, listener, partial(self._sign_in.issue_token, provider, claims))
+
+    async def _grant_token(
+        self, incoming: MountRequest, listener: tuple[str, str], issue: Callable[[], Awaitable[tuple[ApiTokenRow, str]]]
+    ) -> Reply:
         request = incoming.request.create_sibling("SignIn", Effect.SIGN_IN)
 
         async def issue_token() -> Reply:
             await self._context.middleware.check_before_auth(request)
-            row, secret = await self._sign_in.issue_token(provider, claims)
+            row, secret = await issue()
             await self._admit_caller(request, bearer_of(row))
             return json_reply({"token": secret, "name": row.name, "grpc": listener[0], "authority": listener[1]})
 

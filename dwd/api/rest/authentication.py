@@ -9,6 +9,7 @@ a quorum. `dwd.api.plugins.access` makes the same exception for operators' certi
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Protocol
 
 from dwd.api.admin.context import OPERATOR
@@ -26,6 +27,7 @@ from dwd.net.keys.api_tokens import matches_token_digest, parse_token_id
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.access.rights import Rights
+from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.values import Caller
 
@@ -58,6 +60,8 @@ class ControlTokens:
             await self._freshness.ensure()
         row = self._view.api_token(token)
         user = self._view.user(row.user) if row is not None and row.user else None
+        if user is not None and explain_suspension(self._view, user.name):
+            user = replace(user, standing=Standing.DISABLED)
         if fresh:
             self._freshness.require()
         return row, user

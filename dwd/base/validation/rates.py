@@ -33,15 +33,22 @@ class Rates:
 
     def take(self, caller: str, now: float) -> float:
         """Takes one token and returns 0. If none is available, returns the seconds to wait instead."""
+        if not (wait_seconds := self.peek(caller, now)):
+            self.charge(caller, now)
+        return wait_seconds
+
+    def peek(self, caller: str, now: float) -> float:
+        """Returns the seconds until a token is available, without taking it."""
         interval = 1 / self._rate.per_second
         full_at = max(now, self._full_at.get(caller, now)) + interval
         wait_seconds = full_at - now - self._rate.burst * interval
-        if wait_seconds > interval * 1e-6:
-            return wait_seconds
-        self._full_at[caller] = full_at
+        return wait_seconds if wait_seconds > interval * 1e-6 else 0.0
+
+    def charge(self, caller: str, now: float) -> None:
+        """Takes one token, even if that leaves the caller in debt."""
+        self._full_at[caller] = max(now, self._full_at.get(caller, now)) + 1 / self._rate.per_second
         self._full_at.move_to_end(caller)
         self._evict_callers(now)
-        return 0.0
 
     def refund(self, caller: str) -> None:
         """Returns a token that `take` took, for an attempt that should not count."""

@@ -18,6 +18,7 @@ from dwd.base.ids import hex_id
 from dwd.features.context import FeatureContext
 from dwd.net.pki.trust import build_ca_bundle
 from dwd.node.config.settings import Settings
+from dwd.node.serving.directory import LazyDirectory
 from dwd.objects.context import Context
 from dwd.objects.credentials import ControlCredentials
 from dwd.runtime import lazy
@@ -62,6 +63,7 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
             middleware=context.middleware,
             logoff_seconds=partial(session_seconds_max, context),
             sign_on=SingleSignOn(context),
+            directory=LazyDirectory(context),
             token_listener=get_token_endpoint,
             users=_build_user_services(context) if settings.console.users else None,
         )

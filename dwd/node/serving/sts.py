@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from dwd.features.context import FeatureContext
+from dwd.node.serving.directory import LazyDirectory
 from dwd.objects.iam.issuer import SessionIssuer
 
 
 def session_issuer(context: FeatureContext) -> SessionIssuer:
-    return SessionIssuer(context.meta, context.keyring(), context.clock)
+    return SessionIssuer(context.meta, context.keyring(), context.clock, LazyDirectory(context))

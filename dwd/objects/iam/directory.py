@@ -6,10 +6,13 @@ from typing import Protocol
 
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
+from dwd.meta.core.control.iam.entities import LDAP_KEY, LDAP_LOGIN, LDAP_SUSPENDED, Entity
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
+from dwd.meta.view import ControlView
 from dwd.objects.iam.sessions import Issued, SessionRequest
 
-SIGN_ON_PREFIX = f"{SINGLE_SIGN_ON}_ldap/"
+SIGN_ON_NAME = "_ldap"
+SIGN_ON_PREFIX = f"{SINGLE_SIGN_ON}{SIGN_ON_NAME}/"
 """Starts `created_by` in the tokens of operators from the directory. No OIDC provider can have this name."""
 
 
@@ -46,3 +49,15 @@ class Directory(Protocol):
     async def issue_operator_token(self, person: Person) -> tuple[ApiTokenRow, str]:
         """Issues a single sign-on token, and returns its record and secret. Raises PermissionDenied."""
         ...
+
+
+def has_directory(view: ControlView) -> bool:
+    return view.access_key(LDAP_KEY).key is not None
+
+
+def explain_suspension(view: ControlView, user: str) -> str:
+    """Returns why the directory bars the user, or an empty string. It reads only the local replica."""
+    attributes = view.iam_attributes(Entity.USER, user)
+    if LDAP_LOGIN in attributes and not has_directory(view):
+        return "no directory is configured"
+    return attributes.get(LDAP_SUSPENDED, "")

@@ -22,6 +22,7 @@ from dwd.meta.core.control.iam.entities import (
     CLAIMS,
     DISABLED,
     GENERATION,
+    LDAP_DISABLED_AT,
     SECONDS_MAX,
     STS_USER,
     VERSION,
@@ -39,6 +40,7 @@ from dwd.objects.access.principals import parse_role_name
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import list_session_claims, read_claim
+from dwd.objects.iam.directory import Directory, Person
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import (
@@ -59,7 +61,8 @@ SUBJECT_CHARACTERS_MAX = 255
 class SessionIssuer:
     """Issues STS sessions. Its methods raise InvalidArgument, PermissionDenied sts.access_denied and Unavailable."""
 
-    def __init__(self, meta: MetaClient, keyring: Keyring, clock: Clock) -> None:
+    def __init__(self, meta: MetaClient, keyring: Keyring, clock: Clock, directory: Directory | None = None) -> None:
+        self.directory = directory
         self._meta, self._keyring, self._clock = meta, keyring, clock
         self._verifier = TokenVerifier(clock)
         self._groups = session_groups.GroupSelector(meta.view)
@@ -100,6 +103,14 @@ class SessionIssuer:
             if error.code != "sts.too_large" or self._meta.version(CONTROL_GROUP) < session_groups.VERSION:
                 raise
         return await self._issue(await self._groups.reduce_groups(session))
+
+    async def issue_for_person(self, person: Person, request: SessionRequest) -> Issued:
+        """Issues a session to somebody whom the directory has authenticated."""
+        if not person.has_s3_access:
+            raise PermissionDenied("sts.access_denied", "The account's groups give it no access to S3.")
+        generation = self._meta.view.iam_attributes(Entity.USER, person.user).get(LDAP_DISABLED_AT, "")
+        session = await self._build_session(request, "", {})
+        return await self._issue(replace(session, user=person.user, generation=generation))
 
     async def _load_role(self, request: SessionRequest) -> tuple[str, Attributes]:
         if not (name := parse_role_name(request.role_arn)):

@@ -48,7 +48,7 @@ _NONCE = bytes(12)
 
 @frozen
 class Session:
-    """Temporary credentials, obtained with either an access key (`key`) or an OIDC token (`provider`)."""
+    """Temporary credentials, obtained with an access key (`key`), an OIDC token (`provider`) or a password (`user`)."""
 
     secret: str = field(repr=False)
     expires_unix_ms: int
@@ -66,6 +66,8 @@ class Session:
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
     issued_unix_ms: int = 0
     """When the session was issued, or 0 if dwd 1.2 issued it."""
+    user: str = ""
+    """The user from the directory. `generation` is then their attribute LDAP_DISABLED_AT."""
 
     @property
     def web_identity(self) -> str:

@@ -29,6 +29,7 @@ from tests.support.cli.scripted_node import Node, Ran
 Dwctl = Callable[..., Ran]
 
 READ = """
+    ldap show;
     access explain; access show; group list; key list; key show; oidc list; policy list; policy show; role list;
     role show; failover readiness; diff; export; approval list; approval show;
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
@@ -69,6 +70,7 @@ READ = """
 """Verbs that change nothing (`layout plan` stages what `layout apply` asks about)."""
 ADD_OR_TUNE = """
     access new-buckets; group add; group create; group remove; oidc set; policy attach; policy detach; policy set;
+    ldap attach; ldap detach; ldap set; ldap sign-on; ldap test;
     keyring vault; login; oidc sign-on; approval approve; approval cancel;
     role create; role enable; role set; user set;
     audit anchor add; audit seal;

@@ -113,10 +113,16 @@ class UserHandler(Handler[UserEntry]):
         entries = (
             (row.name, self._decode(row))
             for row in rows
-            if row.name != entities.STS_USER
+            if row.name not in entities.INTERNAL_USERS
             and not any(is_system(self.view, row.name) and self.view.buckets(row.name) for is_system in system)
         )
         return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
+
+    def normalize(self, name: str, wanted: UserEntry, current: UserEntry | None) -> UserEntry:
+        """People from the directory need a policy to create buckets, unless the file says otherwise."""
+        if entities.is_ldap_user(name) and "no_new_buckets" not in wanted.model_fields_set and current:
+            wanted = wanted.model_copy(update={"no_new_buckets": current.no_new_buckets})
+        return super().normalize(name, wanted, current)
 
     def list_references(self, _name: str, entry: UserEntry) -> Iterable[Reference]:
         yield from build_policy_references(entry.policies)
@@ -151,8 +157,12 @@ class UserHandler(Handler[UserEntry]):
         return calls + (update + links if current.enabled else links + update)
 
     async def plan_removal(self, name: str, _current: UserEntry) -> list[Call]:
-        """Returns the call that deletes the user. The oldest administrator is never deleted."""
-        return [] if name == self._oldest_admin else [Call("Admin/DeleteUser", {"name": name})]
+        """Returns the call that deletes the user. The oldest administrator and the directory's people are kept."""
+        return (
+            []
+            if name == self._oldest_admin or entities.is_ldap_user(name)
+            else [Call("Admin/DeleteUser", {"name": name})]
+        )
 
     def _validate_change(self, wanted: UserEntry, current: UserEntry) -> None:
         require_unchanged(
@@ -169,7 +179,8 @@ class UserHandler(Handler[UserEntry]):
             raise InvalidField("quota_all_regions", "this cluster has no regions", hint="use `quota`")
 
     def _decode(self, row: UserRow) -> UserEntry:
-        attributes = self.view.iam_attributes(Entity.USER, row.name)
+        stored = self.view.iam_attributes(Entity.USER, row.name)
+        attributes = {key: value for key, value in stored.items() if ":" not in key or value != entities.FROM_LDAP}
         shared = self.view.federal_quota(Holder.USER, row.name) if self.view.federation() else NO_QUOTA
         return UserEntry(
             admin=row.admin,
@@ -190,7 +201,7 @@ class KeyHandler(Handler[KeyEntry]):
     model, read_method = KeyEntry, "Iam/GetAccessKey"
 
     async def read(self) -> dict[str, KeyEntry]:
-        """Returns the access keys by ID with their secrets, except the internal keys of STS."""
+        """Returns the access keys by ID with their secrets, except internal keys and those of LDAP users."""
         ids, more = list[str](), True
         while more:
             query = ListBoxes(kind=BoxKind.ACCESS_KEY, after=ids[-1] if ids else "")
@@ -198,7 +209,9 @@ class KeyHandler(Handler[KeyEntry]):
             ids += [box.name for box in page.boxes]
             more = page.more and bool(page.boxes)
         ring, rows = self.context.keyring().for_purpose(PURPOSE), (self.view.access_key(key).key for key in ids)
-        entries = ((row.access_key, self._decode(row, ring)) for row in rows if row and row.user != entities.STS_USER)
+        entries = (
+            (row.access_key, self._decode(row, ring)) for row in rows if row and not _has_unlisted_keys(row.user)
+        )
         keys = dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
         self._ids_by_user = defaultdict[str, set[str]](set)
         for name, key in keys.items():
@@ -244,6 +257,8 @@ class KeyHandler(Handler[KeyEntry]):
 
     async def plan_put(self, name: str, wanted: KeyEntry, current: KeyEntry | None) -> list[Call]:
         """Returns the calls that import, enable or disable an access key. A new secret replaces the whole key."""
+        if entities.is_ldap_user(wanted.user):
+            raise InvalidField("user", "people from the directory manage their own keys", hint="use `dwctl key create`")
         switch = Call("Admin/SetAccessKey", {"id": name, "enabled": wanted.enabled})
         if current is not None:
             hint = "add a key with another id, and remove this one once it is unused"
@@ -285,6 +300,10 @@ class KeyHandler(Handler[KeyEntry]):
             expires=_decode_time(int(limits[entities.EXPIRES])) if entities.EXPIRES in limits else None,
             policy=json.loads(limits.get(entities.DOCUMENT, "null").encode()),
         )
+
+
+def _has_unlisted_keys(user: str) -> bool:
+    return user in entities.INTERNAL_USERS or entities.is_ldap_user(user)
 
 
 def _decode_quota(quota: Quota) -> UserQuota:

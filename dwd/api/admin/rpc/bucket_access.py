@@ -18,6 +18,7 @@ from dwd.objects.access.actions import match_actions
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import BLOCK_NAMES
+from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.settings import CLASSIC_BUCKETS
 from dwd.objects.values import Caller
@@ -111,6 +112,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         )
         refusals = {
             "the user is disabled": user.standing is Standing.DISABLED,
+            "the directory has suspended the user": bool(explain_suspension(meta.view, name)),
             "the key is disabled": row is not None and row.standing is Standing.DISABLED,
             "the key has expired": 0 < int(limits.get(EXPIRES, 0)) <= self._context.clock.unix_ms(),
         }

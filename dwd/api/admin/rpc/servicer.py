@@ -19,7 +19,7 @@ from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
 from dwd.meta.core.control.iam.details import IAM_API
-from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, MINIO_USER, NO_NEW_BUCKETS, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, LDAP_LOGIN, MINIO_USER, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
 from dwd.meta.core.control.rows import AccessKeyRow, Domain, NodeAddresses, Standing
@@ -31,6 +31,7 @@ from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import bucket_info
+from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -290,6 +291,8 @@ def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str
         roles=Entity.ROLE.list_referenced(attributes),
         no_new_buckets=NO_NEW_BUCKETS in attributes,
         minio_compatible=MINIO_USER in attributes,
+        ldap_login=attributes.get(LDAP_LOGIN, ""),
+        ldap_suspended=explain_suspension(control, view.user.name),
         iam_api=IAM_API in attributes,
         details=describe_details(attributes),
     )

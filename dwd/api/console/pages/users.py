@@ -10,12 +10,12 @@ from dwd.api.console.pages.lists import paginate
 from dwd.api.console.pages.policies import ATTACHING
 from dwd.base.errors import NotFound
 from dwd.base.instants import parse_time
-from dwd.meta.core.control.iam.entities import STS_USER
+from dwd.meta.core.control.iam.entities import INTERNAL_USERS
 
 
 async def _list_users(view: View) -> list[Any]:
     """Lists the users, except the internal one whose keys encrypt session tokens."""
-    return [user for user in (await view.read("Admin/ListUsers")).users if user.name != STS_USER]
+    return [user for user in (await view.read("Admin/ListUsers")).users if user.name not in INTERNAL_USERS]
 
 
 async def _load_users(view: View) -> Values:

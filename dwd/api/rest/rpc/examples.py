@@ -54,6 +54,11 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "SetLifecycleDay": {"seconds": 0},
     "SetNamedKey": {"enabled": True},
     "SetNewBuckets": {"classic": True},
+    "SetLdap": {
+        "settings": {"servers": ["ldaps://dc1"], "bind_dn": "cn=dwd,dc=corp", "user_base": "dc=corp"},
+        "secret": "its secret",
+    },
+    "SetLdapSignOn": {"rules": ["admin:cn=storage,dc=corp"]},
     "SetQuota": {"bytes": 500_000_000_000, "objects": 0},
     "SetRemote": {"endpoint": "https://s3.example.com", "source": "environment"},
     "SetScrubPeriod": {"days": 14},
@@ -64,6 +69,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "SetWorker": {"paused": True},
     "StartJob": {"kind": "node.drain", "arguments": {"node": "n2"}},
     "TestField": {"value": "cGhvdG9z"},
+    "TestLdap": {"name": "ann"},
     "TransferLeadership": {"node": "n2"},
     "VerifyAccessKey": {"secret": "its secret"},
 }

@@ -21,10 +21,12 @@ from dwd.objects.s3protocol.dates import iso_date
 from dwd.objects.s3protocol.xml_write import DECLARATION, element
 
 WEB_IDENTITY = "AssumeRoleWithWebIdentity"
+LDAP_IDENTITY = "AssumeRoleWithLDAPIdentity"
 _SESSION = ("DurationSeconds", "Policy", "RoleArn", "RoleSessionName")
 _PARAMETERS = {
     "AssumeRole": {*_SESSION, "ExternalId"},
     WEB_IDENTITY: {*_SESSION, "WebIdentityToken"},
+    LDAP_IDENTITY: {"DurationSeconds", "Policy", "LDAPUsername", "LDAPPassword"},
     "GetCallerIdentity": set(),
     "GetSessionToken": {"DurationSeconds"},
 }
@@ -39,6 +41,12 @@ _NAME = re.compile(r"[\w+=,.@-]{2,64}", re.ASCII)
 _NAMESPACE = "https://sts.amazonaws.com/doc/2011-06-15/"
 _ERRORS = {
     "access.malformed_policy": S3Error("MalformedPolicyDocument", 400),
+    "ldap.attempts": S3Error("Throttling", 400),
+    "ldap.busy": S3Error("ServiceUnavailable", 503),
+    "ldap.no_access": S3Error("AccessDenied", 403),
+    "ldap.not_configured": S3Error("InvalidAction", 400),
+    "ldap.refused": S3Error("AccessDenied", 403),
+    "ldap.unavailable": S3Error("IDPCommunicationError", 400),
     "meta.version_needed": S3Error("InvalidAction", 400),
     "s3.expired_token": S3Error("ExpiredToken", 403),
     "s3.invalid_access_key": S3Error("InvalidClientTokenId", 403),
@@ -70,6 +78,10 @@ def read_parameters(head: RequestHead, body: bytes) -> Mapping[str, str]:
         raise InvalidArgument("sts.invalid_action", f"Action must be one of {', '.join(_PARAMETERS)}.")
     for name, value in parameters.items():
         if value and name not in {"Action", "Version", *_PARAMETERS[action]}:
+            if action == LDAP_IDENTITY:  # the name could be the rest of a password with an unescaped &
+                raise _validation_error(
+                    f"Only these parameters are supported: {', '.join(sorted(_PARAMETERS[action]))}."
+                )
             raise _validation_error(f"The parameter {name[:64]} is not supported.")
     return parameters
 

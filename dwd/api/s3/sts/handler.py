@@ -6,12 +6,19 @@ This handler authenticates them itself, because the signature covers the body an
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.sts import documents
 from dwd.base.errors import InvalidArgument
 from dwd.base.units import KIB
+from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.net.middleware.request import Effect
+from dwd.objects.iam.sessions import Issued
+
+if TYPE_CHECKING:
+    from dwd.objects.iam.issuer import SessionIssuer
 
 BODY_BYTES_MAX = 64 * KIB
 
@@ -30,6 +37,8 @@ async def handle_sts(exchange: Exchange) -> Reply:
         )
         request.who, request.credential = issued.session.web_identity, issued.access_key
         await exchange.middleware.admit(request)
+    elif action == documents.LDAP_IDENTITY:
+        issued = await _sign_in_with_password(exchange, await exchange.issuer(), parameters)
     else:
         origin = await exchange.authenticator.authenticate_sts(exchange.head, hashlib.sha256(body).hexdigest(), request)
         await exchange.middleware.admit(request)
@@ -42,6 +51,18 @@ async def handle_sts(exchange: Exchange) -> Reply:
         issued = await (await exchange.issuer()).issue_for_key(origin, session_request)
     request.effect, request.notes = Effect.SIGN_IN, issued.session.describe(issued.access_key)
     return _build_reply(action, documents.render_session_result(issued), request.id)
+
+
+async def _sign_in_with_password(exchange: Exchange, issuer: SessionIssuer, parameters: Mapping[str, str]) -> Issued:
+    if issuer.directory is None:
+        raise InvalidArgument("ldap.not_configured", "No directory is configured.")
+    request, name = exchange.request, parameters.get("LDAPUsername", "")
+    request.effect, request.target = Effect.SIGN_IN, name[:NAME_CHARACTERS_MAX]
+    person = await issuer.directory.authenticate(name, parameters.get("LDAPPassword", ""), request.address)
+    issued = await issuer.issue_for_person(person, documents.parse_session_request(parameters))
+    request.who, request.credential = f"user/{person.user}", issued.access_key
+    await exchange.middleware.admit(request)
+    return issued
 
 
 def _build_reply(action: str, result: str, request_id: str) -> Reply:

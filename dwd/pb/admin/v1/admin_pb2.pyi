@@ -2594,6 +2594,8 @@ class IamDetails(_message.Message):
     VERSIONS_FIELD_NUMBER: _builtins.int
     TRUST_POLICY_FIELD_NUMBER: _builtins.int
     ANY_USER_FIELD_NUMBER: _builtins.int
+    LDAP_LOGIN_FIELD_NUMBER: _builtins.int
+    LDAP_SUSPENDED_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Empty means "/"."""
     description: _builtins.str
@@ -2604,6 +2606,10 @@ class IamDetails(_message.Message):
     """The wording that GetRole returns while it is accurate. It grants nothing."""
     any_user: _builtins.bool
     """If true, every user may assume the role."""
+    ldap_login: _builtins.str
+    """The login name, if the user is from the directory."""
+    ldap_suspended: _builtins.str
+    """Why the directory bars the user. It is empty if it does not."""
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Groups have none."""
@@ -2627,10 +2633,12 @@ class IamDetails(_message.Message):
         versions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         trust_policy: _builtins.str = ...,
         any_user: _builtins.bool = ...,
+        ldap_login: _builtins.str = ...,
+        ldap_suspended: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "tags", b"tags", "trust_policy", b"trust_policy", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "ldap_login", b"ldap_login", "ldap_suspended", b"ldap_suspended", "path", b"path", "tags", b"tags", "trust_policy", b"trust_policy", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

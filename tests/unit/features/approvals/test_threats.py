@@ -42,6 +42,7 @@ DataClasses/DecideClassProposal DataClasses/PlaceLegalHold Devices/SetScrubPerio
 Drills/LendDrillIdentity Drills/ScheduleDrill Drills/SetCanaries Drills/StopDrills Failovers/SetAutoFailover
 Failovers/UndrainRegion Geo/RetryDeadLetters Geo/SetBandwidth Geo/SyncRegions Healing/RetryRepairs Healing/SetHealing
 Iam/AttachIamPolicy Iam/CreateIamGroup Iam/CreateIamRole Iam/DeleteIamGroup Iam/DeleteIamPolicy Iam/DeleteIamRole
+Ldap/TestLdap
 Iam/DeleteOidcProvider Iam/DetachIamPolicy Iam/PutIamPolicy Iam/PutOidcProvider Iam/SetIamGroup Iam/SetIamRole
 Iam/SetIamDetails
 Incidents/CloseIncident Incidents/OpenIncident Incidents/UpdateIncident Keys/CreateNamedKey

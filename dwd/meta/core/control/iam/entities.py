@@ -15,6 +15,7 @@ The module `details` defines more attributes, such as tags and inline policies.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from enum import IntEnum
 
@@ -32,6 +33,18 @@ STS_USER = "_sts"
 """The internal user whose keys encrypt session tokens. It owns the buckets that role sessions create."""
 BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
 Attributes = Mapping[str, str]
+
+LDAP_VERSION = 21
+LDAP_USER, LDAP_KEY, LDAP_SETTINGS = "_ldap", "ldap/lookup", "ldap-settings"
+"""The internal user, its key whose secret is the lookup account's password, and that key's attribute."""
+INTERNAL_USERS = frozenset({STS_USER, LDAP_USER})
+LDAP_USER_PREFIX, LDAP_LOGIN = "ldap-", "ldap-login"
+LDAP_SUSPENDED = "ldap-suspended"
+"""Says why the directory bars a user. It is separate from the user's standing, which only admins change."""
+LDAP_DISABLED_AT = "ldap-disabled-at"
+"""When the account was last disabled, by the directory's clock. A new value ends the user's sessions for good."""
+FROM_LDAP = "ldap"
+"""Replaces YES in a user's references to policies and groups that the directory grants."""
 
 
 class Entity(IntEnum):
@@ -91,3 +104,8 @@ class IamEdit:
 def build_edit(kind: Entity, name: str, attributes: Attributes, verb: Verb = Verb.UPDATE) -> IamEdit:
     changes = tuple(IamAttribute(name=key, value=value) for key, value in attributes.items())
     return IamEdit(kind=kind, name=name, verb=verb, attributes=changes)
+
+
+def is_ldap_user(name: str) -> bool:
+    """Returns whether a user's name derives from an entryUUID or objectGUID."""
+    return re.fullmatch(LDAP_USER_PREFIX + "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", name) is not None

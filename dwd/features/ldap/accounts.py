@@ -1,0 +1,88 @@
+"""Interprets a person's directory entry.
+
+A lockout after wrong passwords does not count as disabled. Otherwise anybody could stop a person's keys by guessing.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from uuid import UUID
+
+from dwd.base.frozen import frozen
+from dwd.base.units import DAY_MS
+from dwd.meta.core.control.iam.entities import LDAP_USER_PREFIX
+
+Values = Mapping[str, Sequence[bytes]]
+"""The attributes of an entry, by lowercase name."""
+LDAP_ATTRIBUTES = (
+    *("entryUUID", "uid", "modifyTimestamp"),
+    *("pwdAccountLockedTime", "pwdEndTime", "nsAccountLock", "shadowExpire", "krbPrincipalExpiration"),
+)
+AD_ATTRIBUTES = ("objectGUID", "objectSid", "primaryGroupID", "whenChanged", "userAccountControl", "accountExpires")
+_ACCOUNT_DISABLE = 0x2
+_LOCKED_BY_ADMIN = "000001010000Z"
+_MS_FROM_1601_TO_1970, _FILETIME_TICKS_PER_MS = 11_644_473_600_000, 10_000
+_RID_BYTES = 4
+_TIME = re.compile(r"\d{10,14}")
+
+
+@frozen
+class Account:
+    user: str
+    """The name of the person's dwd user."""
+    dn: str
+    login: str
+    changed: str = ""
+    """When the entry last changed, as YYYYMMDDHHMMSS."""
+    refusal: str = ""
+    """Why the account must not be used, if it is disabled or has expired."""
+    uids: tuple[str, ...] = ()
+    primary_group_sid: bytes = b""
+    """Active Directory does not list people as members of their primary group."""
+
+
+def parse_account(dn: str, values: Values, login_attribute: str, now_ms: int) -> Account:
+    """Raises ValueError if the entry has no readable ID."""
+    guids, sids, rid = values.get("objectguid"), values.get("objectsid"), _read_number(values, "primarygroupid")
+    uuid = UUID(bytes_le=guids[0]) if guids else UUID(_read_text(values, "entryuuid"))
+    login = "".join(filter(str.isprintable, _read_text(values, login_attribute.lower())))
+    return Account(
+        user=f"{LDAP_USER_PREFIX}{uuid}",
+        dn=dn,
+        login=login or str(uuid),
+        changed=_read_time(values, "whenchanged") or _read_time(values, "modifytimestamp"),
+        refusal=_find_refusal(values, now_ms),
+        uids=tuple(uid.decode(errors="replace") for uid in values.get("uid", ())),
+        primary_group_sid=sids[0][:-_RID_BYTES] + rid.to_bytes(_RID_BYTES, "little") if sids and rid > 0 else b"",
+    )
+
+
+def _find_refusal(values: Values, now_ms: int) -> str:
+    if (
+        _read_number(values, "useraccountcontrol") & _ACCOUNT_DISABLE
+        or _read_text(values, "pwdaccountlockedtime") == _LOCKED_BY_ADMIN
+        or _read_text(values, "nsaccountlock").lower() == "true"
+    ):
+        return "the account is disabled"
+    now = datetime.fromtimestamp(now_ms / 1_000, UTC).strftime("%Y%m%d%H%M%S")
+    has_expired = (
+        0 < _read_number(values, "accountexpires") <= (now_ms + _MS_FROM_1601_TO_1970) * _FILETIME_TICKS_PER_MS
+        or 0 < _read_number(values, "shadowexpire") <= now_ms // DAY_MS
+        or any("" < _read_time(values, name) <= now for name in ("pwdendtime", "krbprincipalexpiration"))
+    )
+    return "the account has expired" if has_expired else ""
+
+
+def _read_text(values: Values, name: str) -> str:
+    return min(values.get(name, ()), default=b"").decode(errors="replace")
+
+
+def _read_number(values: Values, name: str) -> int:
+    return int(_read_text(values, name) or 0)
+
+
+def _read_time(values: Values, name: str) -> str:
+    match = _TIME.match(_read_text(values, name))
+    return match[0] if match else ""

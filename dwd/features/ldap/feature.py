@@ -1,0 +1,44 @@
+"""Declares sign-in through LDAP and Active Directory."""
+
+from typing import Any
+
+from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.plugins.access import ADMIN, READ
+from dwd.api.plugins.feature import Feature, Service, WorkerSpec
+from dwd.features.alerting.points import ALERT_RULES
+from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
+from dwd.meta.core.control.state import Part
+from dwd.objects.iam.directory import SIGN_ON_NAME, has_directory
+from dwd.runtime.pacing import PACE_FULL
+
+
+def _is_in_use(context: Any) -> bool:
+    """Operators must also be signed out after another region has removed the directory."""
+    view = context.meta.view
+    return has_directory(view) or bool(view.records(f"{SIGN_ON_RECORDS}/{SIGN_ON_NAME}"))
+
+
+FEATURE = Feature(
+    name="ldap",
+    needs=("alerting",),
+    services=(
+        Service(
+            name="Ldap",
+            proto="ldap",
+            build="dwd.features.ldap.api:LdapServicer",
+            access={"GetLdap": READ, "SetLdap": ADMIN, "DeleteLdap": ADMIN, "SetLdapSignOn": ADMIN, "TestLdap": ADMIN},
+        ),
+    ),
+    workers=(
+        WorkerSpec(
+            "ldap.sync",
+            "dwd.features.ldap.sync:build_workers",
+            when=_is_in_use,
+            pace=PACE_FULL,
+            wakes_on=frozenset({Part.USERS}),
+        ),
+    ),
+    admin_only=("ldap.",),
+    audited_fields="bind_dn group_base user_base user_filter",
+    extensions=(KINDS.add("dwd.features.ldap.kinds:KINDS"), ALERT_RULES.add("dwd.features.ldap.alerts:SECTIONS")),
+)

@@ -1,0 +1,80 @@
+"""Reads and applies the sections `ldap` and `ldap_sign_on` of a cluster file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from importlib.util import find_spec
+
+from dwd.api.admin.kinds.fields import require_version, wrap_secret
+from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
+from dwd.api.admin.kinds.iam import build_policy_references
+from dwd.features.ldap.settings import LdapSettings, check_role_rules, check_settings, split_rule
+from dwd.features.ldap.store import LdapStore
+from dwd.meta.core.control.iam.entities import LDAP_VERSION
+
+_DEFAULT = "default"
+
+
+class LdapEntry(LdapSettings):
+    """Its name is `default`."""
+
+    secret: Secret = None
+    """The lookup account's password."""
+
+
+class LdapSignOnEntry(Entry):
+    """Its name is `default`."""
+
+    rules: Names
+    """Each has the form ROLE:DN, and gives the members of that directory group an operator role."""
+
+
+class LdapHandler(Handler[LdapEntry]):
+    model, read_method = LdapEntry, "Ldap/GetLdap"
+
+    async def read(self) -> dict[str, LdapEntry]:
+        config = LdapStore(self.context).find()
+        return {_DEFAULT: LdapEntry(**dict(config.settings), secret=wrap_secret(config.password))} if config else {}
+
+    def normalize(self, name: str, wanted: LdapEntry, current: LdapEntry | None) -> LdapEntry:
+        """Keeps the stored password only if it goes to the same servers, as safely as before."""
+        is_same = all(
+            getattr(current, key, None) == getattr(wanted, key) for key in ("servers", "authority", "plaintext")
+        )
+        return super().normalize(name, wanted, current if is_same else None)
+
+    def list_references(self, _name: str, entry: LdapEntry) -> Iterable[Reference]:
+        yield from build_policy_references(tuple(split_rule(rule)[0] for rule in entry.policies))
+        yield from (Reference("groups", "groups", split_rule(rule)[0]) for rule in entry.groups)
+
+    async def plan_put(self, name: str, wanted: LdapEntry, _current: LdapEntry | None) -> list[Call]:
+        if name != _DEFAULT:
+            raise InvalidField("", "a cluster has only one directory", hint=f"name it {_DEFAULT}")
+        require_version(self.context, "LDAP", LDAP_VERSION)
+        check_settings(wanted, secret := reveal_secret(wanted.secret))
+        if find_spec("ldap") is None:
+            self.warnings.append("nobody can sign in through LDAP until the nodes have the extra dwd[ldap]")
+        return [Call("Ldap/SetLdap", {"settings": wanted.model_dump(exclude={"secret"}), "secret": secret})]
+
+    async def plan_removal(self, _name: str, _current: LdapEntry) -> list[Call]:
+        return [Call("Ldap/DeleteLdap", {})]
+
+
+class LdapSignOnHandler(Handler[LdapSignOnEntry]):
+    model, read_method = LdapSignOnEntry, "Ldap/GetLdap"
+
+    async def read(self) -> dict[str, LdapSignOnEntry]:
+        config = LdapStore(self.context).find()
+        return {_DEFAULT: LdapSignOnEntry(rules=config.role_rules)} if config and config.role_rules else {}
+
+    def list_references(self, name: str, _entry: LdapSignOnEntry) -> Iterable[Reference]:
+        return [Reference("", "ldap", name)]
+
+    async def plan_put(self, _name: str, wanted: LdapSignOnEntry, _current: LdapSignOnEntry | None) -> list[Call]:
+        if not wanted.rules:
+            raise InvalidField("rules", "at least one rule is required", hint="add one, or remove the entry")
+        check_role_rules(wanted.rules)
+        return [Call("Ldap/SetLdapSignOn", {"rules": wanted.rules})]
+
+    async def plan_removal(self, _name: str, _current: LdapSignOnEntry) -> list[Call]:
+        return [Call("Ldap/SetLdapSignOn", {})]

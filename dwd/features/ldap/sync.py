@@ -1,0 +1,222 @@
+"""Keeps users and operator tokens in step with the directory. It runs on the leader of each region's control group.
+
+A pass first suspends the accounts that are gone or disabled, which needs no groups. It compares the others with one
+bulk read of the mapped groups. That read may be outdated, so whoever differs is looked up again as at a sign-in.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from functools import partial
+
+import structlog
+
+from dwd.api.admin import iam
+from dwd.api.admin.tokens import get_token_state, list_tokens, revoke_token
+from dwd.base.errors import DwError, Unavailable
+from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.context import FeatureContext
+from dwd.features.ldap.accounts import Account
+from dwd.features.ldap.client import LdapClient
+from dwd.features.ldap.reader import DirectoryReader, Parents
+from dwd.features.ldap.rights import MISSING, RightsMapper
+from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT
+from dwd.features.ldap.store import LdapConfig, LdapStore
+from dwd.meta.core.control.iam.entities import (
+    LDAP_SUSPENDED,
+    LDAP_USER_PREFIX,
+    Attributes,
+    Entity,
+    build_edit,
+    is_ldap_user,
+)
+from dwd.meta.core.control.queries import ListUsers
+from dwd.meta.core.control.rows import ApiTokenRow
+from dwd.objects.iam.directory import SIGN_ON_PREFIX
+from dwd.runtime.observability.metrics import Audience, gauge
+from dwd.runtime.worker import Progress
+
+USERS_PER_PAGE, USERS_PER_LOOKUP = 250, 50
+LOOKUP_SECONDS = 300.0
+UPDATE_SECONDS = 30.0
+"""How long one pass applies changed memberships, so that a mass change does not hold up suspensions."""
+FAILING = gauge(
+    "dwd.ldap.sync_failing",
+    "1 while the LDAP directory cannot be read completely; reported by the control group leader",
+    needed_by=Audience.ON_CALL,
+)
+_log = structlog.get_logger("dwd.ldap")
+
+
+@frozen
+class _Answer:
+    accounts: Mapping[str, Account]
+    groups: Mapping[str, frozenset[str]]
+    """The mapped groups of each user whose account is in good standing, if they could be read."""
+    is_from_first_server: bool
+
+
+class SyncWorker:
+    name, idle_seconds = "ldap.sync", 1.0
+
+    def __init__(self, context: FeatureContext) -> None:
+        self._context, self._store = context, LdapStore(context)
+        self._client = LdapClient(context.clock, threads=1, timeout_seconds=LOOKUP_SECONDS)
+        self._config: LdapConfig | None = None
+        self._due = -math.inf
+        context.stack.callback(self._client.close)
+        context.stack.callback(FAILING.watch(self._read_gauge))
+
+    async def work(self) -> Progress:
+        context = self._context
+        if not context.meta.leads(CONTROL_GROUP):
+            return Progress.IDLE
+        config = self._store.find()
+        if config == self._config and context.clock.monotonic() < self._due:
+            return Progress.IDLE
+        if config is None or not config.role_rules:
+            await self._sign_out_operators()
+        failure, is_complete = "", True
+        if config is not None:
+            sync = SyncPass(context, self._client, config)
+            try:
+                is_complete = await sync.run()
+                failure = sync.failure
+            except DwError as error:
+                failure = error.message
+        if failure:
+            _log.warning("cannot check all people against the directory", error=failure)
+        await self._store.record_failure(failure)
+        pause = config.settings.sync_seconds if config else SYNC_SECONDS_DEFAULT
+        self._config, self._due = config, context.clock.monotonic() + (pause if is_complete else 0)
+        return Progress.IDLE
+
+    async def _sign_out_operators(self) -> None:
+        for token in await _list_operator_tokens(self._context):
+            await revoke_token(self._context, token.token, by=self.name)
+
+    def _read_gauge(self) -> int:
+        return int(self._context.meta.leads(CONTROL_GROUP) and self._store.find_failure() is not None)
+
+
+class SyncPass:
+    """One check of all people. `failure` says why some memberships could not be read."""
+
+    def __init__(self, context: FeatureContext, client: LdapClient, config: LdapConfig) -> None:
+        self._context, self._client, self._config = context, client, config
+        self._view, self._mapper = context.meta.view, RightsMapper(context.meta.view, config)
+        self.failure = ""
+
+    async def run(self) -> bool:
+        """Returns false if changes remain for the next pass. Raises DwError."""
+        await self._client.run(self._config, DirectoryReader.require_people)
+        await self._check_operators()
+        parents, differing = None, list[str]()
+        try:
+            parents = await self._client.run(self._config, DirectoryReader.read_parents)
+        except Unavailable as error:
+            self.failure = error.message
+        async for users in self._list_users():
+            answer = await self._client.run(self._config, partial(self._read_in_bulk, users, parents))
+            ended = (user for user in users if user not in answer.accounts or answer.accounts[user].refusal)
+            await self._commit({user: self._mapper.plan_suspension(user, answer.accounts.get(user)) for user in ended})
+            differing += [user for user, changes in self._plan_updates(answer).items() if changes]
+        deadline = self._context.clock.monotonic() + UPDATE_SECONDS
+        for start in range(0, len(differing), USERS_PER_LOOKUP):
+            if self._context.clock.monotonic() > deadline:
+                return False
+            await self._commit(self._plan_updates(await self._look_up(differing[start : start + USERS_PER_LOOKUP])))
+        return True
+
+    async def _check_operators(self) -> None:
+        tokens = [
+            (row.created_by.removeprefix(SIGN_ON_PREFIX), row) for row in await _list_operator_tokens(self._context)
+        ]
+        if not tokens:
+            return
+        answer = await self._look_up(sorted({user for user, _ in tokens}))
+        for user, token in tokens:
+            account = answer.accounts.get(user)
+            has_ended = account is None or self._view.user(user) is None or self._mapper.find_refusal(account)
+            if has_ended or (user in answer.groups and self._mapper.choose_role(answer.groups[user]) != token.role):
+                await revoke_token(self._context, token.token, by=SyncWorker.name)
+                self._audit(user, f"revoked token {token.token}")
+
+    async def _list_users(self) -> AsyncIterator[list[str]]:
+        after, more = LDAP_USER_PREFIX, True
+        while more and after.startswith(LDAP_USER_PREFIX):
+            query = ListUsers(after=after, limit=USERS_PER_PAGE)
+            page = await self._context.meta.read(query, deadline=self._context.deadline())
+            if users := [row.name for row in page.users if is_ldap_user(row.name)]:
+                yield users
+            after, more = page.users[-1].name if page.users else "", page.more
+
+    async def _look_up(self, users: Sequence[str]) -> _Answer:
+        """Reads each person's groups. If no server can tell them, it still reads the accounts."""
+
+        def read(reader: DirectoryReader) -> _Answer:
+            return _read_people(reader, users, lambda account: reader.select_mapped(reader.search_groups(account)))
+
+        try:
+            return await self._client.run(self._config, read)
+        except Unavailable as error:
+            self.failure = error.message
+        return await self._client.run(self._config, partial(self._read_in_bulk, users, None))
+
+    def _read_in_bulk(self, users: Sequence[str], parents: Parents | None, reader: DirectoryReader) -> _Answer:
+        return _read_people(reader, users, None if parents is None else partial(reader.resolve_mapped, parents=parents))
+
+    def _plan_updates(self, answer: _Answer) -> dict[str, Attributes]:
+        """Only the first server brings back a missing account. Another may not have heard of its deletion."""
+        return {
+            user: self._mapper.plan_update(answer.accounts[user], groups)
+            for user, groups in answer.groups.items()
+            if answer.is_from_first_server
+            or self._view.iam_attributes(Entity.USER, user).get(LDAP_SUSPENDED) != MISSING
+        }
+
+    async def _commit(self, planned: Mapping[str, Attributes]) -> None:
+        planned = {user: changes for user, changes in planned.items() if changes and self._view.user(user)}
+        if planned and LdapStore(self._context).find() == self._config:
+            await iam.commit_iam_edits(self._context, *(build_edit(Entity.USER, *item) for item in planned.items()))
+            for user, changes in planned.items():
+                self._audit(user, ", ".join(f"{key}={value or '(removed)'}" for key, value in changes.items()))
+
+    def _audit(self, user: str, detail: str) -> None:
+        self._context.note_event(
+            AuditEvent(
+                at_ms=self._context.clock.unix_ms(),
+                kind=Kind.SYSTEM,
+                outcome=Outcome.OK,
+                action="ldap:Sync",
+                target=user,
+                detail=detail,
+            )
+        )
+
+
+def build_workers(context: FeatureContext) -> tuple[SyncWorker]:
+    return (SyncWorker(context),)
+
+
+def _read_people(
+    reader: DirectoryReader, users: Sequence[str], find_groups: Callable[[Account], frozenset[str]] | None
+) -> _Answer:
+    accounts = reader.find_by_user(users)
+    return _Answer(
+        accounts=accounts,
+        groups={
+            user: find_groups(account) for user, account in accounts.items() if find_groups and not account.refusal
+        },
+        is_from_first_server=reader.connection.server == reader.config.settings.servers[0],
+    )
+
+
+async def _list_operator_tokens(context: FeatureContext) -> list[ApiTokenRow]:
+    rows, now_ms = await list_tokens(context), context.clock.unix_ms()
+    return [
+        row for row in rows if row.created_by.startswith(SIGN_ON_PREFIX) and get_token_state(row, now_ms) == "active"
+    ]
