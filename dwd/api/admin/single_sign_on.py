@@ -178,6 +178,10 @@ class SingleSignOn:
         _log.warning("operator signed in", id=issued.id, role=role.name.lower(), person=person)
         return token, issued.word
 
+    async def withdraw_token(self, token: str, person: str) -> None:
+        """Revokes the token of a refused sign-in, so that such tokens do not displace the person's working ones."""
+        _ = await revoke_token(self._context, token, by=person)
+
     def _open_secret_records(self) -> Records[SignOn]:
         context = self._context
         return Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock, ring=context.keyring())

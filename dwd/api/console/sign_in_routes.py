@@ -176,7 +176,12 @@ class SignInRoutes:
 
     async def _admit_caller(self, request: Request, peer: Peer) -> None:
         record_caller(request, peer, self._context.role_of(peer))
-        await self._context.middleware.admit(request)
+        try:
+            await self._context.middleware.admit(request)
+        except DwError as error:
+            if error.code.startswith("totp.") and peer.person and self._context.sign_on:
+                await self._context.sign_on.withdraw_token(peer.name, peer.person)
+            raise
 
     async def _render_refusal(self, incoming: MountRequest, go_to: str, error: DwError) -> Reply:
         return build_error_reply(incoming, error, await self._render_page(go_to, error))
