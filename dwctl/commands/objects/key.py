@@ -95,7 +95,9 @@ def show(client: Client, sink: Output, key: IdArgument) -> None:
 def describe_key_state(key: admin_pb2.AccessKey) -> str:
     if not key.enabled:
         return "disabled"
-    return "expired" if 0 < key.expires_unix_ms <= now_unix_ms() else "enabled"
+    if 0 < key.expires_unix_ms <= now_unix_ms():
+        return "expired"
+    return f"enabled while {key.parent} is" if key.parent else "enabled"
 
 
 def _format_time(unix_ms: int) -> str:

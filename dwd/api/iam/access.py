@@ -14,6 +14,7 @@ from dwd.meta.core.control.iam.details import IAM_API
 from dwd.meta.core.control.iam.entities import DOCUMENT, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.authentication import Credential
+from dwd.objects.iam.child_keys import find_parent
 
 _INTERNAL_PREFIXES = ("_", "dwd:", "dwd-audit-")
 _OF_DIRECTORY = re.compile(r"ldap-[0-9a-f-]{32,}", re.IGNORECASE)
@@ -25,6 +26,8 @@ def require_grant(view: ControlView, credential: Credential) -> None:
     if credential.session is not None or DOCUMENT in view.iam_attributes(Entity.KEY, caller.access_key):
         message = "sessions, and keys with a policy of their own, cannot call the IAM API"
         raise PermissionDenied("iam.denied", message, hint="use an access key without a policy")
+    if parent := find_parent(view, caller.access_key):  # it could create keys that outlive it
+        raise PermissionDenied("iam.denied", "a key from the console cannot call the IAM API", hint=f"use key {parent}")
     if IAM_API not in view.iam_attributes(Entity.USER, caller.user):
         hint = f"no policy grants that, but an operator can run `dwctl user set {caller.user} --iam-api`"
         raise PermissionDenied("iam.denied", f"user {caller.user} may not call the IAM API", hint=hint)

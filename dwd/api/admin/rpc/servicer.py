@@ -31,6 +31,7 @@ from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import bucket_info
+from dwd.objects.iam.child_keys import find_parent
 from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.values import BucketInfo, Caller
@@ -307,5 +308,6 @@ def key_message(control: ControlView, row: AccessKeyRow, uses: Mapping[str, int]
         created_unix_ms=stamp_ms(row.created),
         expires_unix_ms=int(limits.get(EXPIRES, 0)),
         has_policy=DOCUMENT in limits,
+        parent=find_parent(control, row.access_key) if limits else "",
         last_used_unix_ms=used if used >= stamp_ms(row.created) else 0,  # else an earlier key had this id
     )

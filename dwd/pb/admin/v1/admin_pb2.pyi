@@ -2470,6 +2470,8 @@ class User(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     MINIO_COMPATIBLE_FIELD_NUMBER: _builtins.int
+    LDAP_LOGIN_FIELD_NUMBER: _builtins.int
+    LDAP_SUSPENDED_FIELD_NUMBER: _builtins.int
     IAM_API_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
@@ -2480,6 +2482,10 @@ class User(_message.Message):
     """If true, the user creates buckets only where a policy allows s3:CreateBucket."""
     minio_compatible: _builtins.bool
     """If true, the user may call AssumeRole with a placeholder role, as in MinIO."""
+    ldap_login: _builtins.str
+    """The login name, if the user is from the directory."""
+    ldap_suspended: _builtins.str
+    """Why the directory bars the user. It is empty if it does not."""
     iam_api: _builtins.bool
     """If true, the user's keys may call the IAM API."""
     @_builtins.property
@@ -2509,12 +2515,14 @@ class User(_message.Message):
         roles: _abc.Iterable[_builtins.str] | None = ...,
         no_new_buckets: _builtins.bool = ...,
         minio_compatible: _builtins.bool = ...,
+        ldap_login: _builtins.str = ...,
+        ldap_suspended: _builtins.str = ...,
         iam_api: _builtins.bool = ...,
         details: Global___IamDetails | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "details", b"details", "enabled", b"enabled", "groups", b"groups", "iam_api", b"iam_api", "keys", b"keys", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "details", b"details", "enabled", b"enabled", "groups", b"groups", "iam_api", b"iam_api", "keys", b"keys", "ldap_login", b"ldap_login", "ldap_suspended", b"ldap_suspended", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2594,8 +2602,6 @@ class IamDetails(_message.Message):
     VERSIONS_FIELD_NUMBER: _builtins.int
     TRUST_POLICY_FIELD_NUMBER: _builtins.int
     ANY_USER_FIELD_NUMBER: _builtins.int
-    LDAP_LOGIN_FIELD_NUMBER: _builtins.int
-    LDAP_SUSPENDED_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     """Empty means "/"."""
     description: _builtins.str
@@ -2606,10 +2612,6 @@ class IamDetails(_message.Message):
     """The wording that GetRole returns while it is accurate. It grants nothing."""
     any_user: _builtins.bool
     """If true, every user may assume the role."""
-    ldap_login: _builtins.str
-    """The login name, if the user is from the directory."""
-    ldap_suspended: _builtins.str
-    """Why the directory bars the user. It is empty if it does not."""
     @_builtins.property
     def tags(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """Groups have none."""
@@ -2633,12 +2635,10 @@ class IamDetails(_message.Message):
         versions: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         trust_policy: _builtins.str = ...,
         any_user: _builtins.bool = ...,
-        ldap_login: _builtins.str = ...,
-        ldap_suspended: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "ldap_login", b"ldap_login", "ldap_suspended", b"ldap_suspended", "path", b"path", "tags", b"tags", "trust_policy", b"trust_policy", "versions", b"versions"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["any_user", b"any_user", "default_version", b"default_version", "description", b"description", "inline_policies", b"inline_policies", "path", b"path", "tags", b"tags", "trust_policy", b"trust_policy", "versions", b"versions"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2657,6 +2657,7 @@ class AccessKey(_message.Message):
     HAS_POLICY_FIELD_NUMBER: _builtins.int
     POLICY_FIELD_NUMBER: _builtins.int
     LAST_USED_UNIX_MS_FIELD_NUMBER: _builtins.int
+    PARENT_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user: _builtins.str
     secret: _builtins.str
@@ -2671,6 +2672,8 @@ class AccessKey(_message.Message):
     """That policy. Returned only by GetAccessKey."""
     last_used_unix_ms: _builtins.int
     """The last use in this region, to within an hour. 0 if none was recorded."""
+    parent: _builtins.str
+    """The key with which a user created this one in the console. It works only while that key does."""
     def __init__(
         self,
         *,
@@ -2683,10 +2686,11 @@ class AccessKey(_message.Message):
         has_policy: _builtins.bool = ...,
         policy: _builtins.str = ...,
         last_used_unix_ms: _builtins.int = ...,
+        parent: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "expires_unix_ms", b"expires_unix_ms", "has_policy", b"has_policy", "id", b"id", "last_used_unix_ms", b"last_used_unix_ms", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "expires_unix_ms", b"expires_unix_ms", "has_policy", b"has_policy", "id", b"id", "last_used_unix_ms", b"last_used_unix_ms", "parent", b"parent", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
