@@ -35,7 +35,8 @@ READ = """
     audit export; audit key; audit prove; audit query; audit show; audit status; audit tail; audit verify;
     compliance certificate list; compliance certificate show; compliance classes; compliance crypto;
     compliance proposal list;
-    compliance break-glass list; compliance grant list; compliance key list; compliance status;
+    compliance break-glass list; compliance grant list; compliance key list;
+    compliance totp list; compliance status;
     compliance controls; compliance evidence; compliance report; compliance verify;
     compliance review history; compliance review list; incident list; incident show;
     debug bundle; debug perf; doctor; top;
