@@ -1637,7 +1637,7 @@ COMMENTS = {
     'dwd.admin.v1.SetIamRoleRequest.claims': 'If not empty, these replace the conditions, and all sessions are revoked.',
     'dwd.admin.v1.SetIamRoleRequest.enabled': 'Disabling a role also revokes its sessions.',
     'dwd.admin.v1.SetIamRoleRequest.seconds_max': '0 leaves it unchanged.',
-    'dwd.admin.v1.SetLdapRequest.secret': "The lookup account's password. It may be empty if only mappings or the interval change.",
+    'dwd.admin.v1.SetLdapRequest.secret': 'The lookup password. It may be empty if only mappings change.',
     'dwd.admin.v1.SetLdapRequest.verify': 'If true, the settings are tried before they are saved.',
     'dwd.admin.v1.SetLdapSignOnRequest.rules': 'Each has the form ROLE:DN. Without any, no operator can sign in through the directory.',
     'dwd.admin.v1.SetLifecycleDayRequest.seconds': 'The length of a day, in seconds. 0 means a real day.',

@@ -1308,7 +1308,7 @@ class AdminMethods(ABC):
         return self._call('layout', 'Layouts', 'SetLayoutAutomatic', {'automatic': automatic}, changing=True)
 
     def set_ldap(self, *, settings: ldap_pb2.LdapSettings | dict[str, Any] | None = None, secret: str | None = None, verify: bool | None = None) -> ldap_pb2.LdapStatus:
-        "Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group).\n\nsecret: The lookup account's password. It may be empty if only mappings or the interval change.\n\nverify: If true, the settings are tried before they are saved."
+        'Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group).\n\nsecret: The lookup password. It may be empty if only mappings change.\n\nverify: If true, the settings are tried before they are saved.'
         return self._call('ldap', 'Ldap', 'SetLdap', {'settings': settings, 'secret': secret, 'verify': verify}, changing=True)
 
     def set_ldap_sign_on(self, *, rules: Iterable[str] | None = None) -> ldap_pb2.LdapStatus:

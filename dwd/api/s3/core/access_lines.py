@@ -24,8 +24,8 @@ from dwd.objects.s3protocol.xml_write import document, element
 KIND = "logging"
 """The name under which a bucket's logging configuration is stored among its other configurations."""
 _NOTHING = "-"
-_SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key)=[^&\s]*", re.IGNORECASE)
-"""Matches the secrets in presigned URLs of both signature versions."""
+_SECRET = re.compile(r"(Signature|Security(?:-|%2D)Token|customer(?:-|%2D)key|LDAPPassword)=[^&\s]*", re.IGNORECASE)
+"""Matches the secrets in presigned URLs of both signature versions, and in misdirected sign-ins."""
 _SIGNATURES = {ALGORITHM: "SigV4", "AWS": "SigV2"}
 _AUTH_TYPES = {"REST-HEADER": "AuthHeader", "REST-QUERY-STRING": "QueryString"}
 _RESOURCES = {

@@ -146,7 +146,7 @@ class SetLdapRequest(_message.Message):
     SECRET_FIELD_NUMBER: _builtins.int
     VERIFY_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
-    """The lookup account's password. It may be empty if only mappings or the interval change."""
+    """The lookup password. It may be empty if only mappings change."""
     verify: _builtins.bool
     """If true, the settings are tried before they are saved."""
     @_builtins.property
