@@ -8,7 +8,7 @@ FROM $BASE AS system
 # The name of libldap differs between releases of Debian.
 RUN apt-get update -qq \
  && apt-get install -y -qq --no-install-recommends fonts-noto-core fonts-noto-cjk fonts-symbola \
-      '?name(^libldap-?2)?not(?name(dev))' \
+ && apt-get satisfy -y -qq --no-install-recommends 'libldap2 | libldap-2.5-0' \
  && find /usr/share/fonts -type f \( -name '*Bold*' -o -name '*Italic*' -o -name 'NotoSerifCJK*' \) -delete \
  && apt-get clean && rm -rf /var/lib/apt/lists/*
 
