@@ -32,6 +32,7 @@ jobs:
             ansible-core ceph-mgr ceph-mon ceph-osd haproxy libpostgresql-jdbc-java nginx-light postgresql-15 \
             oathtool prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl tinyproxy-bin
           sudo apt-get install --yes --no-install-recommends faketime
+          sudo apt-get install --yes --no-install-recommends ldap-utils libldap-dev libsasl2-dev samba-ad-dc slapd
           sudo systemctl stop haproxy nginx prometheus
           pipx install sagemaker-pyspark==1.4.5
       - uses: mamba-org/setup-micromamba@v2
@@ -40,7 +41,7 @@ jobs:
           create-args: >-
             --channel conda-forge etcd garage kubernetes-helm kubernetes-server minio-client minio-server seaweedfs
             vault
-      - run: make campaign PART=${{ matrix.part }}/${{ strategy.job-total }}
+      - run: make ldap campaign PART=${{ matrix.part }}/${{ strategy.job-total }}
         shell: bash -el {0}
 
   matrix:
