@@ -86,7 +86,7 @@ class IdentityPlanner:
         known = {account.id for account in export.users}
         outside = {*export.of_others, *export.of_groups.keys() - export.groups.keys(), *export.of_users.keys() - known}
         if outside:
-            hint = "create roles for them with `dwctl role create`"
+            hint = "create roles for them with `dwctl role create`, or use `dwctl ldap attach`"
             self._plan.omissions.append(f"the rights of {join_first_few(sorted(outside))}, from LDAP or OIDC; {hint}")
         for what, names in self._narrowed.items():
             self._plan.add_risk(f"under {', '.join(names)}, {what}")

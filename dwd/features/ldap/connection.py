@@ -29,6 +29,7 @@ _HINTS = {
     "CONNECT_ERROR": "check the CA, and the name in the server's certificate",
     "PROTOCOL_ERROR": "the server may not offer StartTLS",
     "INVALID_CREDENTIALS": "check the lookup account and its password",
+    "INSUFFICIENT_ACCESS": "check the lookup account's rights",
     "NO_SUCH_OBJECT": "check the bases, and the lookup account's rights",
     "SIZELIMIT_EXCEEDED": "the result was truncated: raise the lookup account's size limit",
     "REFERRAL": "referrals are not followed: name a server that holds the bases",
@@ -96,7 +97,8 @@ class Connection:
 
     def read(self, dn: str, attributes: Sequence[str]) -> Values | None:
         """Returns an entry's attributes, or None if this server does not show the entry."""
-        with _translate_errors(f"reading {dn}"), suppress(ldap.NO_SUCH_OBJECT, ldap.REFERRAL, ldap.INVALID_DN_SYNTAX):
+        hidden = (ldap.NO_SUCH_OBJECT, ldap.INSUFFICIENT_ACCESS, ldap.REFERRAL, ldap.INVALID_DN_SYNTAX)
+        with _translate_errors(f"reading {dn}"), suppress(*hidden):
             entries, _ = self._receive(self._ldap.search_ext(dn, ldap.SCOPE_BASE, attrlist=list(attributes)))
             return entries[0][1] if entries else None
         return None

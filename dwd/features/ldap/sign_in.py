@@ -62,7 +62,7 @@ class LdapSignIn:
 
     async def issue_operator_token(self, person: Person) -> tuple[ApiTokenRow, str]:
         if person.operator_role is None:
-            raise PermissionDenied("sign_on.no_role", f"{person.login} has no operator role", hint=_HINT)
+            raise PermissionDenied("sign_on.no_role", f"the account {person.login} has no operator role", hint=_HINT)
         return await SingleSignOn(self._context).issue_token(
             person.operator,
             person.login[:NAME_CHARACTERS_MAX],

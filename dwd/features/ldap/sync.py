@@ -81,10 +81,11 @@ class SyncWorker:
             await self._sign_out_operators()
         failure, is_complete = "", True
         if config is not None:
-            sync = SyncPass(context, self._client, config)
+            sync, started = SyncPass(context, self._client, config), context.clock.monotonic()
             try:
                 is_complete = await sync.run()
                 failure = sync.failure
+                _log.debug("checked the directory", seconds=round(context.clock.monotonic() - started, 1))
             except DwError as error:
                 failure = error.message
         if failure:

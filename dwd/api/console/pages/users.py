@@ -14,13 +14,15 @@ from dwd.meta.core.control.iam.entities import INTERNAL_USERS
 
 
 async def _list_users(view: View) -> list[Any]:
-    """Lists the users, except the internal one whose keys encrypt session tokens."""
+    """Lists the users, except the internal ones."""
     return [user for user in (await view.read("Admin/ListUsers")).users if user.name not in INTERNAL_USERS]
 
 
 async def _load_users(view: View) -> Values:
     users, word = await _list_users(view), view.arguments["find"].lower()
-    return {"shown": paginate(view, [user for user in users if word in user.name], "find")}
+    return {
+        "shown": paginate(view, [user for user in users if word in f"{user.name} {user.ldap_login.lower()}"], "find")
+    }
 
 
 async def _load_user(view: View) -> Values:

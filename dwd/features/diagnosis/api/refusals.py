@@ -18,6 +18,7 @@ from dwd.meta.core.control.rows import NodeRow, Standing
 from dwd.net.keys.access_keys import ID_PREFIX
 from dwd.net.middleware.refusal_log import Refusal
 from dwd.net.rpc.calls import call
+from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.sessions import SESSION_PREFIX
 from dwd.pb.admin.v1 import diagnosis_pb2 as pb
 from dwd.runtime.concurrency import for_each_concurrent
@@ -67,7 +68,8 @@ def read_key_state(context: FeatureContext, access_key: str) -> KeyState:
             return KeyState(
                 user=answer.user.name,
                 is_disabled=answer.key.standing is Standing.DISABLED,
-                is_user_disabled=answer.user.standing is Standing.DISABLED,
+                is_user_disabled=answer.user.standing is Standing.DISABLED
+                or bool(explain_suspension(context.meta.view, answer.user.name)),
             )
     return KeyState()
 
