@@ -1,0 +1,76 @@
+"""Settings, account states and the limit on guessing, which need no server."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from uuid import UUID
+
+import pytest
+
+from dwd.base.errors import Busy, InvalidArgument
+from dwd.features.ldap.accounts import parse_account
+from dwd.features.ldap.guessing import GuessLimiter
+from dwd.features.ldap.settings import LdapSettings, check_settings
+
+VALID = {"servers": ["ldaps://dc1"], "bind_dn": "dwd@corp", "user_base": r"OU=Smith\, Jö, DC=corp"}
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        *({"servers": servers} for servers in ([], ["dc1"], ["ldap://a b"], ["ldap://a:0"], ["ldap://u:p@a"])),
+        *({"user_filter": text} for text in ("a=b", "=", "(a=b))(|(c=*)", "(a=b", "(uid=%s)")),
+        {"user_base": "corp.example"},
+        {"login_attribute": "uid=*)(a"},
+        {"plaintext": True},
+        {"authority": "text"},
+        {"sync_seconds": 0},
+        {"policies": ["readonly"]},
+        {"groups": ["staff:staff"]},
+    ],
+    ids=str,
+)
+def test_bad_setting_is_refused_by_name(change: dict) -> None:
+    check_settings(LdapSettings(**VALID), "word")
+    with pytest.raises(InvalidArgument) as caught:
+        check_settings(LdapSettings(**VALID | change), "word")
+    assert [caught.value.field_name] == list(change)
+
+
+def test_plain_ldap_goes_only_to_loopback_unless_asked_for() -> None:
+    servers = ("ldap://dc1", "ldap://127.0.0.1.corp", "ldap://[::1]:389", "ldaps://127.0.0.1")
+    assert list(map(LdapSettings(**VALID).choose_transport, servers)) == ["StartTLS", "StartTLS", "plaintext", "TLS"]
+    assert LdapSettings(**VALID, plaintext=True).choose_transport("ldap://dc1") == "plaintext"
+
+
+@pytest.mark.parametrize(
+    ("name", "active", "ended"),
+    [
+        ("useraccountcontrol", b"66048", b"514"),
+        ("accountexpires", b"9223372036854775807", b"130000000000000000"),
+        ("accountexpires", b"0", b"1"),
+        ("pwdaccountlockedtime", b"20200101000000Z", b"000001010000Z"),
+        ("nsaccountlock", b"false", b"TRUE"),
+        ("shadowexpire", b"-1", b"19000"),
+        ("pwdendtime", b"20990101000000Z", b"20200101000000Z"),
+        ("krbprincipalexpiration", b"20990101000000Z", b"20200101000000Z"),
+    ],
+)
+def test_account_ends_when_disabled_or_expired(name: str, active: bytes, ended: bytes) -> None:
+    entries = ({"objectguid": [UUID(int=1).bytes_le], name: [value]} for value in (active, ended))
+    assert [bool(parse_account("cn=a", entry, "uid", 1_700_000_000_000).refusal) for entry in entries] == [False, True]
+
+
+def test_guesses_from_many_addresses_spare_the_usual_one_and_other_accounts() -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    limiter = GuessLimiter(clock)
+    limiter.record_success("ann", "home")
+    for address in map(str, range(10)):
+        limiter.check("ann", address)
+        limiter.record_failure("ann", address)
+    with pytest.raises(Busy):
+        limiter.check("ann", "new")
+    limiter.check("ann", "home")
+    limiter.check("bob", "0")
+    clock.monotonic = lambda: 30.0
+    limiter.check("ann", "new")
