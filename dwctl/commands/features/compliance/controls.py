@@ -113,13 +113,23 @@ def report(
         _build_period_table(result.assessment),
         *filter(lambda candidate: candidate.rows, [_build_violations_table(result.assessment)]),
     ]
-    lines = [*_summarize_report(result), *(f"wrote {path}" for path in files)]
+    lines = [
+        *_summarize_report(result),
+        *_list_missing_factors(result.assessment),
+        *(f"wrote {path}" for path in files),
+    ]
     sink.page(lines, tables if sink.as_json or not files else (), as_document(result))
 
 
 def parse_report_period(since: str, until: str) -> dict[str, int]:
     """Parses --from and --to into the time fields of a request. Raises InvalidArgument."""
     return parse_span(since, until, now_unix_ms())
+
+
+def _list_missing_factors(assessment: pb.Assessment) -> list[str]:
+    """Returns the line that counts the operators without a second factor, and one indented line for each."""
+    samples = (sample for kind in assessment.evidence if kind.name == "second-factors" for sample in kind.samples)
+    return [sample.text if sample.unix_ms else f"  {sample.text}" for sample in samples]
 
 
 def _matches_paragraph(control: pb.Control, paragraph: str) -> bool:
