@@ -18,5 +18,6 @@ PAGES = (
         rank=1,
         query=("caller",),
         parts=(Part(name="refusals", load=_load_refusals, seconds=10),),
+        files=("pages.css",),
     ),
 )
