@@ -124,7 +124,7 @@ jobs:
         uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: clients
-          create-args: --channel conda-forge litestream minio-client opentofu s5cmd
+          create-args: --channel conda-forge litestream minio-client opentofu s5cmd terraform-provider-aws
       - if: matrix.targets == 'partitions'
         run: |
           sudo apt-get update && sudo apt-get install --yes --no-install-recommends haproxy nftables
@@ -133,4 +133,10 @@ jobs:
         shell: bash -el {0}
       - if: matrix.targets == 's3'
         run: .venv/bin/python -m pytest -m campaign tests/integration/test_clients_behind_nginx.py
+        shell: bash -el {0}
+      - if: matrix.targets == 's3'
+        run: |
+          python3 -m venv "$RUNNER_TEMP/ansible" && "$RUNNER_TEMP/ansible/bin/pip" install ansible boto3
+          export PATH="$RUNNER_TEMP/ansible/bin:$PATH" TOFU_PLUGINS="$CONDA_PREFIX/plugins"
+          .venv/bin/python -m pytest -m campaign tests/integration/test_iam_api.py
         shell: bash -el {0}

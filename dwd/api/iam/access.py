@@ -6,18 +6,15 @@ administrator, a user with the grant, or a user that the cluster or a directory 
 
 from __future__ import annotations
 
-import re
-
 from dwd.api.iam.names import PREDEFINED
 from dwd.base.errors import PermissionDenied
 from dwd.meta.core.control.iam.details import IAM_API
-from dwd.meta.core.control.iam.entities import DOCUMENT, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, is_ldap_user
 from dwd.meta.view import ControlView
 from dwd.objects.authentication import Credential
 from dwd.objects.iam.child_keys import find_parent
 
 _INTERNAL_PREFIXES = ("_", "dwd:", "dwd-audit-")
-_OF_DIRECTORY = re.compile(r"ldap-[0-9a-f-]{32,}", re.IGNORECASE)
 
 
 def require_grant(view: ControlView, credential: Credential) -> None:
@@ -39,7 +36,7 @@ def is_hidden(kind: Entity, name: str) -> bool:
 
 def require_local_user(name: str) -> None:
     """Raises PermissionDenied for a name that the cluster or a directory manages, even if it is not in use yet."""
-    if is_hidden(Entity.USER, name) or _OF_DIRECTORY.fullmatch(name):
+    if is_hidden(Entity.USER, name) or is_ldap_user(name.lower()):
         raise refusal(f"the user name {name[:64]} belongs to the cluster or its directory")
 
 

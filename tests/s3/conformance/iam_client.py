@@ -1,4 +1,4 @@
-"""Sets up the suite's STS tests with dwctl, where they call the API of AWS IAM, which dwd does not offer.
+"""Sets up the suite's STS tests with dwctl, because they create OIDC providers, which dwd's IAM API does not.
 
 `DWD_S3_DWCTL` is the command line of dwctl, as JSON. This module imports nothing of dwd.
 """

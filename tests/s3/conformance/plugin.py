@@ -25,12 +25,29 @@ LEFT_OUT = ("STANDARD_IA", "GLACIER", "assume_role_creds_expiry")
 def pytest_collection_modifyitems(items: list[Any]) -> None:
     """Leaves out the repetitions of tests for every pair of storage classes: their hundreds would drown the score.
 
-    The test of a session's expiry is left out too, because it sleeps for 15 minutes.
+    The test of a session's expiry is left out too, because it sleeps for 15 minutes. So are IAM tests that need a
+    second account.
     """
     items[:] = [item for item in items if not any(one in item.name for one in LEFT_OUT)]
+    if items and items[0].module.__name__.endswith("test_iam"):
+        items[:] = [item for item in items if "iam_alt_root" not in item.fixturenames]
+        pose_as_root(sys.modules["s3tests.functional.iam"])
     for item in items:
         if item.module.__name__.endswith("test_sts"):
             item.module.get_iam_client = IamClient
+
+
+def pose_as_root(fixtures: Any) -> None:
+    """The suite skips its account tests unless the caller's own ARN ends in :root. dwd has a granted user instead."""
+    create = fixtures.get_iam_root_client
+
+    def create_root_client() -> Any:
+        client = create()
+        get_user = client.get_user
+        client.get_user = lambda **given: get_user(**given) if given else {"User": {"Arn": ":root"}}
+        return client
+
+    fixtures.get_iam_root_client = create_root_client
 
 
 def pytest_runtest_setup(item: Any) -> None:

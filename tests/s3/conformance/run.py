@@ -30,6 +30,8 @@ from tests.support.fakes.iam import Provider
 
 ROOT = Path(__file__).resolve().parents[3]
 SUITE, STS_SUITE = "s3tests/functional/test_s3.py", "s3tests/functional/test_sts.py"
+IAM_SUITE = "s3tests/functional/test_iam.py"
+SUITES = {"s3": SUITE, "sts": STS_SUITE, "iam": IAM_SUITE}
 NODES = 3
 DAY_SECONDS = 10
 """How long the suite takes a day of lifecycle rules to be."""
@@ -48,8 +50,11 @@ def main() -> None:
         settings = settings_of(running, options.jobs)
         results = Path(scratch) / "results"
         results.touch()
-        run_suite(options, running, settings, results, SUITE)
-        run_suite(options, running, settings, results, STS_SUITE)
+        for name in options.file or SUITES:
+            running.dwctl(
+                "user", "set", "main-gw0@example.com", "--iam-api" if name == "iam" else "--no-iam-api"
+            ).good()
+            run_suite(options, running, settings, results, SUITES[name])
         found = scorecard(read(line) for line in results.read_text().splitlines())
     if options.json:
         options.json.write_text(found.json() + "\n")
@@ -65,6 +70,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--cluster", type=Path, help="cluster.json of one that runs; default: a new one for this run")
     parser.add_argument("--jobs", type=int, default=2, help="processes of the suite")
     parser.add_argument("--json", type=Path, help="write the scorecard here as JSON too")
+    parser.add_argument("--file", action="append", choices=SUITES, help="only this file of the suite; repeatable")
     parser.add_argument("-k", dest="only", default="", help="only these tests, as pytest understands it")
     parser.add_argument("rest", nargs="*", help="more arguments for pytest, after --")
     return parser.parse_args()
@@ -166,8 +172,8 @@ def user(running: Cluster, name: str) -> dict[str, str]:
 
 
 def run_suite(options: argparse.Namespace, running: Cluster, settings: Path, results: Path, suite: str) -> None:
-    """Returns when every test was run; how they ended stands in `results`. The STS tests share a bucket name."""
-    parallel = [f"-n{options.jobs}", "--dist=worksteal"] if options.jobs > 1 and suite != STS_SUITE else []
+    """Returns when every test was run; how they ended stands in `results`. STS and IAM tests share names."""
+    parallel = [f"-n{options.jobs}", "--dist=worksteal"] if options.jobs > 1 and suite == SUITE else []
     chosen = ["-k", options.only] if options.only else []
     subprocess.run(
         [

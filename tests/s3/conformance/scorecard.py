@@ -14,6 +14,8 @@ from dataclasses import asdict, dataclass, field
 PASSED = "passed"
 FAILED = "failed"
 NOT_OFFERED = "not offered"
+IAM, IAM_FILE = "IAM", "test_iam.py"
+"""The tests of this file are one feature, and none of them is set apart."""
 
 FEATURES: Mapping[str, str] = {
     "STS": r"assume_role|session_(policy|token)|caller_identity",
@@ -52,8 +54,8 @@ APART: Sequence[tuple[str, frozenset[str], str]] = (
     (r"^bucket_logging_(mtime|permission_change|single_prefix)|logging_tenant", frozenset(), _EXTENSION),
     (r"account_usage|bucket_usage|head_extended|_unordered", frozenset(), _EXTENSION),
     (r"^bucket_policy_(different_tenant|tenanted_bucket)$", frozenset(), "buckets of tenants: " + _EXTENSION),
-    (r".", frozenset({"iam_account"}), "accounts are AWS IAM's; users are made with `dwctl user`"),
-    (r"^get_caller_identity", frozenset(), "accounts are AWS IAM's; users are made with `dwctl user`"),
+    (r".", frozenset({"iam_account"}), "dwd has one account, without a root user"),
+    (r"^get_caller_identity", frozenset(), "dwd has one account, without a root user"),
     (r".", frozenset({"abac_test"}), "session tags are not offered"),
     (r"^session_policy_(bucket_policy_(deny|session_arn)|copy_object)$", frozenset(), "policies cannot name sessions"),
     (r"^assume_role_.*_head_nonexistent$", frozenset(), "AWS refuses a principal in the policy of a role"),
@@ -98,6 +100,8 @@ class Result:
 
     @property
     def feature(self) -> str:
+        if IAM_FILE in self.markers:
+            return IAM
         return next(name for name, pattern in FEATURES.items() if re.search(pattern, self.plain))
 
     @property
@@ -105,6 +109,8 @@ class Result:
         """Why this test is set apart; empty where it counts."""
         if self.error.startswith(_SKIPPED):
             return f"skipped by the suite: {self.error.removeprefix(_SKIPPED)}"
+        if self.feature == IAM:
+            return ""
         return next((why for pattern, has, why in APART if has <= self.markers and re.search(pattern, self.plain)), "")
 
     @property
@@ -163,7 +169,7 @@ class Scorecard:
 
 
 def scorecard(results: Iterable[Result]) -> Scorecard:
-    rows = {feature: Row(feature=feature) for feature in FEATURES}
+    rows = {feature: Row(feature=feature) for feature in (IAM, *FEATURES)}
     made = Scorecard(rows=[])
     for result in sorted(results, key=lambda one: one.name):
         row = rows[result.feature]

@@ -12,7 +12,7 @@ from dwd.api.admin import deleted_keys, users
 from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.rest.authentication import Authenticator, ControlTokens
-from dwd.base.errors import AlreadyExists, InvalidArgument, Unauthenticated
+from dwd.base.errors import AlreadyExists, InvalidArgument, SafetyRefused, Unauthenticated, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.meta.core.control.iam.entities import Entity
@@ -21,6 +21,7 @@ from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccoun
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.iam.issuer import ensure_sealing_key
 from dwd.regions.accounts import sender
+from dwd.regions.membership.enrolment import Application
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.object_node import object_node
@@ -226,3 +227,18 @@ async def test_ending_all_sessions_keeps_the_digest_keys_of_both_regions(regions
         view, ring = site.node.meta.view, site.context.keyring()
         assert deleted_keys.is_revoked(view, ring, name, "leaked secret")
         assert not deleted_keys.is_revoked(view, ring, name, "fresh secret")
+
+
+async def test_iam_api_and_a_region_of_an_earlier_release_exclude_each_other(regions, monkeypatch) -> None:
+    both, eu, us = regions
+    eu.context.regions, other = both.sites[0].parts, both.sites[1].region
+    with monkeypatch.context() as patched:
+        patched.setattr(us.context.meta, "version", lambda _group: 20)
+        with pytest.raises(VersionRefused, match="not finalized in us"):
+            await eu.admin("SetUser", name=USER, iam_api=True)
+    await eu.admin("SetUser", name=USER, iam_api=True)
+    older = Application(
+        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=20
+    )
+    with pytest.raises(SafetyRefused, match="IAM API"):
+        await eu.context.regions.enrolment.admit("token", older)

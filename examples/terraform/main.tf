@@ -1,0 +1,101 @@
+# A bucket with a user, a group and a role. See docs/how-to/iam-api.md.
+
+variable "endpoint" {
+  default = "http://127.0.0.1:7480"
+}
+
+variable "team" {
+  default = "finance"
+}
+
+provider "aws" {
+  region                  = "us-east-1"
+  s3_use_path_style       = true
+  skip_metadata_api_check = true
+
+  endpoints {
+    iam       = var.endpoint
+    s3        = var.endpoint
+    s3control = var.endpoint
+    sts       = var.endpoint
+  }
+}
+
+resource "aws_s3_bucket" "reports" {
+  bucket = "reports"
+}
+
+locals {
+  objects = "${aws_s3_bucket.reports.arn}/${var.team}/*"
+  write   = jsonencode({ Version = "2012-10-17", Statement = [{ Effect = "Allow", Action = "s3:PutObject", Resource = local.objects }] })
+  keep    = jsonencode({ Version = "2012-10-17", Statement = [{ Effect = "Deny", Action = "s3:Delete*", Resource = local.objects }] })
+}
+
+resource "aws_iam_policy" "write" {
+  name        = "ReportsWrite"
+  path        = "/apps/"
+  description = "Uploads reports"
+  policy      = local.write
+  tags        = { team = var.team }
+}
+
+resource "aws_iam_user" "app" {
+  name          = "ReportsApp"
+  path          = "/apps/"
+  force_destroy = true
+  tags          = { team = var.team }
+}
+
+resource "aws_iam_access_key" "app" {
+  user = aws_iam_user.app.name
+}
+
+resource "aws_iam_user_policy" "keep" {
+  user   = aws_iam_user.app.name
+  policy = local.keep
+}
+
+resource "aws_iam_user_policy_attachment" "write" {
+  user       = aws_iam_user.app.name
+  policy_arn = aws_iam_policy.write.arn
+}
+
+resource "aws_iam_group" "readers" {
+  name = "ReportsReaders"
+}
+
+resource "aws_iam_group_policy" "keep" {
+  group  = aws_iam_group.readers.name
+  policy = local.keep
+}
+
+resource "aws_iam_group_policy_attachment" "read" {
+  group      = aws_iam_group.readers.name
+  policy_arn = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
+}
+
+resource "aws_iam_user_group_membership" "app" {
+  user   = aws_iam_user.app.name
+  groups = [aws_iam_group.readers.name]
+}
+
+resource "aws_iam_role" "job" {
+  name        = "ReportsJob"
+  description = "The nightly job of ${var.team}"
+  tags        = { team = var.team }
+
+  assume_role_policy = jsonencode({
+    Version   = "2012-10-17"
+    Statement = [{ Effect = "Allow", Action = "sts:AssumeRole", Principal = { AWS = aws_iam_user.app.arn } }]
+  })
+}
+
+resource "aws_iam_role_policy" "keep" {
+  role   = aws_iam_role.job.name
+  policy = local.keep
+}
+
+resource "aws_iam_role_policy_attachment" "write" {
+  role       = aws_iam_role.job.name
+  policy_arn = aws_iam_policy.write.arn
+}
