@@ -25,7 +25,7 @@ from dwd.meta.core.control.commands import Holder
 from dwd.net.middleware.request import Effect
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess
-from dwd.objects.core.names import KEY, NULL
+from dwd.objects.core.names import NULL
 from dwd.objects.granted_folders import list_granted_folders, may_act_in, may_list
 from dwd.objects.s3client.core.answers import ListedVersion, parse_response, unquote_etag
 from dwd.objects.s3client.core.requests import Request, build_if_match
@@ -46,13 +46,16 @@ class _Listing:
     prefixes: tuple[str, ...] = ()
     entries: tuple[ListedVersion, ...] = ()
     next_key: str = ""
+    """Where the next page starts: a key marker for versions, and otherwise a continuation token."""
     next_version: str = ""
 
 
 async def _list(view: UserView, prefix: str, after: str = "", after_version: str = "", *, versions: bool) -> _Listing:
     query = {"prefix": prefix, "delimiter": "/", "max-keys": str(SELECTED_MAX), "encoding-type": "url"}
-    markers = {"key-marker": after, "version-id-marker": after_version} if versions else {"marker": after}
-    query |= {name: value for name, value in markers.items() if value} | ({"versions": ""} if versions else {})
+    markers = {"key-marker": after, "version-id-marker": after_version} if versions else {"continuation-token": after}
+    query |= {name: value for name, value in markers.items() if value} | (
+        {"versions": ""} if versions else {"list-type": "2"}
+    )
     reply = await view.s3.send(view.bucket, Request(method="GET", query=tuple(query.items())))
     tree = await run_in_steps(
         parse_response(bytes(reply.body), "ListVersionsResult" if versions else "ListBucketResult")
@@ -62,7 +65,8 @@ async def _list(view: UserView, prefix: str, after: str = "", after_version: str
         entries=tuple(
             _parse_entry(row) for row in tree.children if row.name in {"Contents", "Version", "DeleteMarker"}
         ),
-        next_key=unquote_plus(find_child_text(tree, "NextKeyMarker" if versions else "NextMarker") or ""),
+        next_key=find_child_text(tree, "NextContinuationToken")
+        or unquote_plus(find_child_text(tree, "NextKeyMarker") or ""),
         next_version=find_child_text(tree, "NextVersionIdMarker") or "",
     )
 
@@ -128,7 +132,6 @@ async def _delete_selected(view: UserView, form: Arguments) -> Done:
         headers = build_if_match(target["seen_etag"]) if version in {"", NULL} else {}  # others never change
         request = Request(method="DELETE", key=target["key"], query=_select_version(version), headers=headers)
         try:
-            KEY.check(request.key)  # without a key, this would delete the bucket
             _ = await view.s3.send(view.bucket, request)
         except DwError as error:
             raise simplify_error(error) from None

@@ -10,6 +10,7 @@ from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.body import BodySource
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
+from dwd.base.errors import InvalidArgument
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
@@ -31,6 +32,8 @@ class LocalS3Client:
 
     async def send(self, bucket: str, request: Request, body: BodySource | None = None) -> Reply:
         """Executes a request. With a `body`, it must have `streams` set, and the header content-length."""
+        if request.method != "GET" and not request.key:  # it would create or delete the bucket
+            raise InvalidArgument("console.no_key", "no object was specified", hint="reload the page")
         signed = Signer(bucket).sign(request, self._address, self._keys, unix_seconds=self._now_seconds())
         headers = {"content-length": str(len(request.document)), **signed.headers}
         return await self._execute(request.method, signed.url, headers, body or _Document(request.document))

@@ -13,8 +13,9 @@ from dwd.api.console.user_site.sessions import Login, UserSessions, find_credent
 from dwd.base.errors import Busy, PermissionDenied, Unauthenticated
 from dwd.base.units import counted
 from dwd.base.validation.rates import Rate, Rates
-from dwd.meta.core.control.iam.entities import CLAIMS, SECONDS_MAX, Entity
+from dwd.meta.core.control.iam.entities import CLAIMS, GENERATION, LDAP_LOGIN, SECONDS_MAX, Entity
 from dwd.net.http.limiter import grouped
+from dwd.net.keys.access_keys import is_generated_id
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Request
 from dwd.objects.access.principals import ROLE, user_arn
@@ -24,7 +25,9 @@ from dwd.objects.iam.sessions import Issued, SessionRequest
 from dwd.objects.s3client.core.requests import Keys
 
 KEY_FAILURES = Rate(per_second=0.1, burst=10)
-"""Limits the failures for one key from one address. Intrusion detection counts those from all addresses."""
+"""Limits the failures for one key from one address."""
+CHOSEN_FAILURES = Rate(per_second=0.2, burst=50)
+"""Limits the failures from all addresses for a key whose secret may be guessable. One address cannot exhaust it."""
 ADDRESS_FAILURES = Rate(per_second=2, burst=200)
 """Limits all failures from one address, which a whole office may share. Successful sign-ins never count."""
 SIGNED_IN_SECONDS = 12 * 3_600
@@ -40,13 +43,16 @@ class UserSignIn:
         self._services, self._sessions, self._middleware = services, sessions, middleware
         self._view = services.node.meta.view
         self._by_key, self._by_address = Rates(KEY_FAILURES), Rates(ADDRESS_FAILURES)
+        self._by_chosen_key = Rates(CHOSEN_FAILURES)
 
     def is_key(self, access_key: str) -> bool:
         return len(access_key) <= KEY_CHARACTERS_MAX and self._view.access_key(access_key).key is not None
 
     async def authenticate_key(self, access_key: str, secret: str, address: str) -> Login:
         network = grouped(address)
-        limits = ((self._by_key, f"{network} {access_key[:KEY_CHARACTERS_MAX]}"), (self._by_address, network))
+        limits = [(self._by_key, f"{network} {access_key[:KEY_CHARACTERS_MAX]}"), (self._by_address, network)]
+        if self.is_key(access_key) and self._may_be_chosen(access_key):
+            limits.append((self._by_chosen_key, access_key))
         for rates, caller in limits:
             if wait := math.ceil(rates.take(caller, self._services.node.clock.monotonic())):
                 hint = f"wait {counted(wait, 'second')}"
@@ -56,7 +62,8 @@ class UserSignIn:
             if credential := await find_credential(self._services.credentials, keys):
                 for rates, caller in limits:
                     rates.refund(caller)
-                return Login(name=credential.caller.user, keys=keys)
+                user = credential.caller.user
+                return Login(name=self._view.iam_attributes(Entity.USER, user).get(LDAP_LOGIN, user), keys=keys)
         hint = "enter the ID and the secret of an access key that is enabled and has not expired"
         raise Unauthenticated("console.wrong_key", "incorrect access key or secret", hint=hint)
 
@@ -83,6 +90,9 @@ class UserSignIn:
         record_user(request, credential)
         await self._middleware.admit(request)
         return self._sessions.begin(login, credential)
+
+    def _may_be_chosen(self, access_key: str) -> bool:
+        return not is_generated_id(access_key) or GENERATION in self._view.iam_attributes(Entity.KEY, access_key)
 
 
 def get_keys(issued: Issued) -> Keys:
