@@ -82,7 +82,7 @@ class Site:
         fixed = (f"--bind-dn={LOOKUP}", f"--password-file={file}", f"--user-base={BASE}", "--sync-every=1s")
         return self.cluster.dwctl("ldap", "set", *fixed, *options)
 
-    def set_up(self, *options: str, staff: str = group_dn("Staff")) -> None:
+    def set_up(self, *options: str, staff: str = group_dn("staff")) -> None:
         self.do("bucket", "create", "bkt")
         self.connect(*options).good()
         self.do("ldap", "attach", staff, "--policy=readwrite")
@@ -188,6 +188,8 @@ def test_minio_client_signs_in(site: Site) -> None:
 def test_commands_explain_a_sign_in_and_refuse_mistakes(site: Site, slapd: Slapd) -> None:
     steps = {step["name"]: step["detail"] for step in site.do("ldap", "test", "ann")["steps"]}
     assert (steps["user"], steps["S3 access"], steps["operator"]) == (user_of("ann"), "policy readwrite", "admin")
+    text = run("dwctl.main", "ldap", "test", "ann", env=site.cluster.env).good().out
+    assert text.partition("\n")[2] in (Path(__file__).parents[2] / "docs/how-to/ldap.md").read_text(), text
     dwctl = site.cluster.dwctl
     for text, refused in {
         "is mapped": dwctl("ldap", "test", "guest"),
@@ -199,6 +201,26 @@ def test_commands_explain_a_sign_in_and_refuse_mistakes(site: Site, slapd: Slapd
         "the CA": site.connect(f"--server={slapd.tls_url}"),
     }.items():
         assert (bool(refused.code), text in refused.out + refused.err) == (True, True), refused
+
+
+def test_missing_group_is_reported_until_it_is_detached(site: Site) -> None:
+    site.do("ldap", "attach", group_dn("gone"), "--policy=readonly", "--no-verify")
+    site.wait_for_error("cn=gone")
+    site.do("ldap", "detach", group_dn("GONE"), "--policy=readonly")
+    site.wait_for_error("^$")
+
+
+def test_mapped_dwd_group_applies_and_an_admins_own_policy_stays(site: Site) -> None:
+    session = site.sign_in("ann")
+    (site.root / "deny").write_text(policy(("Deny", "*", "bkt")))
+    site.do("policy", "set", "deny", str(site.root / "deny"))
+    site.do("policy", "attach", "writeonly", f"--user={user_of('ann')}")
+    site.do("group", "create", "denied", "--policy=deny")
+    site.do("ldap", "attach", group_dn("admins"), "--group=denied")
+    site.wait_for_end(session)
+    site.do("ldap", "detach", group_dn("admins"), "--group=denied")
+    until("access returns", lambda: site.allows(session))
+    assert site.do("user", "show", user_of("ann"))["policies"] == ["readwrite", "writeonly"]
 
 
 def test_disabling_ends_sessions_keys_and_tokens_and_only_keys_return(site: Site, slapd: Slapd) -> None:
@@ -400,8 +422,8 @@ def test_active_directory(tmp_path: Path, request: pytest.FixtureRequest) -> Non
     find_program("samba")
     if os.geteuid():
         pytest.skip("Samba needs root")
-    if "DWD_TEST_OWN_NETWORK" not in os.environ:
-        inside = ["unshare", "-n", "sh", "-c", 'ip link set lo up && DWD_TEST_OWN_NETWORK=1 exec "$@"', "sh"]
+    if "IN_OWN_NETWORK" not in os.environ:
+        inside = ["unshare", "-n", "sh", "-c", 'ip link set lo up && IN_OWN_NETWORK=1 exec "$@"', "sh"]
         subprocess.run([*inside, sys.executable, "-m", "pytest", request.node.nodeid], check=True)
         return
     with run_samba(tmp_path / "dc") as samba, run_node(tmp_path / "node") as site:

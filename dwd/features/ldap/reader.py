@@ -48,7 +48,7 @@ class DirectoryReader:
         self._primary_groups: dict[bytes, list[str]] = {b"": []}
 
     def require_people(self) -> None:
-        others = "" if self.is_active_directory else self._exclude_lookup_account()
+        others = self._exclude_lookup_account()
         if not self.connection.has_match(self._user_base, f"(&{self._people}{others})"):
             message = f"the lookup account sees no people in {self._user_base} (check its rights and the user filter)"
             raise Unavailable("ldap.unavailable", message)
@@ -138,8 +138,12 @@ class DirectoryReader:
 
     def _exclude_lookup_account(self) -> str:
         """An account without rights can often still read its own entry."""
-        own = self.connection.read(self.config.settings.bind_dn, ["entryUUID"]) or {}
-        return "".join(f"(!(entryUUID={escape(uuid)}))" for uuid in own.get("entryuuid", ()))
+        name, attribute = self.config.settings.bind_dn, "objectGUID" if self.is_active_directory else "entryUUID"
+        if self.is_active_directory and "=" not in name:  # DOMAIN\name or name@domain
+            short_name = name.rpartition("\\")[2].partition("@")[0]
+            return f"(!(sAMAccountName={escape(short_name)}))"
+        own = self.connection.read(name, [attribute]) or {}
+        return "".join(f"(!({attribute}={escape(uuid)}))" for uuid in own.get(attribute.lower(), ()))
 
     def _find_accounts(self, terms: Sequence[str]) -> list[Account]:
         login = self.login_attributes[0]

@@ -18,6 +18,7 @@ from dwd.base.errors import DwError, Unavailable
 from dwd.base.formats.audit.events import AuditEvent, Kind, Outcome
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
@@ -118,6 +119,8 @@ class SyncPass:
         parents, differing = None, list[str]()
         try:
             parents = await self._client.run(self._config, DirectoryReader.read_parents)
+            if missing := await self._client.run(self._config, DirectoryReader.list_missing_groups):
+                self.failure = f"mapped groups are missing, and count as empty: {join_first_few(missing)}"
         except Unavailable as error:
             self.failure = error.message
         async for users in self._list_users():
