@@ -9,8 +9,7 @@ import pytest
 from botocore.exceptions import ClientError
 from playwright.sync_api import expect
 
-from tests.console.chromium import Window, chromium, examine
-from tests.console.test_access_in_chromium import submit
+from tests.console.chromium import WAIT_MS, Window, chromium, examine
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.federation import Federation, federation
 
@@ -53,6 +52,7 @@ def test_lists_show_protection_and_refusals(tmp_path: Path) -> None:
             expect(tab.locator("tbody")).to_contain_text("SignatureDoesNotMatch")
             faults += examine(tab, "refusals")
             tab = window.new_tab("/ui/buckets/photos/settings")
-            submit(tab, "Save quota", bytes="500 gib")
-            expect(tab.locator("[name=bytes]")).to_have_value("500GiB")
+            tab.locator("[name=bytes]").fill("500 gib")
+            tab.get_by_role("button", name="Save quota", exact=True).click()
+            expect(tab.locator("[name=bytes]")).to_have_value("500GiB", timeout=WAIT_MS)
             assert faults + window.complaints == []

@@ -13,8 +13,8 @@ from urllib.parse import urlencode
 import psycopg
 import pytest
 
-from tests.integration.test_ldap import ENTRIES, run_node
-from tests.support.daemons.directories import WORD, group_dn, run_slapd
+from dwctl.dev.layout import free_ports
+from tests.support.daemons import directories as ldap
 from tests.support.daemons.federation import federation
 from tests.support.daemons.harness import Ran, clock, dwd, run, until
 from tests.support.daemons.install import Node
@@ -151,13 +151,26 @@ def test_code_works_in_the_region_that_is_left(tmp_path: Path) -> None:
 
 def test_password_of_the_directory_is_not_enough(tmp_path: Path) -> None:
     (tmp_path / "slapd").mkdir()
-    with run_slapd(tmp_path / "slapd", ENTRIES) as slapd, run_node(tmp_path / "node") as site:
-        site.set_up(f"--server={slapd.url}")
-        site.do("ldap", "sign-on", f"--role=admin:{group_dn('admins')}")
-        site.log_in("ann").good()
-        phone = Phone(partial(site.run_as, "ann"))
-        assert get_error(site.log_in("ann")) == "totp.required"
-        assert sign_in_to_console(site.cluster.admin, user="ann", password=WORD) == 403
-        assert [token["state"] for token in site.do("token", "list")["tokens"]].count("active") == 1
-        site.log_in("ann", "--code", phone.read_code()).good()
-        site.run_as("ann", "user", "create", "new").good()
+    node, home = Node(tmp_path / "node"), dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME"), str(tmp_path / "ann"))
+    tokens = f'[listen]\ntokens = "127.0.0.1:{free_ports(1)[0]}"'
+    node.config.write_text(node.config.read_text().replace("[listen]", tokens))
+    node.init()
+    (lookup := tmp_path / "lookup").write_text(ldap.LOOKUP_WORD)
+
+    def run_as_ann(*arguments: str) -> Ran:
+        return run("dwctl.main", *arguments, "--json", env=home, stdin=ldap.WORD)
+
+    log_in = partial(run_as_ann, "login", f"http://{node.admin}", "--user=ann")
+    entries = ldap.person("ann") + ldap.group("admins", ldap.person_dn("ann"))
+    with ldap.run_slapd(tmp_path / "slapd", entries) as slapd, node.daemon() as daemon:
+        node.wait_ready(daemon)
+        account = (f"--bind-dn={ldap.LOOKUP}", f"--password-file={lookup}")
+        node.dwctl("ldap", "set", f"--server={slapd.url}", f"--user-base={ldap.BASE}", *account).good()
+        node.dwctl("ldap", "sign-on", f"--role=admin:{ldap.group_dn('admins')}").good()
+        log_in().good()
+        phone = Phone(run_as_ann)
+        assert get_error(log_in()) == "totp.required"
+        assert sign_in_to_console(node.admin, user="ann", password=ldap.WORD) == 403
+        assert [token["state"] for token in node.dwctl("token", "list").json["tokens"]].count("active") == 1
+        log_in("--code", phone.read_code()).good()
+        run_as_ann("user", "create", "new").good()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -124,3 +125,14 @@ async def test_userinfo_adds_claims_of_the_same_person_but_verifies_no_other_add
     provider.user_info["sub"] = "other"
     with pytest.raises(Unauthenticated, match="another person"):
         await provider.sign_in()
+
+
+async def test_levels_are_requested_and_userinfo_proves_nothing(provider) -> None:
+    provider.user_info = {"sub": "app:etl", "groups": ["storage"], "amr": ["mfa"], "acr": "2"}
+    await provider.sign_in()
+    factors = ("amr=mfa", "acr=2", "acr=urn:okta:loa:2fa:any")
+    through = replace(provider.through, settings=replace(provider.through.settings, second_factors=factors))
+    client = OidcClient(CLOCK, lambda: False)
+    assert URL(await client.authorization_url(through, "v", "back")).query["acr_values"] == "2 urn:okta:loa:2fa:any"
+    claims = await client.poll_device_flow(through, "v", "d")
+    assert (claims["groups"], claims["amr"], claims["acr"]) == (["storage"], None, None)

@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock
 
 import pytest
-from yarl import URL
 
 from dwd.api.admin import iam
 from dwd.api.admin.single_sign_on import SingleSignOn, check_sign_on
-from dwd.api.console.oidc_client import OidcClient
 from dwd.base.errors import InvalidArgument, PermissionDenied, SafetyRefused
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import ISSUER, Entity
 from tests.support.fakes.iam import admin_context
-from tests.support.fakes.meta_nodes import CLOCK
 from tests.support.fakes.object_node import object_node
-from tests.unit.api.console.test_oidc_client import provider as provider  # noqa: PLC0414 - a fixture
 
 FACTORS = ("amr=mfa", "amr=pwd+otp", "acr=2", "acr=urn:okta:loa:2fa:any")
 ACCEPTED = (
@@ -44,16 +39,6 @@ async def test_sign_in_needs_one_of_the_second_factors(tmp_path: Path) -> None:
                 await sign_on.sign_in(sign_on.provider("corp"), {"sub": "ann", **claims})
         with pytest.raises(SafetyRefused, match="second factor from corp"):
             await RollbackGuard(AsyncMock(), context).way_back(20)
-
-
-async def test_levels_are_requested_and_userinfo_proves_nothing(provider) -> None:
-    provider.user_info = {"sub": "app:etl", "groups": ["storage"], "amr": ["mfa"], "acr": "2"}
-    await provider.sign_in()
-    through = replace(provider.through, settings=replace(provider.through.settings, second_factors=FACTORS))
-    client = OidcClient(CLOCK, lambda: False)
-    assert URL(await client.authorization_url(through, "v", "back")).query["acr_values"] == "2 urn:okta:loa:2fa:any"
-    claims = await client.poll_device_flow(through, "v", "d")
-    assert (claims["groups"], claims["amr"], claims["acr"]) == (["storage"], None, None)
 
 
 @pytest.mark.parametrize("factor", ["mfa", "amr=", "amr=*", "amr=pwd+", "amr=pwd,otp", "acr=a b", "groups=x"])
