@@ -221,7 +221,7 @@ async def share(view: UserView) -> Reply:
         raise make_form_error(message, "choose a shorter time")
     await view.s3.try_link(view.bucket, view.key)
     view.limit_creation()
-    request = view.incoming.request.create_sibling("ShareObject", Effect.POLICY)
+    request = view.incoming.request.create_sibling("CreateLink", Effect.POLICY)
     request.bucket, request.key = view.bucket, view.key
     async with view.middleware.wrap_request(request):
         link = await create_share_link(

@@ -53,7 +53,7 @@ OWN_ACTIONS = frozenset(
     for source, names in {
         "audit": "ActsLost ActsMayBeLost ReplicaWrong SealedRecordsLost SegmentExpired TrailRestarted",
         "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged StateConfirmed",
-        "console": "SignIn SignOut",
+        "console": "SignIn SignOut CreateLink CreateOwnKey RevokeOwnKey ShowCredentials",
         "kubernetes": "InvitePod",
         "node": "RecoverIdentity RestoreMetadata",
         "postgres": "SignIn",
