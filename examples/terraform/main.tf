@@ -1,4 +1,4 @@
-# A bucket with a user, a group and a role. See docs/how-to/iam-api.md.
+# A user, a group and a role for the bucket reports. See docs/how-to/iam-api.md.
 
 variable "endpoint" {
   default = "http://127.0.0.1:7480"
@@ -10,23 +10,16 @@ variable "team" {
 
 provider "aws" {
   region                  = "us-east-1"
-  s3_use_path_style       = true
   skip_metadata_api_check = true
 
   endpoints {
-    iam       = var.endpoint
-    s3        = var.endpoint
-    s3control = var.endpoint
-    sts       = var.endpoint
+    iam = var.endpoint
+    sts = var.endpoint
   }
 }
 
-resource "aws_s3_bucket" "reports" {
-  bucket = "reports"
-}
-
 locals {
-  objects = "${aws_s3_bucket.reports.arn}/${var.team}/*"
+  objects = "arn:aws:s3:::reports/${var.team}/*"
   write   = jsonencode({ Version = "2012-10-17", Statement = [{ Effect = "Allow", Action = "s3:PutObject", Resource = local.objects }] })
   keep    = jsonencode({ Version = "2012-10-17", Statement = [{ Effect = "Deny", Action = "s3:Delete*", Resource = local.objects }] })
 }

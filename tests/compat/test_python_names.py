@@ -32,8 +32,14 @@ EXTENDED_METHODS = {
     "AdminMethods.create_access_key",
     "AdminMethods.delete_access_key",
     "AdminMethods.plan_cluster_file",
+    "AdminMethods.create_iam_group",
+    "AdminMethods.set_user",
     # The `model` of a handler, which has a new optional field. A subclass inherits it.
     "BackupPolicyEntry",
+    "GroupEntry",
+    "PolicyEntry",
+    "RoleEntry",
+    "UserEntry",
 }
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """

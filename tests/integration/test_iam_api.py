@@ -1,6 +1,6 @@
 """The IAM API on real daemons: OpenTofu, Ansible, the AWS CLI, cluster files, a restore and a failover.
 
-OpenTofu needs TOFU_PLUGINS, a directory that mirrors the AWS provider. Every endpoint is on loopback.
+OpenTofu needs TOFU_PLUGINS, a directory that contains the AWS provider. Every endpoint is on loopback.
 """
 
 from __future__ import annotations
@@ -75,6 +75,7 @@ def run_client(cluster: Cluster, name: str, *words: str, node: int = 0) -> str:
         "AWS_SECRET_ACCESS_KEY": KEY["SecretAccessKey"],
         "AWS_EC2_METADATA_DISABLED": "true",
         "CHECKPOINT_DISABLE": "1",
+        "AWS_MAX_ATTEMPTS": "2",
         "HOME": str(cluster.root),
         "LC_ALL": "C.UTF-8",
         "PATH": os.environ["PATH"],
@@ -94,18 +95,18 @@ def test_opentofu_applies_changes_and_destroys_through_different_nodes(cluster: 
     if not (plugins := os.environ.get("TOFU_PLUGINS")):
         pytest.skip("TOFU_PLUGINS is not set")
     shutil.copy(ROOT / "examples/terraform/main.tf", tmp_path)
-    mirrored = {"aws": {"source": "registry.terraform.io/hashicorp/aws"}}
-    (tmp_path / "mirror.tf.json").write_text(json.dumps({"terraform": {"required_providers": mirrored}}))
+    directory = next(Path(plugins).rglob("terraform-provider-aws*")).parent  # an override is not hashed at every run
+    overrides = f'provider_installation {{\n dev_overrides {{ "hashicorp/aws" = "{directory}" }}\n}}\n'
+    (cluster.root / ".tofurc").write_text(overrides)
 
     def tofu(node: int, *words: str) -> str:
         return run_client(cluster, "tofu", f"-chdir={tmp_path}", *words, "-no-color", node=node)
 
-    tofu(0, "init", f"-plugin-dir={plugins}")
-    assert "13 added, 0 changed" in tofu(0, "apply", "-auto-approve")
+    assert "12 added, 0 changed" in tofu(0, "apply", "-auto-approve")
     tofu(1, "plan", "-detailed-exitcode")
     assert "0 added, 6 changed, 0 destroyed" in tofu(2, "apply", "-auto-approve", "-var=team=sales")
     tofu(0, "plan", "-detailed-exitcode", "-var=team=sales")
-    assert "13 destroyed" in tofu(1, "destroy", "-auto-approve", "-var=team=sales")
+    assert "12 destroyed" in tofu(1, "destroy", "-auto-approve", "-var=team=sales")
     assert "Reports" not in export(cluster)
 
 

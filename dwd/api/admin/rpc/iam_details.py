@@ -11,13 +11,13 @@ def describe_details(attributes: Attributes, *, with_documents: bool = False) ->
     """Returns the message, or None if the entity has no details. Documents are empty unless they are asked for."""
     documents = attributes if with_documents else dict.fromkeys(attributes, "")
     message = pb.IamDetails(
-        path=attributes.get(details.PATH),
-        description=attributes.get(details.DESCRIPTION),
+        path=attributes.get(details.PATH, ""),
+        description=attributes.get(details.DESCRIPTION, ""),
         tags=details.read_tags(attributes),
         inline_policies=details.select_prefixed(documents, details.INLINE),
-        default_version=attributes.get(details.DEFAULT_VERSION),
+        default_version=attributes.get(details.DEFAULT_VERSION, ""),
         versions=details.select_prefixed(documents, details.POLICY_VERSION),
-        trust_policy=documents.get(details.TRUST),
+        trust_policy=documents.get(details.TRUST, ""),
         any_user=details.ANY_USER in attributes,
     )
     return message if message.ListFields() else None
