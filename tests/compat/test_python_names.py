@@ -34,11 +34,16 @@ EXTENDED_METHODS = {
     "AdminMethods.plan_cluster_file",
     "AdminMethods.create_iam_group",
     "AdminMethods.set_user",
+    "AdminMethods.set_sign_on",
+    "AdminMethods.sign_in",
+    # dwd passes the new argument only when the new option is used.
+    "SingleSignOn.enable",
     # The `model` of a handler, which has a new optional field. A subclass inherits it.
     "BackupPolicyEntry",
     "GroupEntry",
     "PolicyEntry",
     "RoleEntry",
+    "SignOnEntry",
     "UserEntry",
 }
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""

@@ -184,7 +184,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 list(request.scopes),
                 by=by,
                 client_secret=request.client_secret,
-                second_factors=request.second_factors,
+                **({"second_factors": request.second_factors} if request.second_factors else {}),
             )
         else:
             _ = await iam.read_entity(self._context, Entity.PROVIDER, name)

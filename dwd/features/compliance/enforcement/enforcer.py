@@ -118,7 +118,7 @@ class Enforcer:
         if request.action == "SignIn":
             if request.door is Interface.POSTGRES:  # a pool that reconnects must not keep the session alive
                 return self._sessions.require_active(request.who)
-            return self._sessions.sign_in(request.who, framework, request.totp)
+            return self._sessions.sign_in_with_code(request.who, framework, request.totp)
         if request.door not in _WITH_SESSIONS or request.action in _UNATTENDED or request.action == "Compliance/SignIn":
             return None
         return self._sessions.record_activity(request.who, framework)

@@ -86,15 +86,20 @@ class Sessions:
             return None
         return self._recheck_session(subject, framework)
 
-    async def sign_in(self, subject: str, framework: Framework | None = None, code: str = "") -> None:
-        """Starts or extends a session. Raises PermissionDenied, and the errors of `SecondFactors.verify`.
-
-        An enrolled subject needs `code` to start one. For other subjects, if `framework` is given, an expired single
-        sign-on session cannot be restarted.
-        """
+    async def sign_in_with_code(self, subject: str, framework: Framework | None, code: str) -> None:
+        """Starts a session if `SecondFactors.verify` accepts the code. Without a code, this is `sign_in`."""
         if code and self._factors is not None:
             await self._factors.verify(subject, code)
-        elif self.is_enrolled(subject):
+            await self.start(subject)
+        else:
+            await self.sign_in(subject, framework)
+
+    async def sign_in(self, subject: str, framework: Framework | None = None) -> None:
+        """Starts or extends a session. Raises PermissionDenied.
+
+        An enrolled subject can only extend one. If `framework` is given, the same holds for single sign-on.
+        """
+        if self.is_enrolled(subject):
             await self.require_active(subject)
         elif framework and self._sso_token_issued_ms(subject) and not self._is_active(subject):
             await self._recheck_session(subject, framework)

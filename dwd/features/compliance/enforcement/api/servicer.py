@@ -84,7 +84,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
     async def SignIn(self, request: pb.SignInRequest, context: Context) -> pb.SignInReply:
         sessions, who = self._sessions, str(peer_of(context))
         framework = get_enabled_frameworks(self._context.meta.view).anywhere.get(CheckId.LOGOFF)
-        await sessions.sign_in(who, framework, request.totp)
+        await sessions.sign_in_with_code(who, framework, request.totp)
         return pb.SignInReply(who=who, idle_seconds=sessions.limit_ms // 1_000)
 
     async def EnrollTotp(self, request: pb.EnrollTotpRequest, context: Context) -> pb.TotpSecret:

@@ -92,7 +92,7 @@ async def test_only_a_code_lifts_the_logoff(clinic: Clinic, has_framework) -> No
         assert await admit(clinic, action, headers={"x-dwd-sign-in": "yes"}) == LOGGED_OFF
     assert await admit(clinic, "Admin/GetObject", effect=Effect.READ, bucket="lobby") == LOGGED_OFF
     assert await find_error(clinic.sessions.sign_in(OPERATOR)) == "totp.required"
-    await clinic.sessions.sign_in(OPERATOR, code=phone())
+    await clinic.sessions.sign_in_with_code(OPERATOR, None, phone())
     clinic.restart()
     await clinic.sessions.sign_in(OPERATOR)
     assert not await admit(clinic)
