@@ -294,6 +294,8 @@ class S3Server:
             head = with_query_headers(head)
         operation = route(head) if site is None or head.method == "OPTIONS" else Operation.WEBSITE
         record.head, record.operation = head, operation.value
+        if operation is Operation.STS and (ticket := self.requests.admitted.get(record.request_id)) and ticket.turn:
+            ticket.turn.release()  # it may wait for a slow directory or provider, which must not hold up others
         if self._main_server is not None and (self._main_server.is_needed(head, operation) or wants_metadata(head)):
             return await self._admit_reply(await self._main_server.carry_out(target, headers, body, record), record)
         if operation is Operation.PREFLIGHT:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import gzip
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
@@ -151,6 +152,26 @@ async def test_an_overloaded_node_queues_requests_and_refuses_none(
         for one in clients:
             one.forget()
     assert (begun, [call.result().status for call in calls]) == (at_once, [404] * 5)
+
+
+async def test_slow_sign_ins_hold_no_slot_of_an_overloaded_node(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(overload, "REQUESTS_MAX", 1)
+    monkeypatch.setattr(overload, "WAIT_SECONDS", 600)
+    all_waiting = asyncio.Barrier(4)
+
+    async def load_issuer() -> SimpleNamespace:
+        await all_waiting.wait()
+        return SimpleNamespace(directory=None)
+
+    async with gateway(GatewayOptions(port=0)) as running, asyncio.timeout(30):
+        running.server.queue.is_overloaded, running.server.issuer = lambda: True, load_issuer
+        clients = [Gateway(port=running.port, server=running.server, objects=running.objects) for _ in range(4)]
+        answers = await asyncio.gather(
+            *(client.call("POST", "/?Action=AssumeRoleWithLDAPIdentity") for client in clients)
+        )
+        for client in clients:
+            client.forget()
+    assert all(b"No directory" in answer.body for answer in answers)
 
 
 async def test_only_that_caller_is_slowed_down_when_one_is_over_its_rate() -> None:
