@@ -330,6 +330,10 @@ class ControlView:
     def iam_entities(self) -> list[str]:
         return self._read(iam.describe_entities)
 
+    def user_keys(self, user: str) -> tuple[AccessKeyRow, ...]:
+        """Returns a user's access keys, without caching."""
+        return self._read(partial(read.access_keys, name=user)).keys
+
     def oldest_access_key(self) -> AccessKeyRow | None:
         """Returns the oldest enabled access key, without caching."""
         return self._read(read.oldest_access_key)

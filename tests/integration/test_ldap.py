@@ -407,12 +407,15 @@ def test_fifty_thousand_people_and_a_thousand_groups(tmp_path: Path) -> None:
         [*map(person, names), *teams, group("staff", *(group_dn(f"g{number}") for number in range(1_000)))]
     )
     with run_slapd(tmp_path / "slapd", entries) as slapd, run_node(tmp_path / "node", names) as site:
-        site.do("worker", "pause", "ldap.sync")
         slapd.restart(f"sizelimit size.prtotal=unlimited\n{READ_ALL}")
-        site.set_up(f"--server={slapd.url}", "--sync-every=1h")
+        site.do("bucket", "create", "bkt")
+        settings = {"servers": [slapd.url], "bind_dn": LOOKUP, "secret": {"from_env": "WORD"}, "user_base": BASE}
+        settings |= {"sync_seconds": 10, "policies": [f"readwrite:{group_dn('staff')}"]}
+        (file := tmp_path / "ldap.json").write_text(json.dumps({"ldap": {"default": settings}}))
+        site.cluster.env["WORD"] = LOOKUP_WORD
+        site.do("apply", "-f", str(file), "--yes")
         stays, leaves = site.sign_in("p0"), site.sign_in(last)
         slapd.set_disabled(last)
-        site.do("worker", "resume", "ldap.sync")
         until("the last user is suspended", lambda: not site.allows(leaves), seconds=180)
         assert site.allows(stays)
         assert [user["ldap_login"] for user in site.do("user", "list")["users"] if user["ldap_suspended"]] == [last]

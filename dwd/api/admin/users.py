@@ -15,6 +15,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
+from dwd.base.work import collect
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
     KEY_OPTIONS_VERSION,
@@ -44,8 +45,10 @@ from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 from dwd.objects.iam import child_keys
 from dwd.objects.iam.sessions import SESSION_PREFIX
+from dwd.runtime.turns import run_in_steps
 
 PAGE = 1_000
+USERS_A_TURN = 50
 USER_CHARACTERS_MAX = 64
 USER_NAME = register_field(
     TextField(
@@ -159,11 +162,10 @@ async def read_user(context: AdminContext, name: str) -> UserView:
 
 async def list_users(context: AdminContext) -> list[UserView]:
     """Returns all users with their keys, sorted by name."""
-    views: list[UserView] = []
-    async for user in _read_users(context):
-        keys = await context.meta.read(ListAccessKeys(user=user.name), deadline=context.deadline())
-        views.append(UserView(user=user, keys=keys.keys))
-    return views
+    rows = [user async for user in _read_users(context)]
+    await context.meta.refresh_view(deadline=context.deadline())
+    views = (UserView(user=user, keys=context.meta.view.user_keys(user.name)) for user in rows)
+    return await run_in_steps(collect(views, USERS_A_TURN))
 
 
 async def _read_users(context: AdminContext) -> AsyncIterator[UserRow]:
