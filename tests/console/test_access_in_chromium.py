@@ -17,6 +17,7 @@ from playwright.sync_api import Browser, Page, expect
 
 from dwctl.dev.layout import free_ports
 from tests.console.chromium import Window, chromium, examine, wait_live
+from tests.console.oidc_pages import SCRIPT, authenticate, new_tab
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import run, until
 from tests.support.daemons.install import Node
@@ -24,7 +25,6 @@ from tests.support.fakes.iam import policy
 from tests.support.s3.second_servers import PROGRAMS, program, running
 
 pytestmark = [pytest.mark.campaign, pytest.mark.integration]
-SCRIPT = Path(__file__).parents[1] / "clients/javascript/oidc_provider.mjs"
 TOKEN = r"dwt_[a-z2-7]+_\w+"
 SIGN_ON = ("oidc", "sign-on", "corp", "--client-id=dwd", "--scope=groups", "--role=auditor:groups=staff")
 
@@ -51,20 +51,6 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
 def browser() -> Iterator[Browser]:
     with chromium() as made:
         yield made
-
-
-def new_tab(browser: Browser) -> Page:
-    """The provider's pages ask for a font on the Internet."""
-    tab = browser.new_context().new_page()
-    tab.route(re.compile(r"^https://"), lambda route: route.abort())
-    return tab
-
-
-def authenticate(tab: Page, login: str) -> None:
-    tab.locator("[name=login]").fill(login)
-    tab.locator("[name=password]").fill("any")
-    tab.get_by_role("button", name="Sign-in").click()
-    tab.get_by_role("button", name="Continue").click()
 
 
 def signed_in(browser: Browser, node: Node, login: str) -> Page:

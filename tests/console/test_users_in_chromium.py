@@ -11,8 +11,8 @@ from playwright.sync_api import expect
 from dwctl.dev.layout import free_ports
 from tests.console.chromium import chromium, examine
 from tests.console.company import create_own_key, home_policy, running_company
+from tests.console.oidc_pages import SCRIPT, authenticate, new_tab
 from tests.console.staging import MARKUP_KEY
-from tests.console.test_access_in_chromium import SCRIPT, authenticate, new_tab
 from tests.console.visitor import Visitor
 from tests.support.daemons.directories import (
     BASE,

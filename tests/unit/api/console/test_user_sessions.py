@@ -8,6 +8,7 @@ from dwd.api.admin import users
 from dwd.api.console.sessions import SESSIONS_PER_PERSON_MAX
 from dwd.api.console.user_site import sessions
 from dwd.api.console.user_site.sessions import Login, UserSessions
+from dwd.api.iam.access import require_grant
 from dwd.base.errors import Busy, DwError
 from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.objects.authentication import Credential
@@ -49,6 +50,9 @@ async def test_child_key_is_not_revived_by_a_new_key_with_its_parents_id(tmp_pat
         made = await users.create_access_key(context, "owner", parent=reference)
         child = Client(world, made.id, made.secret)
         assert await child.get("one/a/k") == OK
+        caller = Caller(user="owner", access_key=made.id, admin=False)
+        with pytest.raises(DwError, match="a key from the console"):
+            require_grant(context.meta.view, Credential(caller=caller, secret=""))
         # A region that has not yet heard of the child deletes only the parent.
         await context.meta.control(DeleteAccessKey(access_key="parent"), deadline=context.deadline())
         await world.key("owner", id="parent", secret="second-secret")
