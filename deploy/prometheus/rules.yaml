@@ -1069,6 +1069,19 @@ groups:
       description: Someone used break-glass access instead of a grant, and no one else has reviewed it yet. If the access is not reviewed within three days after it ends, the HIPAA emergency access check is violated.
       command: dwctl compliance break-glass list
       runbook: docs/how-to/compliance.md#give-emergency-access
+- name: 'dwd: ldap'
+  rules:
+  - alert: LdapSyncFailing
+    expr: max by (cluster) (dwd_ldap_sync_failing) > 0
+    for: 5m
+    keep_firing_for: 30s
+    labels:
+      severity: warning
+    annotations:
+      summary: The LDAP directory cannot be read
+      description: No server answers, the lookup account lacks rights, a result was truncated, or a mapped group is gone. Sign-ins may fail. People who were disabled or left a group may keep their access.
+      command: dwctl ldap show
+      runbook: docs/how-to/ldap.md#when-the-directory-fails
 - name: 'dwd: destructive operations'
   rules:
   - alert: ProtectionRemoved

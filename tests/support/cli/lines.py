@@ -94,6 +94,8 @@ INSTEAD = (
     Line("export", {"ExportClusterFileReply.content": "{}"}),
     Line("diff --filename cluster.yaml", CHANGES),
     Line("apply --filename cluster.yaml", CHANGES),
+    Line("ldap set --server ldaps://dc1 --bind-dn dwd@corp --password-file file --user-base dc=corp"),
+    Line("ldap detach cn=staff,dc=corp --policy readonly", {"LdapSettings.policies": ["readonly:cn=staff,dc=corp"]}),
     Line("compliance controls"),
     Line("compliance controls hipaa --checked", CONTROLS),
     Line("compliance controls hipaa 164.312", CONTROLS),
