@@ -1076,6 +1076,7 @@ COMMENTS = {
     'dwd.admin.v1.ListUndoKeysRequest.after': "The previous page's `next_after`.",
     'dwd.admin.v1.ListUndoKeysRequest.arguments': "The job's other arguments. Give `since` as an instant, so that pages agree.",
     'dwd.admin.v1.ListUpgradesReply.upgrades': 'The upgrades, newest first.',
+    'dwd.admin.v1.ListUsersRequest.name': 'If set, only this user is listed, which stays fast with many users.',
     'dwd.admin.v1.ListWorkersRequest.local': 'If true, lists only the workers of the responding node.',
     'dwd.admin.v1.LocateObjectRequest.offset': 'A byte offset in the object. The page starts with the block that contains this byte.',
     'dwd.admin.v1.LocateObjectRequest.version': 'The version ID. Empty means the latest version.',

@@ -418,7 +418,7 @@ def test_fifty_thousand_people_and_a_thousand_groups(tmp_path: Path) -> None:
         slapd.set_disabled(last)
         until("the last user is suspended", lambda: not site.allows(leaves), seconds=180)
         assert site.allows(stays)
-        assert [user["ldap_login"] for user in site.do("user", "list")["users"] if user["ldap_suspended"]] == [last]
+        assert site.do("user", "show", user_of(last))["ldap_suspended"] == "the account is disabled"
 
 
 def test_active_directory(tmp_path: Path, request: pytest.FixtureRequest) -> None:

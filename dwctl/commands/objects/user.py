@@ -62,7 +62,7 @@ add_quota_command(
 @app.command(epilog="Example: dwctl user show ann")
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a user with their access keys and buckets. Secrets are not shown."""
-    users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+    users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest(name=name)).users
     user = next((candidate for candidate in users if candidate.name == name), None)
     if user is None:
         raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")

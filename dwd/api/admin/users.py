@@ -160,8 +160,13 @@ async def read_user(context: AdminContext, name: str) -> UserView:
     return UserView(user=answer.user, keys=keys.keys)
 
 
-async def list_users(context: AdminContext) -> list[UserView]:
-    """Returns all users with their keys, sorted by name."""
+async def list_users(context: AdminContext, only: str = "") -> list[UserView]:
+    """Returns all users with their keys, sorted by name, or just the user `only` if there is one."""
+    if only:
+        try:
+            return [await read_user(context, only)]
+        except NotFound:
+            return []
     rows = [user async for user in _read_users(context)]
     await context.meta.refresh_view(deadline=context.deadline())
     views = (UserView(user=user, keys=context.meta.view.user_keys(user.name)) for user in rows)

@@ -927,9 +927,9 @@ class AdminMethods(ABC):
         'Calls Upgrades/ListUpgrades.'
         return self._call('upgrades', 'Upgrades', 'ListUpgrades', {}, changing=False)
 
-    def list_users(self) -> admin_pb2.ListUsersReply:
-        'Calls Admin/ListUsers.'
-        return self._call('admin', 'Admin', 'ListUsers', {}, changing=False)
+    def list_users(self, *, name: str | None = None) -> admin_pb2.ListUsersReply:
+        'Calls Admin/ListUsers.\n\nname: If set, only this user is listed, which stays fast with many users.'
+        return self._call('admin', 'Admin', 'ListUsers', {'name': name}, changing=False)
 
     def list_views(self) -> sql_views_pb2.ListViewsReply:
         'Lists the views, without their columns.'

@@ -201,7 +201,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return _describe_user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
-        views, uses = await users.list_users(self._context), await self._read_last_key_uses()
+        views, uses = await users.list_users(self._context, request.name), await self._read_last_key_uses()
         messages = (_describe_user(self._context.meta.view, view, uses) for view in views)
         return pb.ListUsersReply(users=await run_in_steps(collect(messages, USERS_A_TURN)))
 
