@@ -21,6 +21,7 @@ from dwd.api.console.sessions import Session
 from dwd.api.plugins.access import role_name
 from dwd.base.errors import DeadlineExceeded, DwError, InvariantViolation
 from dwd.base.version import VERSION
+from dwd.objects.iam.directory import Directory
 
 T = TypeVar("T")
 LOAD_SECONDS = 10.0
@@ -40,8 +41,10 @@ FRAME = Page(path="", title="", template="frame.html", parts=(CLUSTER,))
 class Frame:
     """Renders the pages of one console."""
 
-    def __init__(self, renderer: Renderer, pages: Sequence[Page]) -> None:
-        self._renderer = renderer
+    def __init__(
+        self, renderer: Renderer, pages: Sequence[Page], *, has_users: bool = False, directory: Directory | None = None
+    ) -> None:
+        self._renderer, self._has_users, self._directory = renderer, has_users, directory
         self._listed = sorted((page for page in pages if page.section is not None), key=lambda page: page.rank)
         by_section = {section.value: [page for page in self._listed if page.section is section] for section in Section}
         self._menu = {heading: listed for heading, listed in by_section.items() if listed}
@@ -79,15 +82,8 @@ class Frame:
             return await self._renderer.render(FRAME.template, "alone", {"title": title, "content": content})
         return await self._render_layout(*viewer, title=title, content=content, cluster="", files=(), live="")
 
-    async def render_sign_in(
-        self,
-        go_to: str,
-        providers: Sequence[str],
-        error: DwError | None = None,
-        *,
-        users: bool = False,
-        directory: bool = False,
-    ) -> Markup:
+    async def render_sign_in(self, go_to: str, providers: Sequence[str], error: DwError | None = None) -> Markup:
+        users, directory = self._has_users, self._directory is not None and self._directory.is_configured()
         values = {"go_to": go_to, "providers": providers, "error": error, "users": users, "directory": directory}
         return await self._renderer.render(FRAME.template, "sign_in", values)
 

@@ -72,9 +72,6 @@ class SignIn:
         _ = operator_role(row.role)
         return bearer_of(row), row.name
 
-    def has_directory(self) -> bool:
-        return self._context.directory is not None and self._context.directory.is_configured()
-
     async def authenticate_password(self, form: Arguments, address: str) -> SignedIn:
         """Authenticates `user` and `password` at the directory, which limits guessing itself."""
         if (directory := self._context.directory) is None or not directory.is_configured():

@@ -187,10 +187,7 @@ class SignInRoutes:
         return build_error_reply(incoming, error, await self._render_page(go_to, error))
 
     async def _render_page(self, go_to: str, error: DwError | None = None) -> str:
-        sign_in, users = self._sign_in, self._users is not None
-        return await self._frame.render_sign_in(
-            go_to, sign_in.providers(), error, users=users, directory=sign_in.has_directory()
-        )
+        return await self._frame.render_sign_in(go_to, self._sign_in.providers(), error)
 
 
 def _sanitize_redirect(url: str) -> str:

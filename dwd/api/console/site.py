@@ -63,7 +63,7 @@ class Site:
         self._options = context.options
         self._clock = context.clock
         self._renderer = Renderer()
-        self._frame = Frame(self._renderer, pages)
+        self._frame = Frame(self._renderer, pages, has_users=context.users is not None, directory=context.directory)
         self._middleware = context.middleware
         self._api = Api(AdminInvoker(context.servicers, context.middleware, context.ensure_fresh), context.clock)
         self.sessions = Sessions(
