@@ -295,6 +295,7 @@ COMMENTS = {
     'dwd.admin.v1.BucketRegions': 'Any node in a data region can serve these calls. Changes replicate to the other regions like other settings.',
     'dwd.admin.v1.BucketRegions.GetBucketRegions': 'Returns the multi-region settings of a bucket. Errors: NotFound (no such bucket, or no federation).',
     'dwd.admin.v1.BucketRegions.SetBucketRegions': 'Updates the specified multi-region settings of a bucket and keeps the others. Errors: InvalidArgument, NotFound.',
+    'dwd.admin.v1.BucketRegionsInfo.partial': 'Set if the responding region is to store only some of the objects, or none.',
     'dwd.admin.v1.BucketRegionsInfo.quorum': "The number of the bucket's regions that form a majority.",
     'dwd.admin.v1.BucketRegionsInfo.regions': 'The regions that currently store the objects of the bucket.',
     'dwd.admin.v1.BucketRegionsInfo.rules': 'Descriptions of the replication rules for regions that store only part of the bucket.',

@@ -196,6 +196,7 @@ def _build_info(view: ControlView, bucket: str, federation: Federation, settings
         quorum=sum(map(settings.is_full_replica, federation.charter.members())) // 2 + 1,
         read_through=settings.read_through,
         redirect=settings.redirect,
+        partial=None if settings.is_full_replica(federation.own) else True,
         seeding=bool(open_seeding(view, federation.own, settings, bucket)),
         rules=[
             _describe_rule(rule)

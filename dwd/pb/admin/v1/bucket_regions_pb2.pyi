@@ -171,6 +171,7 @@ class BucketRegionsInfo(_message.Message):
     READ_THROUGH_FIELD_NUMBER: _builtins.int
     SEEDING_FIELD_NUMBER: _builtins.int
     REDIRECT_FIELD_NUMBER: _builtins.int
+    PARTIAL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     everywhere: _builtins.bool
     consistency: _builtins.str
@@ -182,6 +183,8 @@ class BucketRegionsInfo(_message.Message):
     seeding: _builtins.bool
     """True if the responding region does not have all older objects yet, and reads them from other regions."""
     redirect: _builtins.bool
+    partial: _builtins.bool
+    """Set if the responding region is to store only some of the objects, or none."""
     @_builtins.property
     def regions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The regions that currently store the objects of the bucket."""
@@ -209,11 +212,14 @@ class BucketRegionsInfo(_message.Message):
         read_through: _builtins.bool = ...,
         seeding: _builtins.bool = ...,
         redirect: _builtins.bool = ...,
+        partial: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["strong", b"strong"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_partial", b"_partial", "partial", b"partial", "strong", b"strong"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "consistency", b"consistency", "everywhere", b"everywhere", "quorum", b"quorum", "read_through", b"read_through", "redirect", b"redirect", "regions", b"regions", "rpo_guard", b"rpo_guard", "rpo_seconds", b"rpo_seconds", "rules", b"rules", "seeding", b"seeding", "strong", b"strong"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_partial", b"_partial", "bucket", b"bucket", "consistency", b"consistency", "everywhere", b"everywhere", "partial", b"partial", "quorum", b"quorum", "read_through", b"read_through", "redirect", b"redirect", "regions", b"regions", "rpo_guard", b"rpo_guard", "rpo_seconds", b"rpo_seconds", "rules", b"rules", "seeding", b"seeding", "strong", b"strong"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__partial: _TypeAlias = _typing.Literal["partial"]  # noqa: Y015
+    _WhichOneofArgType__partial: _TypeAlias = _typing.Literal["_partial", b"_partial"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__partial) -> _WhichOneofReturnType__partial | None: ...
 
 Global___BucketRegionsInfo: _TypeAlias = BucketRegionsInfo  # noqa: Y015
