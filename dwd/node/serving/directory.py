@@ -8,11 +8,11 @@ from dwd.base.errors import InvalidArgument
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.rows import ApiTokenRow
 from dwd.objects.iam.directory import Person, has_directory
+from dwd.objects.iam.issuer import SessionIssuer
 from dwd.objects.iam.sessions import Issued, SessionRequest
 
 if TYPE_CHECKING:
     from dwd.features.ldap.sign_in import LdapSignIn
-    from dwd.objects.iam.issuer import SessionIssuer
 
 
 class LazyDirectory:
@@ -29,7 +29,7 @@ class LazyDirectory:
         return await (await self._load()).authenticate(name, password, address)
 
     async def issue_session(self, person: Person, request: SessionRequest | None = None) -> Issued:
-        issuer: SessionIssuer = await self._context.build("dwd.node.serving.sts:session_issuer")
+        issuer = SessionIssuer(self._context.meta, self._context.keyring(), self._context.clock)
         return await issuer.issue_for_person(person, request or SessionRequest())
 
     async def issue_operator_token(self, person: Person) -> tuple[ApiTokenRow, str]:
