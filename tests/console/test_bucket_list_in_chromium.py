@@ -25,9 +25,16 @@ def create_buckets(world: Federation, root: Path) -> None:
     for name in ("photos", "scratch-space-of-the-data-team"):
         s3.create_bucket(Bucket=name)
         s3.put_object(Bucket=name, Key="raw/a", Body=bytes(5_000))
+    s3.create_bucket(Bucket="us-only")
+    dwctl("geo", "bucket", "us-only", "--regions=us", "--yes").good()
     recipient = dwctl("backup", "keygen", str(root / "key")).good().json["recipient"]
     dwctl("backup", "repo", "add", "vault", str(root / "vault"), "--recipient", recipient).good()
-    for policy, bucket, prefix in (("a", "contracts", ""), ("b", "photos", "raw/"), ("c", "contracts", "")):
+    for policy, bucket, prefix in (
+        ("a", "contracts", ""),
+        ("b", "photos", "raw/"),
+        ("c", "contracts", ""),
+        ("d", "us-only", ""),
+    ):
         dwctl("backup", "policy", "set", policy, "--repo=vault", f"--bucket={bucket}", f"--prefix={prefix}").good()
         dwctl("backup", "run", policy).good()
     dwctl("backup", "policy", "set", "c", "--bucket=scratch-space-of-the-data-team").good()
@@ -43,11 +50,13 @@ def test_lists_show_protection_and_refusals(tmp_path: Path) -> None:
         with closing(Window(browser, world.dwctl("eu", "console").good().json["url"])) as window:
             (tab := window.tab).goto("/ui/buckets")
             faults = examine(tab, "buckets")
-            contracts, photos, scratch = (row.locator("td") for row in tab.locator("tbody tr").all())
+            contracts, photos, scratch, remote = (row.locator("td") for row in tab.locator("tbody tr").all())
             expect(contracts).to_contain_text(["enabled", "governance30 days", "eu, us"])
             expect(contracts.nth(7).locator("time")).to_be_visible()
             expect(photos.nth(7)).to_contain_text("one prefix only")
             expect(scratch.nth(7)).to_have_text("none")
+            expect(remote.nth(7)).to_contain_text("omits objects stored elsewhere")
+            expect(contracts.nth(7)).not_to_contain_text("omits")
             tab.goto("/ui/refusals")
             expect(tab.locator("tbody")).to_contain_text("SignatureDoesNotMatch")
             faults += examine(tab, "refusals")
