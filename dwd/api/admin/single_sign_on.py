@@ -29,12 +29,14 @@ from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
 from dwd.meta.records import Records
 from dwd.net.keys.api_tokens import new_api_token
 from dwd.objects.iam.claims import explain_missing, read_claim
+from dwd.objects.iam.directory import SIGN_ON_NAME, has_directory
 from dwd.objects.iam.issuer import matches_claims
 from dwd.objects.iam.oidc import Claims, Provider
 
 SECRET_VERSION, SECRET_CHARACTERS_MAX = 20, 4_096
 SECOND_FACTOR_VERSION = 21
 _SECOND_FACTOR = re.compile(r"acr=[^\s*]+|amr=[^\s*+,]+(\+[^\s*+,]+)*")
+_PASSWORD_ONLY = frozenset({"amr=pwd", "acr=0"})
 SIGNED_IN_SECONDS = 8 * 3_600
 TOKENS_PER_PERSON_MAX = 16
 RULES_MAX, RULE_CHARACTERS_MAX, SUBJECT_CHARACTERS_MAX = 50, 512, 255
@@ -81,6 +83,11 @@ class SingleSignOn:
                 provider = Provider(issuer=settings.issuer, audiences=(settings.client_id,), authority=authority)
                 usable[record.name] = SignOnProvider(name=record.name, settings=settings, provider=provider)
         return usable
+
+    def has_directory_roles(self) -> bool:
+        """Returns whether groups of an LDAP directory have operator roles, according to the local replica."""
+        view = self._context.meta.view
+        return has_directory(view) and any(kept.value.rules for kept in self._records.read_local(view, SIGN_ON_NAME))
 
     def provider(self, name: str) -> SignOnProvider:
         """Returns a provider with its client secret. The name may be empty if there is only one. Raises NotFound."""
@@ -239,6 +246,9 @@ def check_sign_on(client_id: str, rules: list[str], scopes: list[str], second_fa
         if not _SECOND_FACTOR.fullmatch(factor) or not factor.isprintable():
             hint = "use a form like amr=mfa, amr=pwd+otp or acr=gold, without wildcards"
             raise InvalidArgument("sign_on.arguments", f"invalid second factor: {factor[:64]!r}", hint=hint)
+        if factor in _PASSWORD_ONLY:
+            message = f"invalid second factor: a password alone satisfies {factor}"
+            raise InvalidArgument("sign_on.arguments", message, hint="require both methods at once, as in amr=pwd+otp")
     texts = [client_id, *rules, *scopes, *second_factors]
     if not rules or len(texts) > RULES_MAX or not all(0 < len(text) <= RULE_CHARACTERS_MAX for text in texts):
         message = f"a client ID and at least one rule are required, with at most {RULES_MAX} values in all"

@@ -9,6 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.features.compliance.reports.wiring import second_factors
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS, SINGLE_SIGN_ON
+from dwd.objects.iam.directory import SIGN_ON_NAME
 
 NONE, TOTP, PROVIDER = "none", "totp", "provider"
 
@@ -31,6 +32,8 @@ async def list_factor_statuses(context: FeatureContext) -> list[FactorStatus]:
     statuses += [
         FactorStatus(SINGLE_SIGN_ON + name, f"everybody at {name}", factor) for name, factor in by_provider.items()
     ]
+    if SingleSignOn(context).has_directory_roles():
+        statuses.append(FactorStatus(SINGLE_SIGN_ON + SIGN_ON_NAME, "any other operator in the directory", NONE))
     operators = (await list_operators(context)).operators
     names = {f"operator/{row.name}": row.name for row in operators if get_operator_state(row, now_ms) == "active"}
     for token in await list_tokens(context):
@@ -40,6 +43,6 @@ async def list_factor_statuses(context: FeatureContext) -> list[FactorStatus]:
             names[f"token/{token.token}"] = token.name
     for subject, name in names.items():
         person = factors.name_person(subject)
-        factor = TOTP if factors.find(subject) else by_provider.get(factors.find_provider(person), NONE)
+        factor = TOTP if factors.find(person) else by_provider.get(factors.find_provider(person), NONE)
         statuses.append(FactorStatus(person, name, factor))
     return sorted({status.who: status for status in statuses}.values(), key=lambda status: (status.factor, status.who))

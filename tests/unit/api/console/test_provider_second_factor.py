@@ -41,7 +41,9 @@ async def test_sign_in_needs_one_of_the_second_factors(tmp_path: Path) -> None:
             await RollbackGuard(AsyncMock(), context).way_back(20)
 
 
-@pytest.mark.parametrize("factor", ["mfa", "amr=", "amr=*", "amr=pwd+", "amr=pwd,otp", "acr=a b", "groups=x"])
+@pytest.mark.parametrize(
+    "factor", ["mfa", "amr=", "amr=*", "amr=pwd+", "amr=pwd,otp", "acr=a b", "groups=x", "amr=pwd", "acr=0"]
+)
 def test_malformed_second_factor_is_refused(factor: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid second factor"):
         check_sign_on("dwd", ["admin:sub=ann"], [], [factor])
