@@ -22,14 +22,17 @@ from dwd.features.alerting.wiring import alert_service
 from dwd.features.backup.catalogue.entries import POLICY_KIND
 from dwd.features.context import FeatureContext
 from dwd.features.readiness import protection
+from dwd.features.readiness.second_factors import collect_second_factors
 from dwd.meta.core.control.backup_rules import Saved
 from dwd.meta.core.control.queries import Topology
 from dwd.regions.accounts.named_keys import read_key_states
 from dwd.regions.failover.core.facts import Weakness
-from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIONS, SETTINGS, Inventory
+from dwd.regions.failover.core.inventory import BACKED_UP, DEFAULTS, NOTIFICATIONS, SECOND_FACTORS, SETTINGS, Inventory
 from dwd.runtime import lazy
 
-_COMPARED_SEPARATELY = frozenset({SETTINGS, "bucket_settings", NOTIFICATIONS, "backup_repositories", "backup_policies"})
+_COMPARED_SEPARATELY = frozenset(
+    {SETTINGS, "bucket_settings", NOTIFICATIONS, "backup_repositories", "backup_policies", SECOND_FACTORS}
+)
 """The kinds of configuration whose entries are not compared one by one.
 
 For backups, only the buckets and prefixes that they cover are compared. Each region has its own repositories, and
@@ -48,6 +51,7 @@ async def collect_inventory(context: FeatureContext) -> Inventory:
     sections = {kind.name: await _digest_entries(context, kind) for kind in regional if kind.handler}
     sections |= _read_settings(context.meta.view.topology())
     sections[NOTIFICATIONS] = await _digest_notifications(context)
+    sections[SECOND_FACTORS] = await collect_second_factors(context)
     sections[BACKED_UP] = dict.fromkeys(await _list_backup_scopes(context), "")
     status, alerts = await cluster_status(context), await alert_service(context).snapshot(nearby=True)
     weaknesses = (

@@ -18,8 +18,12 @@ from dwd.regions.failover.core.inventory import (
     BACKED_UP,
     CHANNELS,
     DEFAULTS,
+    NO_FACTOR,
     NOTIFICATIONS,
+    PROVIDER_FACTOR,
+    SECOND_FACTORS,
     SETTINGS,
+    TOTP_FACTOR,
     Direction,
     Finding,
     Inventory,
@@ -31,6 +35,10 @@ _BEHAVIOR_SETTINGS = ("objects.", "compliance.", "classes.", "lifecycle.", "audi
 
 Other settings may differ on purpose, to suit each region's hardware.
 """
+_ADD_FACTOR = {
+    TOTP_FACTOR: "dwctl compliance totp enroll # as each of them",
+    PROVIDER_FACTOR: "dwctl oidc sign-on NAME --client-id ID --role RULE --second-factor VALUE",
+}
 IsShared = Callable[[str], bool]
 """A predicate that takes a bucket name, and returns whether both regions store that bucket."""
 
@@ -44,7 +52,8 @@ def compare(
     """
     yield from _compare_keys(direction, source, target, is_stale=is_stale)
     yield from _compare_oversized(direction, source, target)
-    for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS}):
+    yield from _compare_second_factors(direction, source, target)
+    for section in sorted(source.sections.keys() & target.sections.keys() - {DEFAULTS, SECOND_FACTORS}):
         wanted, present = source.sections[section], target.sections[section]
         if section == SETTINGS:
             yield from _compare_settings(direction, source, target, is_shared)
@@ -80,6 +89,20 @@ def _compare_oversized(direction: Direction, source: Inventory, target: Inventor
                 "and are too many to compare individually"
             )
             yield direction.report(section, problem, f"dwctl export # compare with that of {direction.source.name}")
+
+
+def _compare_second_factors(direction: Direction, source: Inventory, target: Inventory) -> Iterator[Finding]:
+    """Yields warnings about those who need a second factor in the source, but can operate the target without one."""
+    wanted, present = source.sections.get(SECOND_FACTORS, {}), target.sections.get(SECOND_FACTORS, {})
+    required = f"{direction.source.name} requires a second factor"
+    if not target.digest_section(SECOND_FACTORS) and set(wanted.values()) - {NO_FACTOR}:
+        problem = f"{required}, but the release of {direction.target.name} cannot"
+        yield direction.report(SECOND_FACTORS, problem, "dwctl upgrade plan RELEASE")
+    exposed = [who for who in sorted(wanted) if present.get(who, present.get(who.rpartition("/")[0])) == NO_FACTOR]
+    for factor, command in _ADD_FACTOR.items():
+        if people := [who for who in exposed if wanted[who] == factor]:
+            problem = f"{required} from {join_first_few(people)}, but {direction.target.name} does not"
+            yield direction.report(SECOND_FACTORS, problem, command)
 
 
 def _compare_keys(direction: Direction, source: Inventory, target: Inventory, *, is_stale: bool) -> Iterator[Finding]:

@@ -15,6 +15,9 @@ from dwd.regions.failover.core.facts import RegionFacts, Weakness
 
 SETTINGS, DEFAULTS, NOTIFICATIONS, BACKED_UP = "settings", "defaults", "notifications", "backups"
 CHANNELS = "alert_channels"
+SECOND_FACTORS = "second_factors"
+"""The section that maps people to their factors. The entry "oidc/NAME" applies to each unlisted "oidc/NAME/PERSON"."""
+NO_FACTOR, TOTP_FACTOR, PROVIDER_FACTOR = "none", "totp", "provider"
 SECTIONS_BYTES_MAX = 320 * KIB
 """The size limit for `Inventory.sections`.
 

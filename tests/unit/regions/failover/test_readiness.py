@@ -307,3 +307,19 @@ async def test_older_release_cannot_join_while_automatic_failover_has_a_lag_limi
         older = Application(cluster="f" * 32, endpoints=("ap:1",), authorities=eu.region.authorities, has_buckets=False)
         with pytest.raises(SafetyRefused, match="limit on lag"):
             await eu.parts.enrolment.admit("token", older)
+
+
+def test_second_factor_that_a_failover_would_end_is_a_warning() -> None:
+    def list_warnings(wanted: dict[str, str], present: dict[str, str] | None) -> list[str]:
+        source = Inventory(sections={"second_factors": wanted})
+        target = Inventory(sections={} if present is None else {"second_factors": present})
+        return [finding.problem for finding in differences.compare(TO_US, source, target, bool) if finding.is_warning]
+
+    weak = dict.fromkeys(("operator/ann", "oidc/_ldap", "oidc/corp"), "none")
+    strong = weak | {"operator/ann": "totp", "operator/bob": "totp", "oidc/_ldap/cy": "totp", "oidc/corp": "provider"}
+    people, provider = list_warnings(strong, weak)
+    assert [who in people for who in ("operator/ann", "oidc/_ldap/cy", "operator/bob")] == [True, True, False]
+    assert provider == "eu requires a second factor from oidc/corp, but us does not"
+    assert list_warnings(strong, None) == ["eu requires a second factor, but the release of us cannot"]
+    for wanted, present in ((strong, strong), (strong, {}), (weak, strong), (weak, None)):
+        assert not list_warnings(wanted, present)
