@@ -30,7 +30,13 @@ Gateway workers, the extra processes that serve S3, consult the daemon about req
 """
 SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext], float]] = ExtensionPoint()
 """Hooks that return an idle timeout for sessions, in seconds. The shortest timeout applies."""
+CALLER_SESSION_LIMITS: ExtensionPoint[Callable[[AdminContext, str], float]] = ExtensionPoint()
+"""Like `SESSION_LIMITS`, but for the console sessions of one caller, such as "operator/ann"."""
 
 
 def session_seconds_max(context: AdminContext) -> float:
     return min((limit(context) for limit in SESSION_LIMITS.load_all()), default=math.inf)
+
+
+def caller_session_seconds_max(context: AdminContext, who: str) -> float:
+    return min((limit(context, who) for limit in CALLER_SESSION_LIMITS.load_all()), default=math.inf)

@@ -6,7 +6,7 @@ import shutil
 import subprocess
 from collections.abc import Callable
 from functools import partial
-from http.client import HTTPConnection
+from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
 from urllib.parse import urlencode
 
@@ -46,17 +46,25 @@ def get_error(ran: Ran) -> str:
     return ran.json["error"]["code"]
 
 
+def list_factors(node: Node) -> dict[str, str]:
+    return {row["who"]: row["factor"] for row in node.dwctl(*TOTP, "list").good().json["people"]}
+
+
 def stay_idle() -> None:
     end = clock.monotonic() + LOGOFF_SECONDS
     until("the session was idle", lambda: clock.monotonic() > end)
 
 
 def sign_in_to_console(address: str, **form: str) -> int:
+    return call_console(address, "/ui/sign-in", form).status
+
+
+def call_console(address: str, path: str, form: dict[str, str], cookie: str = "") -> HTTPResponse:
     connection = HTTPConnection(address, timeout=30)
     headers = {"Content-Type": "application/x-www-form-urlencoded", "Origin": f"http://{address}"}
     try:
-        connection.request("POST", "/ui/sign-in", urlencode(form), headers)
-        return connection.getresponse().status
+        connection.request("POST" if form else "GET", path, urlencode(form), headers | {"Cookie": cookie})
+        return connection.getresponse()
     finally:
         connection.close()
 
@@ -98,6 +106,27 @@ def test_code_is_needed_on_every_node_and_works_without_a_quorum(make_cluster: M
         "operator-issue", phone.name, "--config", str(cluster.config("n2")), "--out", str(cluster.root / "operator")
     ).good()
     dwctl("console").good()
+
+
+def test_open_sessions_end_only_for_the_enrolled(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(1, options=("--sql",))
+    dwctl, phone, console = cluster.dwctl, Phone(cluster.dwctl), cluster.node("n1")["admin"]
+    own, other = (dwctl("token", "create", name, "--role=admin").good().json["secret"] for name in ("own", "other"))
+    dwctl("compliance", "key", "assign", token := own.rpartition("_")[0], phone.name).good()
+    dwctl("settings", "set", f"compliance.logoff={LOGOFF_SECONDS}s").good()
+    forms = ({"user": "own", "key": own, "totp": phone.read_code()}, {"user": "other", "key": other})
+    cookies = [call_console(console, "/ui/sign-in", form).headers["Set-Cookie"].partition(";")[0] for form in forms]
+
+    def list_signed_in() -> list[bool]:
+        return [call_console(console, "/ui/buckets", {}, cookie).status == 200 for cookie in cookies]
+
+    assert list_signed_in() == [True, True]
+    with psycopg.connect(**login(cluster, user=token, password=own)) as connection:
+        connection.execute("select 1")
+        stay_idle()
+        with pytest.raises(psycopg.Error, match="logged off"):
+            connection.execute("select 2")
+    assert list_signed_in() == [False, True]
 
 
 def test_enrollment_is_restored_except_in_a_drill_and_a_node_replaces_a_lost_phone(tmp_path: Path) -> None:
@@ -144,6 +173,10 @@ def test_code_works_in_the_region_that_is_left(tmp_path: Path) -> None:
     with federation(tmp_path) as world:
         phone = Phone(world.clusters["eu"].dwctl)
         assert world.dwctl("us", *TOTP, "list").good().json["people"][0]["factor"] == "none"
+        warning = f"eu requires a second factor from {phone.who}, but us does not"
+        assert warning in world.dwctl("eu", "failover", "readiness").out
+        Phone(world.clusters["us"].dwctl)
+        assert "second factor" not in world.dwctl("eu", "failover", "readiness").out.lower()
         world.dev("kill", "us")
         world.dwctl("eu", "failover", "region", "us", "--unplanned", "--force", "--yes").good()
         world.dwctl("eu", *SIGN_IN, "--code", phone.read_code()).good()
@@ -167,7 +200,13 @@ def test_password_of_the_directory_is_not_enough(tmp_path: Path) -> None:
         account = (f"--bind-dn={ldap.LOOKUP}", f"--password-file={lookup}")
         node.dwctl("ldap", "set", f"--server={slapd.url}", f"--user-base={ldap.BASE}", *account).good()
         node.dwctl("ldap", "sign-on", f"--role=admin:{ldap.group_dn('admins')}").good()
+        assert list_factors(node)["oidc/_ldap"] == "none"
         log_in().good()
+        (token,) = node.dwctl("token", "list").json["tokens"]
+        admin = Phone(node.dwctl)
+        node.dwctl("compliance", "key", "assign", token["id"], admin.name).good()
+        assert list_factors(node)[token["created_by"]] == "none"  # her next token needs no code
+        node.dwctl(*TOTP, "remove", admin.who, "--yes").good()
         phone = Phone(run_as_ann)
         assert get_error(log_in()) == "totp.required"
         assert sign_in_to_console(node.admin, user="ann", password=ldap.WORD) == 403

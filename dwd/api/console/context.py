@@ -53,6 +53,8 @@ class ConsoleContext:
 
     Sessions use the shorter of this timeout and `options.idle_seconds`.
     """
+    caller_logoff_seconds: Callable[[str], float] = lambda _: math.inf
+    """Returns a further idle timeout for one caller, such as an operator with a second factor."""
     sign_on: SingleSignOn | None = None
     directory: Directory | None = None
     token_listener: Callable[[], tuple[str, str] | None] = lambda: None

@@ -11,6 +11,7 @@ Invariants:
 from __future__ import annotations
 
 import hashlib
+import math
 import secrets
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -60,10 +61,17 @@ class Session:
 class Sessions:
     """The sessions of one node."""
 
-    def __init__(self, clock: Clock, role_of: RoleOf, idle_seconds: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        clock: Clock,
+        role_of: RoleOf,
+        idle_seconds: Callable[[], float],
+        caller_idle_seconds: Callable[[str], float] = lambda _: math.inf,
+    ) -> None:
         self._clock = clock
         self._role_of = role_of
         self._idle_seconds = idle_seconds
+        self._caller_idle_seconds = caller_idle_seconds
         self._open: dict[bytes, Session] = {}
 
     def __len__(self) -> int:
@@ -125,7 +133,7 @@ class Sessions:
         now = self._clock.monotonic()
         if session.ended:
             return None
-        if now - session.used >= self._idle_seconds():
+        if now - session.used >= min(self._idle_seconds(), self._caller_idle_seconds(str(session.peer))):
             self.end(session, "it was idle for too long")
         elif now - session.began >= LIFE_SECONDS:
             self.end(session, "it reached the limit of one day")

@@ -67,7 +67,10 @@ class Site:
         self._middleware = context.middleware
         self._api = Api(AdminInvoker(context.servicers, context.middleware, context.ensure_fresh), context.clock)
         self.sessions = Sessions(
-            context.clock, context.role_of, lambda: min(context.options.idle_seconds, context.logoff_seconds())
+            context.clock,
+            context.role_of,
+            lambda: min(context.options.idle_seconds, context.logoff_seconds()),
+            context.caller_logoff_seconds,
         )
         self._users = UserSite(context, context.users, self._renderer) if context.users else None
         user_sign_in = self._users.sign_in if self._users else None

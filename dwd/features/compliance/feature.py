@@ -4,7 +4,7 @@ from dwd.api.admin.kinds.declaration import KINDS
 from dwd.api.admin.points import NOT_ROLLED_BACK, PERSONAL_KEYS, SETTINGS_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
-from dwd.api.points import CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
+from dwd.api.points import CALLER_SESSION_LIMITS, CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL
@@ -121,6 +121,7 @@ FEATURE = Feature(
         GUARDED_BUCKETS.add("dwd.features.compliance.classification.audit_levels:is_regulated"),
         GUARDED_BUCKETS.add("dwd.features.compliance.enforcement.guards:is_under_a_framework"),
         SESSION_LIMITS.add("dwd.features.compliance.startup:logoff_seconds"),
+        CALLER_SESSION_LIMITS.add("dwd.features.compliance.startup:enrolled_logoff_seconds"),
         CONSOLE_PAGES.add("dwd.features.compliance.pages:PAGES"),
         ALERT_RULES.add("dwd.features.compliance.alerts:SECTIONS"),
     ),

@@ -76,6 +76,12 @@ def logoff_seconds(context: FeatureContext) -> float:
     )
 
 
+def enrolled_logoff_seconds(context: FeatureContext, who: str) -> float:
+    """Returns how long the caller may be idle, or infinity unless the caller has enrolled a second factor."""
+    compliance = _get_if_loaded(context)
+    return compliance.sessions.limit_ms / 1_000 if compliance and compliance.sessions.is_enrolled(who) else math.inf
+
+
 def _get_if_loaded(context: FeatureContext) -> ComplianceContext | None:
     return context.components.get(COMPLIANCE)
 

@@ -10,7 +10,7 @@ from dwd.api.console.context import ConsoleContext, UserServices
 from dwd.api.console.mount import Console
 from dwd.api.console.options import ROOT, ConsoleOptions
 from dwd.api.console.sessions import Links
-from dwd.api.points import session_seconds_max
+from dwd.api.points import caller_session_seconds_max, session_seconds_max
 from dwd.api.rest.authentication import ControlTokens
 from dwd.api.rest.server import RestServer
 from dwd.api.s3.server import S3Server
@@ -62,6 +62,7 @@ def mount_console(rest: RestServer, settings: Settings, context: FeatureContext)
             ensure_fresh=meta.freshness.ensure,
             middleware=context.middleware,
             logoff_seconds=partial(session_seconds_max, context),
+            caller_logoff_seconds=partial(caller_session_seconds_max, context),
             sign_on=SingleSignOn(context),
             directory=LazyDirectory(context),
             token_listener=get_token_endpoint,

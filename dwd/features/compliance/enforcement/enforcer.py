@@ -119,7 +119,8 @@ class Enforcer:
             if request.door is Interface.POSTGRES:  # a pool that reconnects must not keep the session alive
                 return self._sessions.require_active(request.who)
             return self._sessions.sign_in_with_code(request.who, framework, request.totp)
-        if request.door not in _WITH_SESSIONS or request.action in _UNATTENDED or request.action == "Compliance/SignIn":
+        has_session = request.door in _WITH_SESSIONS or request.door is Interface.POSTGRES
+        if not has_session or request.action in _UNATTENDED or request.action == "Compliance/SignIn":
             return None
         return self._sessions.record_activity(request.who, framework)
 

@@ -140,6 +140,7 @@ async def test_token_needs_the_code_once_it_is_assigned_to_the_person(clinic: Cl
     assert not await sign_in(door=Interface.POSTGRES)
     clinic.clock.advance(1)
     assert await sign_in(door=Interface.POSTGRES) == "totp.required"
+    assert await admit(clinic, "sql:Query", effect=Effect.QUERY, door=Interface.POSTGRES, **token) == LOGGED_OFF
 
 
 async def test_each_sign_in_through_the_directory_needs_a_code(clinic: Clinic) -> None:
