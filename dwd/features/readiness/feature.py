@@ -5,7 +5,7 @@ from dwd.features.diagnosis.points import DOCTOR_CHECKS
 
 FEATURE = Feature(
     name="readiness",
-    needs=("alerting", "audit", "backup"),
+    needs=("alerting", "audit", "backup", "compliance"),
     start="dwd.features.readiness.startup:start",
     extensions=(DOCTOR_CHECKS.add("dwd.features.readiness.doctor:CHECKS"),),
 )
