@@ -12,7 +12,7 @@ from functools import cached_property
 from uuid import UUID
 
 from dwd.base.errors import Unavailable
-from dwd.features.ldap.accounts import AD_ATTRIBUTES, LDAP_ATTRIBUTES, Account, parse_account
+from dwd.features.ldap.accounts import AD_ATTRIBUTES, LDAP_ATTRIBUTES, Account, Values, parse_account
 from dwd.features.ldap.connection import Connection, escape, normalize_dn
 from dwd.features.ldap.store import LdapConfig
 from dwd.meta.core.control.iam.entities import LDAP_USER_PREFIX
@@ -46,6 +46,7 @@ class DirectoryReader:
         self.login_attributes = [settings.login_attribute] if settings.login_attribute else logins
         self._people = people + settings.user_filter
         self._primary_groups: dict[bytes, list[str]] = {b"": []}
+        self._ids: dict[str, Values | None] = {}
 
     def require_people(self) -> None:
         others = self._exclude_lookup_account()
@@ -95,7 +96,8 @@ class DirectoryReader:
 
     def select_mapped(self, groups: Iterable[str]) -> frozenset[str]:
         """Returns those of the groups that are mapped, as the settings spell them."""
-        return frozenset(dn for group in groups for dn in self._mapped.get(normalize_dn(group), ()))
+        similar = ((dn, group) for group in groups for dn in self._mapped.get(normalize_dn(group), ()))
+        return frozenset(dn for dn, group in similar if self._is_same_entry(dn, group))
 
     def list_missing_groups(self) -> list[str]:
         """Returns the mapped groups that do not exist, or are outside the group base."""
@@ -109,11 +111,16 @@ class DirectoryReader:
     def read_parents(self) -> Parents:
         """Reads the mapped groups and all groups nested in them. Its cost does not depend on other memberships."""
         self.require_groups()
-        unread = {normalize_dn(dn): dn for dn, _ in self.connection.search(self._group_base, self._groups)}
+        unread = defaultdict[str, list[str]](list)
+        for dn, _ in self.connection.search(self._group_base, self._groups):
+            if (group := normalize_dn(dn)) not in self._mapped or self.select_mapped([dn]):
+                unread[group].append(dn)
         parents, waiting, count = defaultdict[str, list[str]](list), list(self._mapped), 0
         while waiting:
             group = waiting.pop()
-            for member in self._read_members(unread.pop(group)) if group in unread else ():
+            if len(dns := unread.pop(group, [])) > 1:
+                raise Unavailable("ldap.unavailable", f"the groups {dns[0]!a} and {dns[1]!a} look alike: rename one")
+            for member in self._read_members(dns[0]) if dns else ():
                 parents[member].append(group)
                 if member in unread:
                     waiting.append(member)
@@ -135,6 +142,14 @@ class DirectoryReader:
         for dn in self.config.list_mapped_groups():
             spellings[normalize_dn(dn)].append(dn)
         return spellings
+
+    def _is_same_entry(self, first: str, second: str) -> bool:
+        """Asks the server, because each has its own rules for case and white space in names."""
+        if first == second:
+            return True
+        for dn in {first, second} - self._ids.keys():
+            self._ids[dn] = self.connection.read(dn, ["entryUUID", "objectGUID", "cn"])
+        return self._ids[first] is not None and self._ids[first] == self._ids[second]
 
     def _exclude_lookup_account(self) -> str:
         """An account without rights can often still read its own entry."""

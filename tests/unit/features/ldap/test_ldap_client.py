@@ -15,7 +15,19 @@ from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.settings import LdapSettings
 from dwd.features.ldap.store import LdapConfig
 from dwd.runtime.clock import SystemClock
-from tests.support.daemons.directories import BASE, LOOKUP, LOOKUP_WORD, READ_ALL, WORD, Slapd, group, group_dn, person, person_dn, run_slapd
+from tests.support.daemons.directories import (
+    BASE,
+    LOOKUP,
+    LOOKUP_WORD,
+    READ_ALL,
+    WORD,
+    Slapd,
+    group,
+    group_dn,
+    person,
+    person_dn,
+    run_slapd,
+)
 from tests.support.s3.certificate import self_signed
 
 pytestmark = pytest.mark.slow
@@ -41,7 +53,9 @@ def slapd(tmp_path_factory: pytest.TempPathFactory):
 async def look_up(lookup, *servers: str, **more):
     fields = {"bind_dn": LOOKUP, "user_base": BASE, "policies": [f"readonly:{dn}" for dn in MAPPED]} | more
     with closing(LdapClient(SystemClock(), threads=1, timeout_seconds=20)) as client:
-        return await client.run(LdapConfig(settings=LdapSettings(servers=servers, **fields), password=LOOKUP_WORD), lookup)
+        return await client.run(
+            LdapConfig(settings=LdapSettings(servers=servers, **fields), password=LOOKUP_WORD), lookup
+        )
 
 
 async def test_tls_checks_the_authority_and_the_name(slapd: Slapd, tmp_path) -> None:
@@ -88,7 +102,7 @@ async def test_members_are_read_in_the_ranges_of_active_directory(slapd: Slapd) 
     parts = {"member": {"member;range=0-0": [b"cn=a"]}, "member;range=1-*": {"member;range=1-*": [b"cn=b"]}}
 
     def count_members(reader: DirectoryReader) -> int:
-        reader.connection.read = lambda _, attributes: parts[attributes[0]]
+        reader.connection.read = lambda _, attributes: parts.get(attributes[0], {})
         return len(reader.read_parents())
 
     assert await look_up(count_members, slapd.url, group_base=group_dn("outer")) == 2
@@ -97,10 +111,33 @@ async def test_members_are_read_in_the_ranges_of_active_directory(slapd: Slapd) 
 async def test_referrals_are_not_followed(slapd: Slapd) -> None:
     with socket.create_server(("127.0.0.1", 0)) as other:
         target = f"ldap://127.0.0.1:{other.getsockname()[1]}/{BASE}"
-        slapd.apply(f"dn: ou=far,{BASE}\nobjectClass: referral\nobjectClass: extensibleObject\nou: far\nref: {target}\n")
+        slapd.apply(
+            f"dn: ou=far,{BASE}\nobjectClass: referral\nobjectClass: extensibleObject\nou: far\nref: {target}\n"
+        )
         assert len(await look_up(lambda reader: reader.find_by_login("ann"), slapd.url)) == 1
         with pytest.raises(Unavailable, match="not followed"):
             await look_up(DirectoryReader.require_people, slapd.url, user_base=f"ou=far,{BASE}")
         other.setblocking(False)
         with pytest.raises(BlockingIOError):
             other.accept()
+
+
+async def test_group_with_a_similar_name_gets_no_rights(tmp_path) -> None:
+    entries = [
+        *map(person, ("ann", "eve")),
+        group("all", group_dn("dwd admins")),
+        group("dwd admins", person_dn("ann")),
+        group("dwd\u2028admins", person_dn("eve")),
+    ]
+    mapped = group_dn("DWD Admins")
+
+    def check(reader: DirectoryReader) -> None:
+        for name, expected in (("eve", set()), ("ann", {mapped})):
+            (account,) = reader.find_by_login(name)
+            assert reader.select_mapped(reader.search_groups(account)) == expected
+            assert reader.resolve_mapped(account, reader.read_parents()) == expected
+
+    with run_slapd(tmp_path / "slapd", "".join(entries)) as server:
+        await look_up(check, server.url, policies=[f"readwrite:{mapped}"])
+        with pytest.raises(Unavailable, match="rename one"):
+            await look_up(DirectoryReader.read_parents, server.url, policies=[f"readwrite:{group_dn('all')}"])
