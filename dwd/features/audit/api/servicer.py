@@ -55,11 +55,13 @@ OWN_ACTIONS = frozenset(
         "compliance": "AccessExpired DataDisposed ProtectionEnded SelfTest StateChanged StateConfirmed",
         "console": "SignIn SignOut CreateLink CreateOwnKey RevokeOwnKey ShowCredentials",
         "kubernetes": "InvitePod",
+        "ldap": "Sync",
         "node": "RecoverIdentity RestoreMetadata",
         "postgres": "SignIn",
         "security": "Finding",
         "siem": "SinkRewound SinkSkipped Test",
         "sql": "HeadObjects ListBuckets ListFiles ListObjects ListObjectVersions Query ReadFile ReadTags",
+        "sts": "AssumeRole AssumeRoleWithWebIdentity",
     }.items()
     for name in names.split()
 )
