@@ -36,10 +36,11 @@ from dwd.regions.failover.auto_failover import AutoFailover
 from dwd.regions.failover.context import FailoverContext
 from dwd.regions.failover.facts_reader import FactsReader
 from dwd.regions.failover.isolation import Isolation, get_isolation_policy
-from dwd.regions.failover.lag_limit import serve_active_version
+from dwd.regions.failover.lag_limit import list_older_regions, serve_active_version
 from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
+from dwd.regions.membership.admission import APPLY_WITH_IAM
 from dwd.regions.membership.config_gossip import ConfigGossip
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.enrolment import Enrolment
@@ -222,7 +223,7 @@ class NodeRegions:
             sender, call = regions.context.sender, partial(call_delegate, network.channels)
             sender.delegates = Delegates(node=node_context.identity.node_id, view=view, call=call, clock=objects.clock)
             serve_delegation(network.server, sender.send_for_leader)
-            links.serve_join_requests(regions.context.enrolment.admit)
+            _serve_join_requests(links, regions.context.enrolment)
             network.certificate.add_listener(links)
             stack.callback(view.watch(links.reload_federation, frozenset({Part.REGIONS})))
             stack.enter_context(regions.context.lag.export_gauges())
@@ -372,3 +373,9 @@ def serve_strong_buckets(
 
 def _is_paused(workers: WorkerRunner, name: str) -> bool:
     return any(worker.name == name and worker.state is WorkerState.PAUSED for worker in workers.snapshot())
+
+
+def _serve_join_requests(links: GrpcLinks, enrolment: Enrolment) -> None:
+    list_older = partial(list_older_regions, enrolment.meta, links)
+    links.serve_join_requests(enrolment.admit)
+    links.serve_join_requests(partial(enrolment.admit_with_iam, list_older), APPLY_WITH_IAM)

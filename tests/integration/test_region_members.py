@@ -46,6 +46,8 @@ def test_a_region_joins_under_a_free_name_at_a_true_endpoint_and_is_ready_once_s
         world.dwctl("eu", "object", "put", BUCKET, "old", __file__).good()
         world.dwctl("eu", "region", "pause", "eu", "--yes").good()
 
+        world.dwctl("us", "user", "create", "terraform").good()
+        world.dwctl("us", "user", "set", "terraform", "--iam-api").good()  # so eu first checks the regions' versions
         replaced, join = invitation(world, "us"), invitation(world, "us")
         assert "federation.endpoint_wrong" in world.dwctl("us", *join, "--endpoint", eu.regions).err
         assert "federation.not_invited" in world.dwctl("us", *replaced).err

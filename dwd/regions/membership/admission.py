@@ -20,6 +20,8 @@ from dwd.regions.membership.ports import Audience
 
 SERVICE = "dwd.federation.v1.Links"
 APPLY = f"/{SERVICE}/Application"
+APPLY_WITH_IAM = f"/{SERVICE}/ApplicationWithIam"
+"""The join method of a cluster that uses the IAM API. Release 1.3 refuses it, whereas it would ignore a new field."""
 CERTIFICATES_KEPT_MAX = 4_096
 
 
@@ -46,7 +48,7 @@ class RegionAdmission:
         raise Unauthenticated("federation.stranger", "this listener accepts only nodes of other regions")
 
     def check(self, peer: Peer, method: str) -> None:
-        if (peer.kind is PeerKind.JOIN) != (method == APPLY):
+        if (peer.kind is PeerKind.JOIN) != (method in {APPLY, APPLY_WITH_IAM}):
             raise PermissionDenied("federation.method", f"{peer} is not allowed to call {method}")
 
     def authorize_region(self, peer: Peer, epoch: int, audience: Audience) -> Region:

@@ -6,10 +6,11 @@ joining cluster the inviting region's CA, so even the first call uses mutual TLS
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from dwd.base.clock import Clock
-from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.errors import Conflict, DwError, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, ClusterId, RegionId
 from dwd.base.regions import LAG_LIMIT_VERSION, Federation, FederationConfig, Region
@@ -22,10 +23,12 @@ from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
 from dwd.regions.approval_delay import APPROVALS_VERSION, read_delay_seconds
+from dwd.regions.membership.admission import APPLY, APPLY_WITH_IAM
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
 from dwd.regions.membership.messages import Application, CharterNews
+from dwd.regions.membership.ports import UNKNOWN_METHOD
 from dwd.regions.membership.rpc.links import send_join_request
 
 
@@ -76,7 +79,14 @@ class Enrolment:
             has_buckets=bool(buckets),
             version=self.meta.version(CONTROL_GROUP),
         )
-        reply = await send_join_request(token, application, self.clock, deadline=deadline)
+        await self.meta.refresh_view(deadline=deadline)
+        path = APPLY_WITH_IAM if self.meta.view.list_iam_holders(*AFFECT_ACCESS) else APPLY
+        try:
+            reply = await send_join_request(token, application, self.clock, deadline=deadline, path=path)
+        except DwError as error:
+            if path == APPLY_WITH_IAM and error.code in {UNKNOWN_METHOD, "federation.method"}:
+                raise _make_older_regions_error("the inviting region") from error
+            raise
         return await self.paxos.learn(reply.charter, deadline=deadline)
 
     async def admit(self, token: str, application: Application) -> CharterNews:
@@ -118,6 +128,17 @@ class Enrolment:
             charter = await self.paxos.change(amend, deadline=deadline)
         return CharterNews(revision=charter.revision, charter=encode_charter(charter))
 
+    async def admit_with_iam(
+        self, list_older: Callable[..., Awaitable[list[str]]], token: str, application: Application
+    ) -> CharterNews:
+        """Like `admit`, but refuses if `list_older` finds a region that would ignore the cluster's inline policies."""
+        deadline = self.clock.monotonic() + CHANGE_SECONDS
+        federation = await self.paxos.read_federation(deadline=deadline)
+        is_invited = any(invite.token == token for invite in federation.charter.invitations)  # false for a retry
+        if is_invited and (older := await list_older(federation, DETAILS_VERSION, deadline=deadline)):
+            raise _make_older_regions_error(", ".join(older))
+        return await self.admit(token, application)
+
     async def _read_authorities(self, deadline: float) -> str:
         topology = await self.meta.read(GetTopology(), deadline=deadline)
         if self.meta.version(CONTROL_GROUP) < VERSION:
@@ -127,6 +148,14 @@ class Enrolment:
                 hint="try again once every node runs this release",
             )
         return format_ca_bundle(topology)
+
+
+def _make_older_regions_error(regions: str) -> SafetyRefused:
+    return SafetyRefused(
+        "iam.unsupported",
+        f"this cluster uses the IAM API or keys from the console, but release 1.4 is not finalized in {regions}",
+        hint="upgrade there, run `dwctl upgrade finalize`, and join again",
+    )
 
 
 def _make_already_member_error(known: Federation) -> Conflict:

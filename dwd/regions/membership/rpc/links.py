@@ -190,13 +190,15 @@ class GrpcLinks:
             first_failure = first_failure or f"{address}: {reason}"
         raise _make_unreachable_error(region, first_failure)
 
-    def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
+    def serve_join_requests(
+        self, handler: Callable[[str, Application], Awaitable[CharterNews]], path: str = APPLY
+    ) -> None:
         """Registers the handler for join requests. The handler is passed the ID of the caller's join token."""
 
         async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(await handler(peer_of(context).name, decode_value(Application, request)))
 
-        self._add_unary_method(Application.__name__, handle_join_request)
+        self._add_unary_method(path.rpartition("/")[2], handle_join_request)
 
     async def ask(self, region: Region, request: Ask[A], *, deadline: float) -> A:
         encoded, metadata, addresses = encode_value(request), self._build_call_metadata(), self._addresses(region)
@@ -353,7 +355,7 @@ class GrpcLinks:
 
 
 async def send_join_request(
-    token: JoinToken, application: Application, clock: Clock, *, deadline: float
+    token: JoinToken, application: Application, clock: Clock, *, deadline: float, path: str = APPLY
 ) -> CharterNews:
     """Sends a join request to the region that issued the token. Raises that region's error, or Unavailable."""
     last_error: DwError = Unavailable("federation.unreachable", "the token contains no address")
@@ -362,7 +364,7 @@ async def send_join_request(
             last_error = _make_inviter_error(address, why)
             continue
         async with _dial(address, token.credential) as channel:
-            method: Any = channel.unary_unary(APPLY)
+            method: Any = channel.unary_unary(path)
             try:
                 seconds = deadline - clock.monotonic()
                 return decode_value(

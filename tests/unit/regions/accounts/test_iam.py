@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -12,8 +14,16 @@ from dwd.api.admin import deleted_keys, users
 from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.rest.authentication import Authenticator, ControlTokens
-from dwd.base.errors import AlreadyExists, InvalidArgument, SafetyRefused, Unauthenticated, VersionRefused
+from dwd.base.errors import (
+    AlreadyExists,
+    InvalidArgument,
+    PermissionDenied,
+    SafetyRefused,
+    Unauthenticated,
+    VersionRefused,
+)
 from dwd.base.ids import CONTROL_GROUP
+from dwd.base.regions import Invitation
 from dwd.meta.core.control.commands import DeleteAccessKey
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
@@ -21,6 +31,9 @@ from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccoun
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.iam.issuer import ensure_sealing_key
 from dwd.regions.accounts import sender
+from dwd.regions.failover.lag_limit import list_older_regions
+from dwd.regions.membership import enrolment
+from dwd.regions.membership.admission import APPLY, APPLY_WITH_IAM
 from dwd.regions.membership.enrolment import Application
 from tests.support.fakes.iam import DENIED, OK, Client, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
@@ -242,3 +255,24 @@ async def test_iam_api_and_a_region_of_an_earlier_release_exclude_each_other(reg
     )
     with pytest.raises(SafetyRefused, match="IAM API"):
         await eu.context.regions.enrolment.admit("token", older)
+
+
+async def test_cluster_that_uses_the_iam_api_joins_no_older_regions(regions, monkeypatch) -> None:
+    both, eu, us = regions
+    parts = eu.context.regions = both.sites[0].parts
+    invitation = Invitation(token="t", name="ap", witness=False, priority=0, expires_unix_ms=2**50)
+    await parts.paxos.change(lambda config: replace(config, invitations=(invitation,)), deadline=soon())
+    monkeypatch.setattr(us.context.meta, "version", lambda _group: 20)
+    with pytest.raises(SafetyRefused, match="not finalized in us"):
+        await parts.enrolment.admit_with_iam(partial(list_older_regions, eu.context.meta, parts.links), "t", Mock())
+
+    send = AsyncMock(side_effect=PermissionDenied("federation.method", "as release 1.3 answers"))
+    monkeypatch.setattr(enrolment, "send_join_request", send)
+    monkeypatch.setattr(enrolment, "decode_token", Mock())
+    meta = Mock(wraps=eu.context.meta)
+    meta.view.federation.return_value = None
+    for holders, path, error in (([], APPLY, PermissionDenied), ([USER], APPLY_WITH_IAM, SafetyRefused)):
+        meta.view.list_iam_holders.return_value = holders
+        with pytest.raises(error):
+            await replace(parts.enrolment, meta=meta).join("t", (), deadline=soon())
+        assert send.call_args.kwargs["path"] == path
