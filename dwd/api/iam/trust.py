@@ -136,6 +136,12 @@ def _parse(call: Call, document: str) -> _Trust:
 def _find_user(call: Call, arn: str) -> str:
     if (match := _USER.fullmatch(arn)) and (name := call.resolve(Entity.USER, match[1])):
         return name
+    if arn.endswith(":root") or arn == ACCOUNT:
+        example = json.dumps({"AWS": [f"arn:aws:iam::{ACCOUNT}:user/NAME"]})
+        raise _refusal(
+            f"the account's root is not supported, because {_ASSUME} in a user's policy grants nothing; "
+            f'list the users instead: "Principal": {example}'
+        )
     raise _refusal(f'{arn[:128]} is not an existing user; list the ARNs of users, or "*" for all users')
 
 
