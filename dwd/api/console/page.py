@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import field
 from enum import Enum
@@ -30,8 +31,8 @@ class Arguments(dict[str, str]):
         return ""
 
     def parse_names(self, name: str) -> list[str]:
-        """Reads names that are separated by commas or spaces."""
-        return self[name].replace(",", " ").split()
+        """Reads names that are separated by commas or spaces. A name that contains a comma must be quoted."""
+        return [quoted or plain for quoted, plain in re.findall(r'"([^"]+)"|([^,\s]+)', self[name])]
 
     def number(self, name: str, default: int = 0) -> int:
         """Reads a whole number. Raises InvalidArgument."""

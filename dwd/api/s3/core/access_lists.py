@@ -25,7 +25,9 @@ _GRANTS = {
     "x-amz-grant-write-acp": Permission.WRITE_ACP,
     "x-amz-grant-full-control": Permission.FULL_CONTROL,
 }
-_GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*"?([^",]+)"?\s*')
+_GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*"?([^"]+)"?\s*')
+_LIST_ITEM = re.compile(r'((?:"[^"]*"|[^,])*),')
+"""Matches an item and the comma after it. A quoted user name may contain commas."""
 _XSI = 'xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"'
 
 
@@ -40,7 +42,7 @@ def read_acl_headers(headers: Mapping[str, str]) -> AclSpec | None:
     grants: list[Grant] = []
     emails: set[str] = set()
     for name, permission in _GRANTS.items():
-        for part in headers[name].split(",") if name in headers else ():
+        for part in _LIST_ITEM.findall(headers[name] + ",") if name in headers else ():
             match = _GRANTEE.fullmatch(part)
             if match is None or len(grants) == GRANTS_MAX:
                 raise _argument_error(name, "Argument format not recognized")

@@ -15,7 +15,9 @@ from botocore.exceptions import ClientError
 from botocore.handlers import json_decode_policies
 
 from dwd.api.admin.kinds.rollback_checks import IAM_DETAILS
+from dwd.api.console.page import Arguments
 from dwd.api.iam import entities
+from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.base.errors import Conflict
 from dwd.meta.core.control.commands import CreateUser
 from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, oidc_provider, policy, serving
@@ -181,6 +183,19 @@ async def test_trust_policy_is_applied_and_shows_changes_by_dwctl(world: World, 
         '{"Statement":' + "[" * 9_000,
     ):
         assert await iam.update_assume_role_policy(RoleName="R", PolicyDocument=refused) == MALFORMED, refused[:200]
+
+
+async def test_refusal_of_the_account_as_principal_shows_what_to_write(iam: Iam) -> None:
+    for account in (ARN + "root", "000000000000"):
+        document = trust({"AWS": account})
+        with pytest.raises(ClientError, match=f'"Principal": ."AWS": ."{ARN}user/NAME"'):
+            await asyncio.to_thread(iam.client.create_role, RoleName="R", AssumeRolePolicyDocument=document)
+
+
+def test_quoted_name_with_a_comma_stays_one_name_in_lists() -> None:
+    acl = read_acl_headers({"x-amz-grant-read": 'id="ann,id=bob", id=carl,id="d,"'})
+    assert [grant.grantee for grant in acl.grants] == ["ann,id=bob", "carl", "d,"]
+    assert Arguments(users='"ann,bob", carl,d e').parse_names("users") == ["ann,bob", "carl", "d", "e"]
 
 
 async def test_text_comes_back_as_given_and_bad_input_changes_nothing(world: World, iam: Iam) -> None:
