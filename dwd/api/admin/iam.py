@@ -40,21 +40,22 @@ def require_iam_support(context: AdminContext) -> None:
         raise version_needed_error("managing policies, roles and the limits of keys", VERSION)
 
 
-async def require_details_support(context: AdminContext) -> None:
-    """Checks that every region enforces inline policies. Raises Conflict, VersionRefused or Unavailable.
+async def require_details_support(context: AdminContext, what: str = "") -> None:
+    """Checks that every region enforces AFFECT_ACCESS. Raises Conflict, VersionRefused or Unavailable.
 
     Once details are in use, no region can roll back and no older one can join. The others are then not asked again.
     """
     meta = context.meta
     if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
-        raise version_needed_error("the IAM API, with its inline policies, tags and paths,", DETAILS_VERSION)
+        raise version_needed_error(what or "the IAM API, with its inline policies, tags and paths,", DETAILS_VERSION)
     await meta.refresh_view(deadline=context.deadline())
     if (federation := meta.view.federation()) and not meta.view.list_iam_holders(*AFFECT_ACCESS):
         from dwd.regions.failover.lag_limit import list_older_regions  # noqa: PLC0415  # only regions load it
 
         links = context.regions.links
         if older := await list_older_regions(meta, links, federation, DETAILS_VERSION, deadline=context.deadline()):
-            message = f"the IAM API needs release 1.4 in every region, but it is not finalized in {', '.join(older)}"
+            message = f"{what or 'the IAM API'} needs release 1.4 in every region"
+            message += f", but it is not finalized in {', '.join(older)}"
             raise VersionRefused("iam.unsupported", message, hint="upgrade there, and run `dwctl upgrade finalize`")
 
 

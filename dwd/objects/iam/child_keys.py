@@ -8,13 +8,10 @@ Invariant: a child key works only while its parent exists, is enabled and has th
 
 from __future__ import annotations
 
+from dwd.meta.core.control.iam.details import PARENT
 from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.view import ControlView
-
-VERSION = 21
-PARENT = "parent"
-"""The attribute of a child key. Its value is GENERATION:ID of the parent, because an ID can get another secret."""
 
 
 def build_parent_reference(view: ControlView, parent: str) -> str:
@@ -31,3 +28,9 @@ def is_parent_active(view: ControlView, reference: str) -> bool:
     answer, limits, _ = view.read_key_with_attributes(parent)
     is_enabled = answer.key is not None and answer.key.standing is Standing.ENABLED
     return is_enabled and limits.get(GENERATION, "") == generation
+
+
+def list_children(view: ControlView, parent: str) -> list[str]:
+    key = view.access_key(parent).key
+    rows = view.user_keys(key.user) if key else ()
+    return [row.access_key for row in rows if find_parent(view, row.access_key) == parent]

@@ -74,8 +74,8 @@ IAM_DETAILS = RollbackCheck(
     version=DETAILS_VERSION,
     when="the IAM API",
     find=_list_iam_details,
-    message="earlier releases would ignore the inline policies, tags, paths, any_user or iam_api of {}",
-    hint="remove those fields with `dwctl export` and `dwctl apply`",
+    message="earlier releases would ignore the inline policies, tags, paths, parent key, any_user or iam_api of {}",
+    hint="remove those fields with `dwctl export` and `dwctl apply`, and delete the keys that have a parent",
 )
 EXTENDED_POLICY = RollbackCheck(
     version=EXTENDED_VERSION,

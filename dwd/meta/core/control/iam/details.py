@@ -4,6 +4,7 @@ policy     path, tag:KEY, description, default-version, last-version, version:ID
 group      path, inline:NAME
 role       path, tag:KEY, inline:NAME, description, trust, any-user (every user may assume it)
 user       path, tag:KEY, inline:NAME, iam-api (the user may call the IAM API)
+key        parent (the key that created it in the console)
 
 A policy's default version is its `document`, and `version:ID` holds each other one. `trust` only keeps the wording of a
 trust policy: references and claims decide who may assume a role.
@@ -22,7 +23,9 @@ DEFAULT_VERSION, LAST_VERSION = "default-version", "last-version"
 TAG, INLINE, POLICY_VERSION, VERSION_CREATED = "tag:", "inline:", "version:", "version-created:"
 TAG_MARK = "="
 """Precedes a tag's value, because an attribute cannot be empty."""
-AFFECT_ACCESS = (IAM_API, INLINE, TAG, PATH, ANY_USER)
+PARENT = "parent"
+"""The attribute of a child key. Its value is GENERATION:ID of the parent, because an ID can get another secret."""
+AFFECT_ACCESS = (IAM_API, INLINE, TAG, PATH, ANY_USER, PARENT)
 
 
 def select_prefixed(attributes: Attributes, prefix: str) -> dict[str, str]:
