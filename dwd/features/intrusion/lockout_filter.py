@@ -22,9 +22,20 @@ _GUESSING = Detector.BRUTE_FORCE
 
 
 class LockoutFilter:
-    """Enforces the active lockouts on one node. `suspects` holds the credentials that have a lockout."""
+    """Enforces the active lockouts on one node. `suspects` holds the credentials that have a lockout.
 
-    def __init__(self, directory: Directory, policy: Policy, clock: Clock) -> None:
+    A lockout for misuse also covers the keys that the key has created. One for guessing, which anybody can cause, does
+    not.
+    """
+
+    def __init__(
+        self,
+        directory: Directory,
+        policy: Policy,
+        clock: Clock,
+        list_children: Callable[[str], Iterable[str]] = lambda _: (),
+    ) -> None:
+        self._list_children, self._parents = list_children, dict[str, str]()
         self._directory, self._policy, self._clock = directory, policy, clock
         self._lockouts, self._guesses = Lockouts(), LocalGuesses()
         self._stored: Sequence[Lockout] = ()
@@ -41,8 +52,11 @@ class LockoutFilter:
         self._stored = tuple(lockouts)
         renewed = self._guesses.apply_renewals(self._stored)
         active = [lockout for lockout in renewed if policy.watching and self._clock.unix_ms() < lockout.until_ms]
+        subjects = [lockout.subject for lockout in active if lockout.subject.credential]
+        misused = (subject.credential for subject in subjects if not subject.place)
+        self._parents = {child: parent for parent in misused for child in self._list_children(parent)}
         self._policy, self._lockouts, self._allowances = policy, Lockouts(active), allowances
-        self.suspects = frozenset(lockout.subject.credential for lockout in active if lockout.subject.credential)
+        self.suspects = frozenset(subject.credential for subject in subjects).union(self._parents)
         self._next_end_ms = min((lockout.until_ms for lockout in active), default=math.inf)
         self.on_follow(self.suspects)
 
@@ -117,6 +131,10 @@ class LockoutFilter:
             for place in dict.fromkeys(("", host, network, UNFAMILIAR)):
                 lockout = self._lockouts.find(credential, place, self._clock.unix_ms())
                 if lockout is not None and self._applies_to(lockout, lockout.subject.who, credential, address):
+                    yield lockout
+        if parent := self._parents.get(credential):
+            for lockout in self._find_lockouts(parent, address):
+                if not lockout.subject.place and self._applies_to(lockout, lockout.subject.who, credential, address):
                     yield lockout
 
     def _find_address_block(self, credential: str, address: str) -> Unauthenticated | None:

@@ -32,9 +32,11 @@ from dwd.meta.core.control.records.commands import ListRecords, SetRecord, SetRe
 from dwd.meta.core.control.rows import AccessKeyRow, ApiTokenRow, Standing, TokenRole
 from dwd.meta.core.control.state import Part
 from dwd.meta.records import Records
+from dwd.meta.versioned_cache import VersionedCache
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret, is_generated_id, looks_generated
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 from dwd.net.keys.keyring import Keyring
+from dwd.objects.iam.child_keys import find_parent, list_children
 
 LOCKOUTS = "security.lockout/"
 ALLOWED = ("security.allowed", "security.allowed-sql")
@@ -61,6 +63,7 @@ class IntrusionStore:
         self._meta, self._view, self._clock = meta, meta.view, clock
         self.allow_lists = tuple(Records(kind, Allowance, meta=meta, clock=clock) for kind in ALLOWED)
         self._admins: tuple[int, Sequence[AccessKeyAnswer], Sequence[ApiTokenRow]] = (-1, (), ())
+        self._children = VersionedCache[list[str]]()
         self._swept = ""
 
     def lockouts(self) -> list[Lockout]:
@@ -96,12 +99,17 @@ class IntrusionStore:
             return None
         return replace(credential, is_generated=self._is_generated(answer.key))
 
+    def list_children(self, parent: str) -> list[str]:
+        """Returns the access keys that this key has created."""
+        return self._children.get(parent, self._view.revision((Part.USERS,)), lambda: list_children(self._view, parent))
+
     def admins(self) -> Sequence[Credential]:
-        """Returns the usable access keys and tokens of administrators."""
+        """Returns the usable access keys and tokens of administrators, except keys that depend on another."""
         revision = self._view.revision((Part.USERS, Part.API_TOKENS))
         if self._admins[0] != revision:
             self._admins = (revision, *self._view.admin_credentials(ADMINS_MAX))
         _, keys, tokens = self._admins
+        keys = [answer for answer in keys if answer.key and not find_parent(self._view, answer.key.access_key)]
         return [admin for admin in (*map(_convert_key, keys), *map(self._convert_token, tokens)) if admin]
 
     def owner(self, bucket: str) -> str:

@@ -27,5 +27,5 @@ def intrusion_worker(context: FeatureContext) -> IntrusionWorker:
     worker.follow()
     worker.intrusion.install(context.middleware)
     context.workers.add(worker, pace=PACE_FULL)
-    context.stack.callback(context.meta.view.watch(worker.follow, frozenset({Part.TOPOLOGY, Part.RECORDS})))
+    context.stack.callback(context.meta.view.watch(worker.follow, frozenset({Part.TOPOLOGY, Part.RECORDS, Part.USERS})))
     return worker

@@ -89,7 +89,7 @@ class IntrusionWorker:
     ) -> None:
         self._meta, self.leader, self._leaders, self.findings, self._clock = meta, leader, leaders, findings, clock
         self.store, self.policy = IntrusionStore(meta, clock, keyring), DEFAULTS
-        self._filter = LockoutFilter(self.store, self.policy, clock)
+        self._filter = LockoutFilter(self.store, self.policy, clock, self.store.list_children)
         self.intrusion = IntrusionMiddleware(self._filter, self.store, secrets.token_bytes(SECRET_BYTES))
         self.intrusion.on_canary = self._record_trial_failure
         self._analyzer: Analyzer | None = None

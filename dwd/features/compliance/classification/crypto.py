@@ -20,6 +20,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.net.keys.fips import Provider
 from dwd.net.middleware.request import Interface, Request
 from dwd.net.pki.renewal import Life
+from dwd.objects.iam.child_keys import find_parent
 
 KEY_TOO_OLD = "crypto.key_too_old"
 _WITH_KEYS = frozenset({Interface.S3, Interface.POSTGRES, Interface.CONSOLE})
@@ -87,7 +88,10 @@ class KeyAges:
     def check(self, request: Request) -> None:
         """Rejects a request whose access key is too old, where ISO 27001 is enabled."""
         if request.door in _WITH_KEYS and request.credential:
-            key = self._meta.view.access_key(request.credential).key
+            view = self._meta.view
+            key = view.access_key(request.credential).key
+            if key is not None and (parent := find_parent(view, key.access_key)):  # a key must not renew itself
+                key = view.access_key(parent).key
             if key is not None:
                 self.check_key_age(key, request.bucket)
 

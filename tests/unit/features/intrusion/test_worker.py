@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from dwd.api.admin import users
 from dwd.base.errors import DwError, InvalidArgument, NotFound, OutcomeUnknown, Unavailable
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.features.intrusion import api
 from dwd.features.intrusion.core.activity import Report
-from dwd.features.intrusion.core.detectors import Detector
+from dwd.features.intrusion.core.detectors import Action, Detector
 from dwd.features.intrusion.core.directory import KnownNetworks, Network
-from dwd.features.intrusion.core.lockouts import Allowance
+from dwd.features.intrusion.core.lockouts import Allowance, Lockout, Subject
 from dwd.features.intrusion.detection_log import DetectionLog
 from dwd.features.intrusion.lockout_filter import LOCKED_OUT
 from dwd.features.intrusion.rpc.reports import decode_report, encode_report
@@ -25,6 +27,7 @@ from dwd.meta.core.versions import NEWEST
 from dwd.meta.records import Records
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Interface, Request
+from tests.support.fakes.iam import iam_world
 from tests.support.fakes.intrusion import WRONG, knock
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
 from tests.support.fakes.meta_nodes import CLOCK, Node, running, soon
@@ -230,3 +233,17 @@ async def test_lockouts_are_short_only_when_every_node_renews_them(
     monkeypatch.setattr(nodes.meta, "version", lambda _group: 20)
     nodes.follow()
     assert not nodes.monitors[0].policy.has_short_lockouts
+
+
+async def test_lockout_for_misuse_covers_child_keys_but_one_for_guessing_does_not(tmp_path: Path) -> None:
+    async with iam_world(tmp_path) as world:
+        parent, other = (await world.key("owner")).key, (await world.key("owner")).key
+        child = (await users.create_access_key(world.context, "owner", parent=f":{parent}")).id
+        nodes = Nodes({NodeId(1): SimpleNamespace(client=world.context.meta)})
+        store, until_ms = nodes.start(leading=True).store, CLOCK.unix_ms() + 600_000
+        for place, detector, expected in ((AWAY, Detector.BRUTE_FORCE, ""), ("", Detector.RATE, LOCKED_OUT)):
+            subject = Subject(who="user/owner", credential=parent, place=place)
+            lockout = Lockout(subject=subject, answer=Action.LOCK, detector=detector, since_ms=0, until_ms=until_ms)
+            await store.write({subject.name: lockout}, {})
+            nodes.follow()
+            assert [nodes.send(0, key) for key in (parent, child, other)] == [LOCKED_OUT, expected, ""]

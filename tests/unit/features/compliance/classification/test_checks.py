@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from dwd.api.admin import users
 from dwd.base.formats.compliance import Framework, NotRefused, Scope, State
 from dwd.base.units import DAY_MS
 from dwd.cluster.keyring_rotation import record_keyring_rotation
@@ -16,6 +17,7 @@ from dwd.meta.core.control.commands import CreateAccessKey
 from dwd.meta.jobs.kinds import JobPlan
 from dwd.net.middleware.request import Interface, Request
 from dwd.net.pki.renewal import Life
+from tests.support.fakes.iam import iam_world
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.meta_group import CLUSTER
 from tests.support.fakes.meta_nodes import CLOCK, soon
@@ -95,3 +97,13 @@ async def test_self_test_of_algorithms_notices_a_weak_suite(node: ObjectNode, mo
     monkeypatch.setattr("dwd.net.http.tls.TLS_SUITES", "ECDHE")
     with pytest.raises(NotRefused):
         await checks.verify_algorithms(SCOPE)
+
+
+async def test_child_key_is_as_old_as_its_parent(tmp_path, monkeypatch) -> None:
+    async with iam_world(tmp_path) as world:
+        parent = (await world.key("owner")).key
+        child = await users.create_access_key(world.context, "owner", parent=f":{parent}")
+        ages, checked = KeyAges(world.node.meta, CLOCK, lambda: Life(begins_unix_ms=0, ends_unix_ms=1)), []
+        monkeypatch.setattr(ages, "check_key_age", lambda key, _: checked.append(key.access_key))
+        ages.check(Request(door=Interface.S3, credential=child.id, bucket="one"))
+        assert checked == [parent]
