@@ -11,10 +11,17 @@ variable "team" {
 provider "aws" {
   region                  = "us-east-1"
   skip_metadata_api_check = true
+  s3_use_path_style       = true
+
+  # With an account ID, the provider would read bucket tags through S3 Control, which dwd does not offer.
+  skip_credentials_validation = true
+  skip_requesting_account_id  = true
 
   endpoints {
-    iam = var.endpoint
-    sts = var.endpoint
+    iam       = var.endpoint
+    s3        = var.endpoint
+    s3control = var.endpoint
+    sts       = var.endpoint
   }
 }
 

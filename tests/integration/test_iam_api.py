@@ -94,7 +94,7 @@ def export(cluster: Cluster) -> str:
 def test_opentofu_applies_changes_and_destroys_through_different_nodes(cluster: Cluster, tmp_path: Path) -> None:
     if not (plugins := os.environ.get("TOFU_PLUGINS")):
         pytest.skip("TOFU_PLUGINS is not set")
-    shutil.copy(ROOT / "examples/terraform/main.tf", tmp_path)
+    shutil.copytree(ROOT / "examples/terraform", tmp_path, dirs_exist_ok=True)
     directory = next(Path(plugins).rglob("terraform-provider-aws*")).parent  # an override is not hashed at every run
     overrides = f'provider_installation {{\n dev_overrides {{ "hashicorp/aws" = "{directory}" }}\n}}\n'
     (cluster.root / ".tofurc").write_text(overrides)
@@ -102,11 +102,11 @@ def test_opentofu_applies_changes_and_destroys_through_different_nodes(cluster: 
     def tofu(node: int, *words: str) -> str:
         return run_client(cluster, "tofu", f"-chdir={tmp_path}", *words, "-no-color", node=node)
 
-    assert "12 added, 0 changed" in tofu(0, "apply", "-auto-approve")
+    assert "15 added, 0 changed" in tofu(0, "apply", "-auto-approve")
     tofu(1, "plan", "-detailed-exitcode")
-    assert "0 added, 6 changed, 0 destroyed" in tofu(2, "apply", "-auto-approve", "-var=team=sales")
+    assert "0 added, 8 changed, 0 destroyed" in tofu(2, "apply", "-auto-approve", "-var=team=sales")
     tofu(0, "plan", "-detailed-exitcode", "-var=team=sales")
-    assert "12 destroyed" in tofu(1, "destroy", "-auto-approve", "-var=team=sales")
+    assert "15 destroyed" in tofu(1, "destroy", "-auto-approve", "-var=team=sales")
     assert "Reports" not in export(cluster)
 
 
