@@ -25,6 +25,7 @@ import typer
 
 from dwctl.context import ClusterContext, find_cluster, list_contexts
 from dwctl.files import write_atomically
+from dwctl.users import iter_users
 from dwd.base.errors import DwError, InvalidArgument
 from dwd.base.numbers import parse_number
 
@@ -66,7 +67,7 @@ def _list_buckets(client: AdminClient) -> Values:
 
 
 def _list_users(client: AdminClient) -> Values:
-    return ((user.name, "user") for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users)
+    return ((user.name, "user") for user in iter_users(client))
 
 
 def _list_jobs(client: AdminClient) -> Values:

@@ -13,6 +13,7 @@ from dwctl.migration.minio_lifecycle import translate_lifecycle
 from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, translate_minio_policy
 from dwctl.migration.plan import Plan
 from dwctl.migration.source import Source
+from dwctl.users import iter_users
 from dwd.base.errors import DwError
 from dwd.base.units import join_first_few
 
@@ -110,7 +111,7 @@ class BucketPlanner:
             return "exists and has objects; empty it"
         if config.lifecycle:
             return "exists and has lifecycle rules, which could delete what is copied; remove them"
-        users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+        users = list(iter_users(client))
         granted = client.ask(client.access.ShowAccess, client.access_pb.ShowAccessRequest(bucket=bucket.name)).granted
         others = {bucket.owner, *(entry.grantee for entry in granted)} - {entry.name for entry in users if entry.admin}
         return f"exists and is open to {join_first_few(sorted(others))}; delete it" if others else ""

@@ -23,6 +23,7 @@ from dwctl.migration.minio_policies import (
     translate_minio_policy,
 )
 from dwctl.migration.plan import Plan
+from dwctl.users import iter_users
 from dwd.base.errors import AlreadyExists, NotFound
 from dwd.base.units import join_first_few
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
@@ -48,9 +49,7 @@ class IdentityPlanner:
         self._kept = {_sanitize_name("user", name) for name in kept}
         self._plan, self._export, self._root, self._client = plan, export, root, plan.client
         client, everything = plan.client, plan.client.iam_pb.ListIamRequest()
-        self._users = {
-            user.name: user for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
-        }
+        self._users = {user.name: user for user in iter_users(client)}
         self._groups = {group.name: group for group in client.ask(client.iam.ListIamGroups, everything).groups}
         self._policies = {policy.name: policy for policy in client.ask(client.iam.ListIamPolicies, everything).policies}
         self._holders = {key.id: key.user for user in self._users.values() for key in user.keys}

@@ -330,6 +330,10 @@ class ControlView:
     def iam_entities(self) -> list[str]:
         return self._read(iam.describe_entities)
 
+    def summarize_users(self, after: str, limit: int) -> list[tuple[UserRow, str, str]]:
+        """Returns a page of users with their directory logins and key IDs, without caching."""
+        return self._read(partial(read.summarize_users, after=after, limit=limit))
+
     def user_keys(self, user: str) -> tuple[AccessKeyRow, ...]:
         """Returns a user's access keys, without caching."""
         return self._read(partial(read.access_keys, name=user)).keys

@@ -12,6 +12,7 @@ from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
+from dwctl.users import iter_users
 from dwd.base.errors import InvalidArgument
 from dwd.base.instants import parse_time
 from dwd.base.user_files import read_secret
@@ -62,7 +63,7 @@ def create(
 @app.command("list", epilog="Example: dwctl key list")
 def list_(client: Client, sink: Output) -> None:
     """List access keys, with their limits and their last use in this region."""
-    keys = [key for user in client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users for key in user.keys]
+    keys = [key for user in iter_users(client, with_keys=True) for key in user.keys]
     rows = (
         (
             access_key.id,

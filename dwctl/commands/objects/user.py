@@ -12,6 +12,7 @@ from dwctl.output import Output, confirm
 from dwctl.quotas import add_quota_command
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import Column, format_utc, table
+from dwctl.users import iter_users
 from dwd.base.errors import NotFound
 
 app = typer.Typer(no_args_is_help=True)
@@ -36,7 +37,7 @@ def create(
 @app.command("list", epilog="Example: dwctl user list")
 def list_(client: Client, sink: Output) -> None:
     """List users and their access keys. Secrets are not shown."""
-    users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest()).users
+    users = list(iter_users(client))
     rows = (
         (
             f"{u.name} ({u.ldap_login})" if u.ldap_login else u.name,

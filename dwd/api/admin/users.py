@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Generator
 from dataclasses import field
 
 from dwd.api.admin import iam
@@ -15,7 +15,6 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import format_time
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
-from dwd.base.work import collect
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import (
     KEY_OPTIONS_VERSION,
@@ -26,7 +25,7 @@ from dwd.meta.core.control.commands import (
     SetAccessKeyState,
     SetUserState,
 )
-from dwd.meta.core.control.iam.details import IAM_API
+from dwd.meta.core.control.iam.details import IAM_API, PARENT
 from dwd.meta.core.control.iam.entities import (
     DOCUMENT,
     EXPIRES,
@@ -160,17 +159,32 @@ async def read_user(context: AdminContext, name: str) -> UserView:
     return UserView(user=answer.user, keys=keys.keys)
 
 
-async def list_users(context: AdminContext, only: str = "") -> list[UserView]:
-    """Returns all users with their keys, sorted by name, or just the user `only` if there is one."""
-    if only:
-        try:
-            return [await read_user(context, only)]
-        except NotFound:
-            return []
-    rows = [user async for user in _read_users(context)]
+async def list_users(
+    context: AdminContext, only: str = "", *, after: str = "", limit: int = 0, find: str = "", with_keys: bool = False
+) -> list[UserView]:
+    """Returns users with their keys, sorted by name. A `limit` of 0 means all.
+
+    `only` selects one user by name. `find` selects those whose name, login or key IDs contain it.
+    """
     await context.meta.refresh_view(deadline=context.deadline())
-    views = (UserView(user=user, keys=context.meta.view.user_keys(user.name)) for user in rows)
-    return await run_in_steps(collect(views, USERS_A_TURN))
+    view, word = context.meta.view, find.lower()
+
+    def scan(start: str) -> Generator[None, None, list[UserView]]:
+        found: list[UserView] = []
+        while (not only or start < only) and (rows := view.summarize_users(start, PAGE)):
+            for user, login, key_ids in rows:
+                is_wanted = only in {"", user.name} and (key_ids or not with_keys)
+                if is_wanted and word in f"{key_ids} {user.name} {login}".lower():
+                    found.append(UserView(user=user, keys=view.user_keys(user.name) if key_ids else ()))
+                    if len(found) == limit:
+                        return found
+                    if len(found) % USERS_A_TURN == 0:
+                        yield
+            start = rows[-1][0].name
+            yield
+        return found
+
+    return await run_in_steps(scan(max(after, only[:-1])))
 
 
 async def _read_users(context: AdminContext) -> AsyncIterator[UserRow]:
@@ -198,8 +212,8 @@ async def create_access_key(
 
     `parent` refers to the key that the new one ends with. See `dwd.objects.iam.child_keys`.
     """
-    if parent and context.meta.version(CONTROL_GROUP) < child_keys.VERSION:
-        raise version_needed_error("creating a key from another key", child_keys.VERSION)
+    if parent:
+        await iam.require_details_support(context, "creating a key from another key")
     if user in INTERNAL_USERS:
         raise InvalidArgument("user.bad_name", f"the user {user} belongs to the cluster", hint="name another user")
     if (disabled or replace) and context.meta.version(CONTROL_GROUP) < KEY_OPTIONS_VERSION:
@@ -214,7 +228,7 @@ async def create_access_key(
     key = given or new_access_key()
     limits[GENERATION] = secrets.token_hex(8) if given else ""
     if parent:
-        limits[child_keys.PARENT] = parent
+        limits[PARENT] = parent
     if replace:
         await _revoke_replaced_secret(context, user, given)
     sealed = encrypt_secret(context.keyring(), key)

@@ -927,9 +927,9 @@ class AdminMethods(ABC):
         'Calls Upgrades/ListUpgrades.'
         return self._call('upgrades', 'Upgrades', 'ListUpgrades', {}, changing=False)
 
-    def list_users(self, *, name: str | None = None) -> admin_pb2.ListUsersReply:
-        'Calls Admin/ListUsers.\n\nname: If set, only this user is listed, which stays fast with many users.'
-        return self._call('admin', 'Admin', 'ListUsers', {'name': name}, changing=False)
+    def list_users(self, *, name: str | None = None, after: str | None = None, limit: int | None = None, find: str | None = None, with_keys: bool | None = None) -> admin_pb2.ListUsersReply:
+        "Calls Admin/ListUsers.\n\nname: If set, only this user is listed, which stays fast with many users.\n\nafter: The previous page's `next_after`.\n\nlimit: The page size, of which at most 1,000 are returned. 0 lists all users in one reply.\n\nfind: Only users whose name, login name or a key ID contains this text, in any case.\n\nwith_keys: Only users who have an access key."
+        return self._call('admin', 'Admin', 'ListUsers', {'name': name, 'after': after, 'limit': limit, 'find': find, 'with_keys': with_keys}, changing=False)
 
     def list_views(self) -> sql_views_pb2.ListViewsReply:
         'Lists the views, without their columns.'

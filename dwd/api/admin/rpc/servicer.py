@@ -201,9 +201,19 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return _describe_user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
-        views, uses = await users.list_users(self._context, request.name), await self._read_last_key_uses()
+        limit = min(request.limit, users.PAGE)
+        views = await users.list_users(
+            self._context,
+            request.name,
+            after=request.after,
+            limit=limit + 1 if limit else 0,
+            find=request.find,
+            with_keys=request.with_keys,
+        )
+        next_after = views[limit - 1].user.name if 0 < limit < len(views) else ""
+        views, uses = views[: limit or None], await self._read_last_key_uses()
         messages = (_describe_user(self._context.meta.view, view, uses) for view in views)
-        return pb.ListUsersReply(users=await run_in_steps(collect(messages, USERS_A_TURN)))
+        return pb.ListUsersReply(users=await run_in_steps(collect(messages, USERS_A_TURN)), next_after=next_after)
 
     async def CreateAccessKey(self, request: pb.CreateAccessKeyRequest, context: Context) -> pb.AccessKey:
         if not request.user:

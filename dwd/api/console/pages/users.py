@@ -2,40 +2,45 @@
 
 from __future__ import annotations
 
-from typing import Any
+from dataclasses import replace
 
-from dwd.api.console.formats import url
+from dwd.api.console.formats import url, with_query
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Values, View
-from dwd.api.console.pages.lists import paginate
+from dwd.api.console.pages.lists import ROWS, ListPage, paginate
 from dwd.api.console.pages.policies import ATTACHING
 from dwd.base.errors import NotFound
 from dwd.base.instants import parse_time
 from dwd.meta.core.control.iam.entities import INTERNAL_USERS
 
 
-async def _list_users(view: View) -> list[Any]:
-    """Lists the users, except the internal ones."""
-    return [user for user in (await view.read("Admin/ListUsers")).users if user.name not in INTERNAL_USERS]
+async def _list_users(view: View, *, with_keys: bool = False) -> ListPage:
+    """Reads one page of the matching users, except the internal ones."""
+    find, after = view.arguments["find"], view.arguments["after"]
+    page = await view.read("Admin/ListUsers", find=find, after=after, limit=ROWS, with_keys=with_keys)
+    return ListPage(
+        rows=[user for user in page.users if user.name not in INTERNAL_USERS],
+        caption="",
+        earlier=with_query(view.path, find=find) if after else "",
+        later=with_query(view.path, find=find, after=page.next_after) if page.next_after else "",
+    )
 
 
 async def _load_users(view: View) -> Values:
-    users, word = await _list_users(view), view.arguments["find"].lower()
-    return {
-        "shown": paginate(view, [user for user in users if word in f"{user.name} {user.ldap_login.lower()}"], "find")
-    }
+    return {"shown": await _list_users(view)}
 
 
 async def _load_user(view: View) -> Values:
-    name, users = view.arguments["user"], await _list_users(view)
+    name = view.arguments["user"]
+    users = () if name in INTERNAL_USERS else (await view.read("Admin/ListUsers", name=name)).users
     if (user := next((entry for entry in users if entry.name == name), None)) is None:
         raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="see `dwctl user list`")
     return {"user": user, "now_ms": view.clock.unix_ms()}
 
 
 async def _load_keys(view: View) -> Values:
-    users, word = await _list_users(view), view.arguments["find"].lower()
-    keys = [key for user in users for key in user.keys if word in f"{key.id} {key.user}".lower()]
-    return {"shown": paginate(view, keys, "find"), "now_ms": view.clock.unix_ms()}
+    page, word = await _list_users(view, with_keys=True), view.arguments["find"].lower()
+    keys = [key for user in page.rows for key in user.keys if word in f"{key.id} {key.user} {user.ldap_login}".lower()]
+    return {"shown": replace(page, rows=keys), "now_ms": view.clock.unix_ms()}
 
 
 async def _load_groups(view: View) -> Values:
@@ -103,7 +108,7 @@ PAGES = (
         title="Users",
         template="users.html",
         section=Section.ACCESS,
-        query=("find", "skip"),
+        query=("find", "after"),
         parts=(Part(name="users", load=_load_users, seconds=None),),
         actions={"create": _create_user},
         files=("pages.css",),
@@ -128,7 +133,7 @@ PAGES = (
         title="Access keys",
         template="keys.html",
         section=Section.ACCESS,
-        query=("find", "skip"),
+        query=("find", "after"),
         parts=(Part(name="access_keys", load=_load_keys, seconds=None),),
         actions=_KEY_ACTIONS,
         files=("pages.css",),

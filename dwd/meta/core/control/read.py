@@ -12,7 +12,7 @@ from dwd.meta.core.control import api_tokens, authorities, documents, keys, oper
 from dwd.meta.core.control.events import read as events
 from dwd.meta.core.control.events.commands import GetEvent, ListEvents
 from dwd.meta.core.control.iam import table as iam
-from dwd.meta.core.control.iam.entities import DIGEST_KEY_PREFIX, STS_USER, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DIGEST_KEY_PREFIX, LDAP_LOGIN, STS_USER, Attributes, Entity
 from dwd.meta.core.control.job_rows import OVER, JobRow, JobState, decode_arguments, decode_plan
 from dwd.meta.core.control.queries import JobAnswer, JobsAnswer, ListJobs
 from dwd.meta.core.control.records import table as records
@@ -277,6 +277,20 @@ def users(reader: Reader, query: queries.ListUsers) -> queries.UsersAnswer:
         )
     )
     return queries.UsersAnswer(users=tuple(_decode_user(row) for row in rows[:limit]), more=len(rows) > limit)
+
+
+def summarize_users(reader: Reader, after: str, limit: int) -> list[tuple[UserRow, str, str]]:
+    """Returns a page of users, each with their directory login and their key IDs, which are separated by spaces."""
+    statement = (
+        "SELECT name, admin, standing, created,"
+        " (SELECT group_concat(access_key, ' ') FROM access_keys WHERE user = users.name)"
+        " FROM users WHERE name > ? ORDER BY name LIMIT ?"
+    )
+    rows, logins = list(reader.rows(statement, (after, limit))), dict[str, str]()
+    if rows and iam.is_supported(reader):
+        statement = "SELECT name, value FROM iam WHERE kind = ? AND name > ? AND name <= ? AND attribute = ?"
+        logins = {row[0]: row[1] for row in reader.rows(statement, (Entity.USER, after, rows[-1][0], LDAP_LOGIN))}
+    return [(_decode_user(row[:4]), logins.get(row[0], ""), row[4] or "") for row in rows]
 
 
 _KEY = "SELECT access_key, user, sealed_secret, standing, created FROM access_keys"

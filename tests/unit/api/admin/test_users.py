@@ -94,6 +94,20 @@ async def test_all_users_are_listed_with_their_keys_when_they_fill_pages(
     assert {view.user.name: [k.access_key for k in view.keys] for view in listed if view.keys} == {"c": [key.id]}
 
 
+async def test_users_are_selected_across_pages(admin: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    async def select(**options: Any) -> list[str]:
+        return [view.user.name for view in await users.list_users(admin, **options)]
+
+    monkeypatch.setattr(users, "PAGE", 2)
+    for name in ("a", "b", "c", "x.Y", "z"):
+        await users.create_user(admin, name, admin=False)
+    key = await users.create_access_key(admin, "z")
+    assert await select(after="a", limit=3) == ["b", "c", OLD]
+    assert await select(find="X.y") == await select(only="x.Y") == ["x.Y"]
+    assert await select(find=key.id) == await select(with_keys=True, limit=1) == await select(only="z") == ["z"]
+    assert await select(only="x") == await select(find="%") == await select(after="z") == []
+
+
 async def test_secret_is_kept_sealed(admin: Any) -> None:
     made = await users.create_access_key(admin, OLD)
     row = (await admin.meta.read(GetAccessKey(access_key=made.id), deadline=soon())).key

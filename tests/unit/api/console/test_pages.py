@@ -151,6 +151,19 @@ async def test_internal_user_is_hidden(renderer: Renderer, path: str) -> None:
     assert [name for name in names if name in text] == ["carol"]
 
 
+@pytest.mark.parametrize("path", ["/ui/users", "/ui/keys"])
+async def test_users_are_read_one_page_at_a_time(renderer: Renderer, path: str) -> None:
+    class Paged(Samples):
+        async def look(self, peer: Peer, role: Role, method: str, fields: Fields) -> Any:
+            assert fields == {"find": "ann", "after": "a", "limit": ROWS, "with_keys": path == "/ui/keys"}
+            user = {"name": "ldap-1", "ldap_login": "Ann", "keys": [{"user": "ldap-1"}]}
+            return admin_pb2.ListUsersReply(users=[user], next_after="b")
+
+    text = await shown(renderer, PAGES[path], Paged(SampleNode), find="ann", after="a")
+    assert "ldap-1" in text
+    assert f'rel="next" href="{path}?find=ann&amp;after=b"' in text
+
+
 async def test_group_without_a_leader_comes_first_among_thousands(renderer: Renderer) -> None:
     groups = [consensus_pb2.RaftGroup(group=number, leader="a" * (number != 1_777)) for number in range(2_000)]
     api = Samples(SampleNode, {"Consensus/RaftStatus": consensus_pb2.RaftStatusReply(groups=groups)})
