@@ -40,14 +40,13 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.work import collect
 from dwd.meta.core.control.commands import KEY_OPTIONS_VERSION, NO_QUOTA, Holder, Quota
 from dwd.meta.core.control.iam import entities
-from dwd.meta.core.control.iam.details import IAM_API
+from dwd.meta.core.control.iam.details import IAM_API, PARENT
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import ListBoxes, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, BoxKind, Standing, UserRow
 from dwd.meta.core.control.users import KEYS_PER_USER_MAX, USERS_MAX
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret
 from dwd.net.keys.keyring import Keyring
-from dwd.objects.iam.child_keys import PARENT
 from dwd.runtime.turns import run_in_steps
 
 _EPOCH, _MILLISECOND = datetime.fromtimestamp(0, UTC), timedelta(milliseconds=1)
@@ -118,7 +117,7 @@ class UserHandler(Handler[UserEntry]):
         )
         return dict(await run_in_steps(collect(entries, ENTRIES_A_TURN)))
 
-    def normalize(self, name: str, wanted: UserEntry, current: UserEntry | None) -> UserEntry:
+    def normalize(self, name: str, wanted: UserEntry, current: UserEntry | None, /) -> UserEntry:
         """People from the directory need a policy to create buckets, unless the file says otherwise."""
         if entities.is_ldap_user(name) and "no_new_buckets" not in wanted.model_fields_set and current:
             wanted = wanted.model_copy(update={"no_new_buckets": current.no_new_buckets})
