@@ -33,6 +33,7 @@ EXTENDED_METHODS = {
     "AdminMethods.delete_access_key",
     "AdminMethods.plan_cluster_file",
     "AdminMethods.create_iam_group",
+    "AdminMethods.list_users",
     "AdminMethods.set_user",
     "AdminMethods.set_sign_on",
     "AdminMethods.sign_in",
