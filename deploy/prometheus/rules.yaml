@@ -1082,6 +1082,16 @@ groups:
       description: No server answers, the lookup account lacks rights, a result was truncated, or a mapped group is gone. Sign-ins may fail. People who were disabled or left a group may keep their access.
       command: dwctl ldap show
       runbook: docs/how-to/ldap.md#when-the-directory-fails
+  - alert: LdapPasswordGuessing
+    expr: sum by (cluster) (((dwd_ldap_refused_total unless dwd_ldap_refused_total offset 15m) and on (cluster, node) dwd_process_uptime_seconds offset 15m) or increase(dwd_ldap_refused_total[15m])) >= 100
+    keep_firing_for: 5m
+    labels:
+      severity: warning
+    annotations:
+      summary: Many LDAP sign-ins are refused
+      description: Somebody may be trying common passwords on many accounts. A weak password may be found. First sign-ins from the same address may have to wait.
+      command: dwctl audit query --since 1h
+      runbook: docs/how-to/ldap.md#sign-in
 - name: 'dwd: destructive operations'
   rules:
   - alert: ProtectionRemoved

@@ -335,6 +335,7 @@ def test_guessing_is_limited_without_locking_out_the_address(site: Site) -> None
     for number in range(120):
         site.assume(f"nobody{number}", "wrong")
     assert site.allows(site.sign_in("ann"))
+    until("the alert fires", lambda: "LdapPasswordGuessing" in site.cluster.dwctl("alert", "list").out, seconds=60)
 
 
 def test_export_reconnects_a_deleted_directory_and_pruning_spares_people(site: Site) -> None:
@@ -419,6 +420,9 @@ def test_fifty_thousand_people_and_a_thousand_groups(tmp_path: Path) -> None:
         until("the last user is suspended", lambda: not site.allows(leaves), seconds=180)
         assert site.allows(stays)
         assert site.do("user", "show", user_of(last))["ldap_suspended"] == "the account is disabled"
+        assert {user["ldap_login"] for user in site.do("user", "list")["users"]} == {"", *names}
+        assert site.do("key", "create", user_of("p0"))["id"] in {key["id"] for key in site.do("key", "list")["keys"]}
+        assert site.do("export")["users"].keys() >= set(map(user_of, names))
 
 
 def test_active_directory(tmp_path: Path, request: pytest.FixtureRequest) -> None:

@@ -38,7 +38,7 @@ class LdapSignIn:
         self.client = LdapClient(context.clock, threads=THREADS, timeout_seconds=SIGN_IN_SECONDS)
         context.stack.callback(self.client.close)
         self._accounts = GuessLimiter(context.clock)
-        self._unknown_names = GuessLimiter(context.clock)
+        self._unknown_names = GuessLimiter(context.clock, limits_addresses=False)
         """Unknown names get the same answers as accounts, but cannot push those out of the bounded tables."""
 
     async def authenticate(self, name: str, password: str, address: str) -> Person:
@@ -76,6 +76,7 @@ class LdapSignIn:
         """Runs on a thread. Failures count against the account's ID, because a name has many spellings."""
         accounts = reader.find_by_login(name)
         if len(accounts) != 1:
+            self._accounts.check_address(address)
             self._unknown_names.check(name.lower(), address)
             reader.require_people()
             self._unknown_names.record_failure(name.lower(), address)

@@ -22,6 +22,7 @@ from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
+from dwd.features.ldap.guessing import REFUSED
 from dwd.features.ldap.reader import DirectoryReader, Parents
 from dwd.features.ldap.rights import MISSING, RightsMapper
 from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT
@@ -68,16 +69,23 @@ class SyncWorker:
         self._client = LdapClient(context.clock, threads=1, timeout_seconds=LOOKUP_SECONDS)
         self._config: LdapConfig | None = None
         self._due = -math.inf
+        REFUSED.add(0)  # an increase needs an earlier sample
         context.stack.callback(self._client.close)
         context.stack.callback(FAILING.watch(self._read_gauge))
 
     async def work(self) -> Progress:
-        context = self._context
-        if not context.meta.leads(CONTROL_GROUP):
-            return Progress.IDLE
-        config = self._store.find()
+        if self._context.meta.leads(CONTROL_GROUP):
+            try:
+                await self._check_if_due()
+            except Exception as error:
+                await self._store.record_failure(f"the check stopped with {type(error).__name__}: see the leader's log")
+                raise
+        return Progress.IDLE
+
+    async def _check_if_due(self) -> None:
+        context, config = self._context, self._store.find()
         if config == self._config and context.clock.monotonic() < self._due:
-            return Progress.IDLE
+            return
         if config is None or not config.role_rules:
             await self._sign_out_operators()
         failure, is_complete = "", True
@@ -94,7 +102,6 @@ class SyncWorker:
         await self._store.record_failure(failure)
         pause = config.settings.sync_seconds if config else SYNC_SECONDS_DEFAULT
         self._config, self._due = config, context.clock.monotonic() + (pause if is_complete else 0)
-        return Progress.IDLE
 
     async def _sign_out_operators(self) -> None:
         for token in await _list_operator_tokens(self._context):

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 from uuid import UUID
 
 import pytest
 
 from dwd.base.errors import Busy, InvalidArgument
+from dwd.features.ldap import sync
 from dwd.features.ldap.accounts import parse_account
 from dwd.features.ldap.guessing import GuessLimiter
 from dwd.features.ldap.settings import LdapSettings, check_settings
@@ -74,3 +77,32 @@ def test_guesses_from_many_addresses_spare_the_usual_one_and_other_accounts() ->
     limiter.check("bob", "0")
     clock.monotonic = lambda: 30.0
     limiter.check("ann", "new")
+
+
+def test_one_password_on_many_accounts_is_slowed_but_spares_the_usual_people() -> None:
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    limiter = GuessLimiter(clock)
+    limiter.record_success("ann", "office")
+    for account in map(str, range(50)):
+        limiter.check(account, "office")
+        limiter.record_failure(account, "office")
+        limiter.record_success("guesser", "office")
+    with pytest.raises(Busy):
+        limiter.check("bob", "office")
+    with pytest.raises(Busy):
+        limiter.check_address("office")
+    limiter.check("ann", "office")
+    limiter.check("bob", "home")
+    clock.monotonic = lambda: 6.0
+    limiter.check("bob", "office")
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+async def test_any_error_of_a_check_is_reported(monkeypatch: pytest.MonkeyPatch, is_readable: bool) -> None:
+    store = Mock(record_failure=AsyncMock())
+    store.find.side_effect = [Mock(settings=LdapSettings(**VALID)) if is_readable else KeyError("private")]
+    monkeypatch.setattr(sync, "LdapStore", lambda _: store)
+    monkeypatch.setattr(sync, "SyncPass", Mock(side_effect=KeyError("private")))
+    with ExitStack() as stack, pytest.raises(KeyError):
+        await sync.SyncWorker(Mock(stack=stack, clock=Mock(monotonic=lambda: 0.0))).work()
+    store.record_failure.assert_awaited_once_with("the check stopped with KeyError: see the leader's log")

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -37,6 +38,8 @@ from dwd.features.intrusion.core.detections import Detection
 from dwd.features.intrusion.core.detectors import Action, Detector
 from dwd.features.intrusion.core.lockouts import Subject
 from dwd.features.intrusion.detection_log import DetectionLog
+from dwd.features.ldap import sync as ldap_sync
+from dwd.features.ldap.guessing import GuessLimiter
 from dwd.features.sql.core import findings as sql_findings
 from dwd.features.upgrade.core.values import UPGRADES, Phase, Upgrade, UpgradeSpec
 from dwd.features.upgrade.progress import collect_upgrade_gauges
@@ -138,6 +141,27 @@ async def test_findings_alert_for_a_quarter_of_an_hour_and_notes_do_not(alerts: 
         await alerts.record(MINUTE, 1, partial(find, detector, Action.LOCK))
         assert (await alerts.fires(rule)).labels == (("detector", detector),)
         await alerts.resolves(rule, lambda: None, more_seconds=15 * MINUTE)
+
+
+@proves("LdapPasswordGuessing", "LdapSyncFailing")
+async def test_guessed_passwords_and_a_failing_directory_alert(alerts: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    limiter, failures = GuessLimiter(CLOCK), list[str]()
+
+    def guess(count: int) -> None:
+        for name in map(str, range(count)):
+            limiter.record_failure(name, name)
+
+    monkeypatch.setattr(ldap_sync, "LdapStore", lambda _: Mock(find_failure=lambda: next(iter(failures), None)))
+    with ExitStack() as stack:
+        ldap_sync.SyncWorker(Mock(stack=stack))
+        await alerts.record(MINUTE, 1, partial(guess, 5))
+        await alerts.is_quiet("LdapPasswordGuessing", "LdapSyncFailing")
+        await alerts.record(MINUTE, 1, partial(guess, 150))
+        await alerts.fires("LdapPasswordGuessing")
+        await alerts.resolves("LdapPasswordGuessing", lambda: None, more_seconds=15 * MINUTE)
+        failures.append("no server answers")
+        await alerts.fires("LdapSyncFailing")
+        await alerts.resolves("LdapSyncFailing", failures.clear)
 
 
 @proves("SqlInjectionSeen")
