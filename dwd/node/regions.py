@@ -378,4 +378,4 @@ def _is_paused(workers: WorkerRunner, name: str) -> bool:
 def _serve_join_requests(links: GrpcLinks, enrolment: Enrolment) -> None:
     list_older = partial(list_older_regions, enrolment.meta, links)
     links.serve_join_requests(enrolment.admit)
-    links.serve_join_requests(partial(enrolment.admit_with_iam, list_older), APPLY_WITH_IAM)
+    links.serve_join_method(APPLY_WITH_IAM, partial(enrolment.admit_with_iam, list_older))

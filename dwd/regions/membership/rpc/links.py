@@ -190,10 +190,11 @@ class GrpcLinks:
             first_failure = first_failure or f"{address}: {reason}"
         raise _make_unreachable_error(region, first_failure)
 
-    def serve_join_requests(
-        self, handler: Callable[[str, Application], Awaitable[CharterNews]], path: str = APPLY
-    ) -> None:
-        """Registers the handler for join requests. The handler is passed the ID of the caller's join token."""
+    def serve_join_requests(self, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
+        self.serve_join_method(APPLY, handler)
+
+    def serve_join_method(self, path: str, handler: Callable[[str, Application], Awaitable[CharterNews]]) -> None:
+        """Registers a handler for join requests. The handler is passed the ID of the caller's join token."""
 
         async def handle_join_request(request: bytes, context: grpc.aio.ServicerContext[Any, Any]) -> bytes:
             return encode_value(await handler(peer_of(context).name, decode_value(Application, request)))
