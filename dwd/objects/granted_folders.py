@@ -18,6 +18,7 @@ from dwd.objects.access.stored_format import POLICY
 from dwd.objects.access.texts import fill_variables
 from dwd.objects.authorisation import BucketAccess, build_access_request, load_bucket_access
 from dwd.objects.context import Context
+from dwd.objects.part_access import may_upload
 from dwd.objects.values import Caller
 
 PATTERNS_MAX = 200
@@ -31,6 +32,8 @@ def may_list(access: BucketAccess, prefix: str, action: Action = Action.LIST_BUC
 def may_act_in(access: BucketAccess, action: Action, folder: str) -> bool:
     """Returns whether the action is allowed on some keys in the folder, such as those that end in .jpg."""
     names = {"*", *(pattern.rpartition("/")[2] for pattern in _list_key_patterns(access))} - {""}
+    if action is Action.PUT_OBJECT:
+        return any(may_upload(access, folder + name) for name in names)
     return any(access.decide(action, folder + name).allowed for name in names)
 
 
@@ -42,7 +45,7 @@ def list_granted_folders(access: BucketAccess, below: str | None = None) -> list
         folder = fixed[: fixed.rfind("/") + 1]
         is_inside = below is None or (folder.startswith(below) and folder != below)
         is_new = is_inside and not folder.startswith(tuple(folders))
-        if is_new and (may_list(access, folder) or access.decide(Action.PUT_OBJECT, pattern).allowed):
+        if is_new and (may_list(access, folder) or may_upload(access, pattern)):
             folders.append(folder)
     return folders
 

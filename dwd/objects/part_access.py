@@ -14,7 +14,7 @@ from dwd.meta.core.shard.queries import GetUpload
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOT_CREATING, NOTHING_SAID, Said
 from dwd.objects.at_rest import bucket_encryption, object_encryption
-from dwd.objects.authorisation import load_bucket_access
+from dwd.objects.authorisation import BucketAccess, load_bucket_access
 from dwd.objects.context import Context
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import Caller
@@ -38,8 +38,7 @@ async def authorize_part(
     if all(policy.keys.isdisjoint(_NO_HEADERS) for policy in policies):
         access.require(Action.PUT_OBJECT, key, said=operation)
         return access.row
-    conditions = (condition for policy in policies for rule in policy.statements for condition in rule.conditions)
-    key_ids = [text for condition in conditions if condition.key == _KEY_ID for text in condition.given]
+    key_ids = _list_key_ids(access)
     upload = (await context.meta.read(GetUpload(bucket=bucket, key=key, upload=upload_id), deadline=deadline)).upload
     if upload is None:  # whoever may begin an upload may learn that it has ended, or repeat its completion
         possible = [Encryption(mode=mode) for mode in EncryptionMode]
@@ -53,6 +52,29 @@ async def authorize_part(
     if not any(access.decide(Action.PUT_OBJECT, key, said=request).allowed for request in requests[1:]):
         access.require(Action.PUT_OBJECT, key, said=requests[0])
     return access.row
+
+
+def choose_encryption_headers(access: BucketAccess, key: str) -> dict[str, str]:
+    """Returns the encryption headers that policies demand of an upload, if any. It prefers the bucket's default."""
+    if all(policy.keys.isdisjoint(_NO_HEADERS) for policy in access.list_policies()):
+        return {}
+    default, key_ids = bucket_encryption(access.row), _list_key_ids(access)
+    choices = [NOTHING_SAID]
+    for encryption in (default, Encryption(mode=EncryptionMode.CLUSTER), Encryption(mode=EncryptionMode.NAMED_KEY)):
+        choices += _list_headers(encryption, default, key_ids)
+    allowed = (choice for choice in choices if access.decide(Action.PUT_OBJECT, key, said=choice).allowed)
+    return {name.removeprefix("s3:"): values[0] for name, values in next(allowed, NOTHING_SAID).items()}
+
+
+def may_upload(access: BucketAccess, key: str) -> bool:
+    """Returns whether an upload is allowed, if necessary with encryption headers."""
+    return access.decide(Action.PUT_OBJECT, key).allowed or bool(choose_encryption_headers(access, key))
+
+
+def _list_key_ids(access: BucketAccess) -> list[str]:
+    rules = (rule for policy in access.list_policies() for rule in policy.statements)
+    conditions = (condition for rule in rules for condition in rule.conditions)
+    return [text for condition in conditions if condition.key == _KEY_ID for text in condition.given]
 
 
 def _list_headers(encryption: Encryption, default: Encryption, key_ids: list[str]) -> Iterator[Said]:

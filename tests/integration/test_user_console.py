@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import html
 import json
 import os
 import re
+import zlib
 from contextlib import closing
 from http.client import HTTPConnection, IncompleteRead
 from urllib.parse import quote, urlsplit
@@ -260,3 +262,40 @@ def test_guessing_is_slow_but_colleagues_at_that_address_get_in(company, key):
     assert {try_sign_in(company, "198.51.100.1", **key).status for _ in range(220)} == {303}
     spread = [try_sign_in(company, f"10.0.{number}.1", "chosen", "guess").failures for number in range(70)]
     assert ["console.attempts"] in spread
+
+
+@pytest.mark.parametrize("size", [0, 9, PART_BYTES_MIN + 9])
+def test_upload_has_the_browsers_checksum_and_the_demanded_encryption(company, ann, key, size):
+    own, bucket, body = company.client(key), f"strict-{size}", b"x" * size
+    own.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
+    lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 1}}}
+    own.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration=lock)
+    plain = {"StringNotEquals": {"s3:x-amz-server-side-encryption": "AES256"}}
+    own.put_bucket_policy(
+        Bucket=bucket, Policy=policy(("Deny", "PutObject", f"{bucket}/*"), Principal="*", Condition=plain)
+    )
+    page, crc = f"/ui/buckets/{bucket}", base64.b64encode(zlib.crc32(body).to_bytes(4)).decode()
+    assert "Drop files" in ann.get(page).text
+    assert ann.post(page, action="create-folder", name="new").status == 200
+    for sent, status in (("AAAAAQ==", 400), (crc, 204)):
+        seen = ann.send("PUT", f"{page}/upload?key=a", body, {"X-Amz-Checksum-CRC32": sent})
+        assert seen.status == status, seen.text
+    stored = own.head_object(Bucket=bucket, Key="a", ChecksumMode="ENABLED")
+    assert (stored["ChecksumCRC32"], stored["ServerSideEncryption"], stored["ContentLength"]) == (crc, "AES256", size)
+
+
+def test_replaced_null_version_is_not_deleted(company, ann, key):
+    own = company.client(key)
+    own.create_bucket(Bucket="paused")
+    own.put_bucket_versioning(Bucket="paused", VersioningConfiguration={"Status": "Suspended"})
+    stored = own.put_object(Bucket="paused", Key="a", Body=b"new")
+
+    def delete(etag):
+        selected = {"selected.1": encode_selection("a", "null", etag)}
+        return ann.post("/ui/buckets/paused", action="delete", versioning="suspended", **selected)
+
+    for etag in ("0" * 32, ""):
+        assert "has changed since" in delete(etag).json["message"]
+    assert delete(stored["ETag"].strip('"')).status == 200
+    own.delete_object(Bucket="paused", Key="a")
+    assert delete("").status == 200

@@ -3,12 +3,34 @@
 "use strict";
 {
   const AT_ONCE = 2; // a browser has six connections to a node, and the live parts need one
+  const READ_BYTES = 8 << 20;
   const zone = document.getElementById("upload");
   const queue = [];
   let running = 0;
 
   function element(tag, properties) {
     return Object.assign(document.createElement(tag), properties);
+  }
+
+  const CRC_TABLE = Int32Array.from({ length: 256 }, (_, crc) => {
+    for (let bit = 0; bit < 8; bit++) crc = (crc >>> 1) ^ (crc & 1 ? 0xedb88320 : 0);
+    return crc;
+  });
+
+  function updateCrc(crc, bytes) {
+    for (let at = 0; at < bytes.length; at++) crc = (crc >>> 8) ^ CRC_TABLE[(crc ^ bytes[at]) & 255];
+    return crc;
+  }
+
+  // Returns the file's CRC32 in Base64.
+  async function computeChecksum(file, note, signal) {
+    let crc = -1;
+    for (let at = 0; at < file.size; at += READ_BYTES) {
+      note.textContent = `reading, ${Math.floor((100 * at) / file.size)} %`;
+      crc = updateCrc(crc, new Uint8Array(await file.slice(at, at + READ_BYTES).arrayBuffer()));
+      signal.throwIfAborted();
+    }
+    return btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (~crc >>> shift) & 255)));
   }
 
   function add(file) {
@@ -20,6 +42,7 @@
     zone.querySelector("ul").append(row);
 
     const request = new XMLHttpRequest();
+    const reading = new AbortController();
     const replace = zone.querySelector("[name=replace]").checked ? "&replace=yes" : "";
     function end(tone, text) {
       row.dataset.state = tone;
@@ -28,10 +51,17 @@
       note.textContent = text;
       cancel.remove();
     }
-    function send() {
+    async function send() {
       running += 1;
       request.open("PUT", `${zone.dataset.address}?key=${zone.dataset.folder}${encodeURIComponent(file.name)}${replace}`);
       request.setRequestHeader("X-CSRF-Token", dwd.csrfToken);
+      try {
+        if ("checksum" in zone.dataset) request.setRequestHeader("X-Amz-Checksum-CRC32", await computeChecksum(file, note, reading.signal));
+      } catch {
+        if (reading.signal.aborted) end("plain", "cancelled");
+        else end("bad", "This file cannot be read, or it is a folder.");
+        return request.onloadend();
+      }
       request.send(file);
     }
     request.upload.onprogress = ({ loaded, total }) => {
@@ -51,6 +81,7 @@
       if (!running) document.dispatchEvent(new Event("dwd:uploaded"));
     };
     cancel.onclick = () => {
+      reading.abort();
       if (!queue.includes(send)) return request.abort();
       queue.splice(queue.indexOf(send), 1);
       end("plain", "cancelled");

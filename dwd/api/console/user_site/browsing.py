@@ -18,15 +18,19 @@ from dwd.api.console.user_site.home import read_quota
 from dwd.api.console.user_site.uploads import create_folder
 from dwd.api.console.user_site.view import Content, UserPage, UserView, simplify_error
 from dwd.api.s3.exchange import Reply
-from dwd.base.errors import DwError, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.units import format_time
+from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import Holder
+from dwd.meta.core.shard.queries import HeadObject
 from dwd.net.middleware.request import Effect
 from dwd.objects.access.actions import Action
 from dwd.objects.authorisation import BucketAccess
+from dwd.objects.context import object_info
 from dwd.objects.core.names import NULL
 from dwd.objects.granted_folders import list_granted_folders, may_act_in, may_list
+from dwd.objects.part_access import choose_encryption_headers, may_upload
 from dwd.objects.s3client.core.answers import ListedVersion, parse_response, unquote_etag
 from dwd.objects.s3client.core.requests import Request, build_if_match
 from dwd.objects.s3protocol.dates import parse_http_date, parse_iso_date
@@ -129,15 +133,26 @@ def _get_versioning(access: BucketAccess) -> str:
 async def _delete_selected(view: UserView, form: Arguments) -> Done:
     async def delete(target: Mapping[str, str]) -> None:
         version = target["version"]
-        headers = build_if_match(target["seen_etag"]) if version in {"", NULL} else {}  # others never change
+        headers = {} if version else build_if_match(target["seen_etag"])
         request = Request(method="DELETE", key=target["key"], query=_select_version(version), headers=headers)
         try:
+            if version == NULL:  # other versions never change
+                await _require_unchanged_null(view, target["key"], target["seen_etag"])
             _ = await view.s3.send(view.bucket, request)
         except DwError as error:
             raise simplify_error(error) from None
 
     message = await delete_each(form, _get_versioning(await view.load_access()), delete)
     return Done(message=message)
+
+
+async def _require_unchanged_null(view: UserView, key: str, etag: str) -> None:
+    """Raises Conflict if a write has replaced the version "null", for which S3 takes no If-Match."""
+    if (await view.load_access()).decide(Action.DELETE_OBJECT, key, version=NULL).allowed:
+        node, query = view.services.node, HeadObject(bucket=view.bucket, key=key, version=NULL_VERSION)
+        row = (await node.meta.read(query, deadline=node.deadline())).object
+        if row is not None and ("" if row.marker else object_info(row).etag) != etag:
+            raise Conflict("objects.precondition_failed", "the version has been replaced")
 
 
 async def _load_object(view: UserView) -> Content:
@@ -149,7 +164,7 @@ async def _load_object(view: UserView) -> Content:
     buttons = {
         "Admin/GetObject": True,
         "Browsing/ShareObject": parts["facts"]["found"] is not None,
-        "Browsing/RestoreObjectVersion": reads_versions and access.decide(Action.PUT_OBJECT, key).allowed,
+        "Browsing/RestoreObjectVersion": reads_versions and may_upload(access, key),
     }
     left = _count_seconds_left(view)
     lifetimes = [choice for choice in LIFETIMES if left is None or int(choice[0]) <= left]
@@ -193,10 +208,11 @@ async def _restore_version(view: UserView, form: Arguments) -> Done:
     if not (version := form["version"]):
         raise make_form_error("no version was specified", "reload the page")
     earlier = await view.s3.send(view.bucket, Request(method="HEAD", key=view.key, query=_select_version(version)))
+    encryption = {name: earlier.headers[name] for name in _ENCRYPTION if name in earlier.headers}
     headers = {
         "x-amz-copy-source": f"{view.bucket}/{encode(view.key, keep='/')}?versionId={encode(version)}",
         **(build_if_match(form["seen"]) or {"if-none-match": "*"}),
-        **{name: earlier.headers[name] for name in _ENCRYPTION if name in earlier.headers},
+        **(encryption or choose_encryption_headers(await view.load_access(), view.key)),
     }
     _ = await view.s3.send(view.bucket, Request(method="PUT", key=view.key, headers=headers))
     return Done(message=f"Restored version {version} as the latest version.")

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import base64
 import math
+import zlib
 from contextlib import suppress
 
 from dwd.api.admin.context import OPERATOR
@@ -16,6 +18,7 @@ from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied
 from dwd.base.numbers import parse_number
 from dwd.base.units import MIB
 from dwd.objects.access.actions import Action
+from dwd.objects.part_access import choose_encryption_headers
 from dwd.objects.s3client.core.answers import encode_completion, read_text, unquote_etag
 from dwd.objects.s3client.core.requests import Request
 from dwd.objects.values import CompletedPart
@@ -24,6 +27,7 @@ from dwd.runtime.turns import run_in_steps
 PART_BYTES_MIN = 128 * MIB
 PARTS_MAX = 10_000
 _EXISTS = "objects.precondition_failed"
+_CRC32 = "x-amz-checksum-crc32"
 _IF_ABSENT = {"if-none-match": "*"}
 
 
@@ -49,9 +53,38 @@ class _PartReader:
         return piece
 
     async def put(self, size: int, headers: dict[str, str], query: tuple[tuple[str, str], ...] = ()) -> Reply:
-        self.left, headers = size, {**headers, "content-length": str(size)}
+        self.left, headers = size, {"content-length": str(size), **headers}
         request = Request(method="PUT", key=self._view.key, query=query, headers=headers, streams=True)
         return await self._view.s3.send(self._view.bucket, request, self)
+
+
+class _ChecksummedPartReader(_PartReader):
+    """Sends each part as one chunk, with its CRC32 in a trailer. The parts' CRCs must add up to the browser's."""
+
+    _start, _crc, _has_ended = b"", 0, False
+
+    async def read(self) -> bytes:
+        if self._start or self._has_ended:
+            start, self._start = self._start, b""
+            return start
+        if not self.left:
+            self._has_ended = True
+            return self._encode_end()
+        piece = await super().read()
+        self._crc = zlib.crc32(piece, self._crc)
+        return piece
+
+    async def put(self, size: int, headers: dict[str, str], query: tuple[tuple[str, str], ...] = ()) -> Reply:
+        self._start, self._crc, self._has_ended = b"%x\r\n" % size, 0, False
+        framing = {
+            "content-length": str(len(self._start) + size + len(self._encode_end())),
+            "x-amz-decoded-content-length": str(size),
+            "x-amz-trailer": _CRC32,
+        }
+        return await super().put(size, headers | framing, query)
+
+    def _encode_end(self) -> bytes:
+        return b"\r\n0\r\n%b:%b\r\n\r\n" % (_CRC32.encode(), base64.b64encode(self._crc.to_bytes(4)))
 
 
 async def upload(view: UserView) -> Reply:
@@ -60,14 +93,16 @@ async def upload(view: UserView) -> Reply:
     if (size := parse_number(sent.get("content-length", ""))) is None:
         raise make_form_error("the size of the file is unknown", "send the header Content-Length")
     headers = {"content-type": sent["content-type"]} if sent.get("content-type") else {}
+    headers |= choose_encryption_headers(await view.load_access(), view.key)
+    checksum = {_CRC32: sent[_CRC32]} if _CRC32 in sent else {}
     condition = {} if view.arguments["replace"] else _IF_ABSENT
     try:
         if size <= PART_BYTES_MIN:
-            _ = await _PartReader(view).put(size, headers | condition)
+            _ = await _PartReader(view).put(size, headers | condition | checksum)
         elif condition and await _is_known_to_exist(view):  # saves sending a large file in vain
             raise _build_exists_error()
         else:
-            await _upload_parts(view, size, headers, condition)
+            await _upload_parts(view, size, headers, condition | checksum)
     except Conflict as error:
         raise (_build_exists_error() if error.code == _EXISTS else error) from None
     return Reply(status=204)
@@ -75,10 +110,12 @@ async def upload(view: UserView) -> Reply:
 
 async def _upload_parts(view: UserView, size: int, headers: dict[str, str], condition: dict[str, str]) -> None:
     s3, bucket, key = view.s3, view.bucket, view.key
+    if _CRC32 in condition:
+        headers = {**headers, "x-amz-checksum-algorithm": "CRC32", "x-amz-checksum-type": "FULL_OBJECT"}
     begun = await s3.send(bucket, Request(method="POST", key=key, query=(("uploads", ""),), headers=headers))
     upload_id = await run_in_steps(read_text(bytes(begun.body), "InitiateMultipartUploadResult", "UploadId"))
     query, part_bytes = (("uploadId", upload_id),), max(PART_BYTES_MIN, math.ceil(size / PARTS_MAX / MIB) * MIB)
-    reader, parts = _PartReader(view), []
+    reader, parts = _ChecksummedPartReader(view) if _CRC32 in condition else _PartReader(view), []
     try:
         for number, offset in enumerate(range(0, size, part_bytes), 1):
             stored = await reader.put(min(part_bytes, size - offset), {}, (*query, ("partNumber", str(number))))
@@ -106,6 +143,7 @@ async def _is_known_to_exist(view: UserView) -> bool:
 async def create_folder(view: UserView, form: Arguments) -> Done:
     key = build_folder_key(view.arguments["prefix"], form["name"])
     headers = {"content-type": "application/x-directory", **_IF_ABSENT}
+    headers |= choose_encryption_headers(await view.load_access(), key)
     try:
         _ = await view.s3.send(view.bucket, Request(method="PUT", key=key, headers=headers))
     except Conflict as error:

@@ -78,6 +78,8 @@ class Signer:
         query = canonical_query(request.query)
         stamp = format_sigv4_date(unix_seconds)
         payload = UNSIGNED_PAYLOAD if request.streams else hashlib.sha256(request.document).hexdigest()
+        if request.streams and "x-amz-trailer" in request.headers:
+            payload = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
         headers = {
             **request.headers,
             "host": base.partition("://")[2],
