@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.meta.core.control.iam.details import may_assume
+from dwd.meta.core.control.iam.details import PARENT, may_assume
 from dwd.meta.core.control.iam.entities import (
     DOCUMENT,
     EXPIRES,
@@ -30,9 +30,10 @@ from dwd.objects.access.facts import Said
 from dwd.objects.access.principals import ROLE
 from dwd.objects.authentication import Credential
 from dwd.objects.iam import sessions
-from dwd.objects.iam.child_keys import PARENT, is_parent_active
+from dwd.objects.iam.child_keys import is_parent_active
 from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.policies import PolicyReader
+from dwd.objects.iam.revoked_sessions import is_session_revoked
 from dwd.objects.iam.sessions import Session, invalid_token_error
 from dwd.objects.revoked_links import is_revoked
 from dwd.objects.values import Caller
@@ -95,6 +96,8 @@ class ControlCredentials:
             if token:
                 raise PermissionDenied("s3.expired_token", "The provided token has expired.")
             raise Unauthenticated("s3.invalid_access_key", "The access key has expired.")
+        if credential.session is not None and is_session_revoked(self._view, credential.session):
+            raise _build_revoked_error()
         return credential
 
     async def _load_key(self, access_key: str, session: Session | None = None) -> Credential | None:

@@ -154,6 +154,15 @@ def test_oidc_user_gets_only_the_roles_of_their_token(company, browser):
     tab.locator("[name=role]").select_option("reader")
     press(tab, "Switch role")
     expect(tab.locator("main")).to_contain_text("payroll")
+    assert "ChecksumCRC32" in company.s3.head_object(Bucket="homes", Key="staff-bo/note", ChecksumMode="ENABLED")
+    earlier, later = sign_in("staff-cy"), sign_in("staff-cy", "/ui/my-keys")
+    expect(later.get_by_role("button", name="Revoke all")).to_be_visible()
+    headers["X-CSRF-Token"] = later.evaluate("dwd.csrfToken")
+    assert later.request.post(later.url, form={"action": "revoke-temporary"}, headers=headers).status == 200
+    for page, shown in ((earlier, "#sign-in"), (tab, "#menu"), (sign_in("staff-cy"), "#menu")):
+        page.wait_for_url("**/ui/buckets")
+        page.reload()
+        expect(page.locator(shown)).to_be_visible()
     company.do("role", "revoke-sessions", "reader", "--yes")
     tab.reload()
     expect(tab.locator("#sign-in")).to_be_visible()

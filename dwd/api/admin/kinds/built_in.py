@@ -127,8 +127,8 @@ KINDS = (
     Kind(name="tokens", title="API tokens", tables={"api_tokens": Saved("API token")}),
     Kind(
         name="revoked_links",
-        title="Revoked links",
-        records={"share.revoked": Saved("revoked link")},
+        title="Revoked links and sessions",
+        records={"share.revoked": Saved("revoked link"), "sts.revoked": Saved("revoked session")},
         rollback_checks=(rollback_checks.REVOKED_LINK,),
     ),
     Kind(

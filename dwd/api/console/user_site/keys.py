@@ -4,7 +4,7 @@ What they manage depends on how they signed in:
 
 * With a key: its child keys (`dwd.objects.iam.child_keys`). The user's other keys may have more rights.
 * Through the directory: all keys of their user, which end with the directory's account.
-* Through OIDC: none, since no provider reports that somebody has left. They get temporary credentials.
+* Through OIDC: only temporary credentials, since no provider reports that somebody has left.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from __future__ import annotations
 from dwd.api.admin import users
 from dwd.api.admin.rpc.browsing import get_local_endpoint
 from dwd.api.console.forms.fields import make_form_error
+from dwd.api.console.options import FILES
 from dwd.api.console.page import Arguments, Done
 from dwd.api.console.user_site.view import Content, UserPage, UserView
 from dwd.base.errors import Conflict, NotFound, PermissionDenied
@@ -24,6 +25,7 @@ from dwd.meta.core.control.users import KEYS_PER_USER_MAX
 from dwd.net.middleware.request import Effect
 from dwd.objects.iam.child_keys import build_parent_reference, find_parent
 from dwd.objects.iam.key_use import read_last_uses
+from dwd.objects.iam.revoked_sessions import revoke_sessions
 from dwd.objects.s3client.core.requests import Keys
 
 OWN_KEYS_MAX = 20
@@ -83,6 +85,7 @@ async def _load(view: UserView) -> Content:
         "lifetimes": [*lifetimes, ("", f"at {format_time(ends_unix_ms)}" if ends_unix_ms else "when my access ends")],
         "has_policy": bool(policy),
         "endpoint": get_local_endpoint(node),
+        "has_regions": node.meta.view.federation() is not None,
         "region": node.s3.region,
     }
     return Content(values=values, parts={"keys": {"rows": rows, "now_ms": now_ms}})
@@ -137,6 +140,17 @@ async def _show_temporary(view: UserView, _form: Arguments) -> Done:
     return Done(message=message, secret=_format(view.session.login.keys))
 
 
+async def _revoke_temporary(view: UserView, _form: Arguments) -> Done:
+    node, session = view.services.node, view.credential.session
+    request = view.incoming.request.create_sibling("RevokeOwnKey", Effect.POLICY)
+    async with view.middleware.wrap_request(request):
+        if session is None or not session.provider:
+            raise make_form_error("only roles have temporary credentials to revoke", "revoke a key")
+        request.target = session.web_identity
+        await revoke_sessions(node.meta, node.clock, session)
+    return Done(message="Revoked your earlier credentials and links.", go_to=FILES)
+
+
 def _format(keys: Keys) -> str:
     token = f" AWS_SESSION_TOKEN={keys.session_token}" if keys.session_token else ""
     return f"export AWS_ACCESS_KEY_ID={keys.access_key} AWS_SECRET_ACCESS_KEY={keys.secret_key}{token}"
@@ -147,5 +161,10 @@ PAGE = UserPage(
     title="Access keys",
     template="own_keys.html",
     load=_load,
-    actions={"create": _create, "revoke": _revoke, "show-temporary": _show_temporary},
+    actions={
+        "create": _create,
+        "revoke": _revoke,
+        "show-temporary": _show_temporary,
+        "revoke-temporary": _revoke_temporary,
+    },
 )
