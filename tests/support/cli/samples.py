@@ -63,6 +63,7 @@ GIVEN: dict[str, Any] = {
     "DeleteObjectReply.existed": True,
     "GetObjectReply.chunk": None,
     "ListConflictsReply.next_after": None,
+    "ListUsersReply.next_after": None,
     "RunbookInfo.problems": [],
     "SettingValue.scope": "",
     "SettingsChange.dangers": [],
