@@ -31,7 +31,7 @@ from dwd.meta.view import ControlView
 
 MISSING = "the account is not in the directory"
 UNMAPPED = "none of the account's groups is mapped to a policy"
-_STALE = "the account was disabled, and this server has an older copy of it"
+_STALE = "the account was disabled, and this server has an older copy of it; if that lasts, edit the account once"
 
 
 class RightsMapper:
