@@ -65,14 +65,14 @@ async def _list_revoked_links(state: StoredState) -> list[str]:
 
 IAM_IN_USE = RollbackCheck(
     version=IAM_VERSION,
-    when="any use of IAM",
+    when="any use",
     find=_list_iam_entities,
     message="earlier releases would ignore the access settings of {}",
     hint="delete the policies, groups, roles, providers and limited or imported keys, and reset the users",
 )
 IAM_DETAILS = RollbackCheck(
     version=DETAILS_VERSION,
-    when="the IAM API",
+    when="IAM API",
     find=_list_iam_details,
     message="earlier releases would ignore the inline policies, tags, paths, parent key, any_user or iam_api of {}",
     hint="remove those fields with `dwctl export` and `dwctl apply`, and delete the keys that have a parent",
