@@ -372,6 +372,9 @@ class MemoryObjects:
             after = key
         return ListPage(objects=tuple(objects), prefixes=tuple(prefixes), truncated=False, next_after="")
 
+    async def list_versions(self, caller: Caller, request: object, *, deadline: float) -> None:
+        raise InvalidArgument("s3.not_implemented", "this store keeps no versions")
+
     async def create_upload(
         self,
         caller: Caller,
