@@ -15,24 +15,49 @@ named_keys:
   spare: {enabled: false}
   retired: {enabled: true}
 policies:
-  photos: {document: &policy {Version: "2012-10-17", Statement: [{Effect: Allow, Action: "s3:*", Resource: "*"}]}}
+  photos:
+    document: &policy {Version: "2012-10-17", Statement: [{Effect: Allow, Action: "s3:*", Resource: "*"}]}
+    path: /other/
+    description: Allows everything
+    tags: {team: b}
+    default_version: v3
+    versions: {v2: *policy}
 providers:
   spare: {issuer: "https://127.0.0.1:1", audiences: [other], authority: $AUTHORITY, key_set: $KEY_SET}
 sign_on:
-  corp: {client_id: other, rules: ["admin:sub=bob"], scopes: [groups], client_secret: {from_env: ROTATED}}
+  corp:
+    client_id: other
+    rules: ["admin:sub=bob"]
+    scopes: [groups]
+    client_secret: {from_env: ROTATED}
+    second_factors: [acr=gold]
 groups:
-  staff: {policies: []}
+  staff: {policies: [], path: /other/, inline_policies: {all: *policy}}
 ldap:
   default:
-    servers: ["ldap://127.0.0.1:1"]
-    bind_dn: cn=dwd,dc=corp
+    servers: ["ldaps://127.0.0.1:$PORT"]
+    bind_dn: cn=dwd,dc=other
     secret: {from_env: ROTATED}
     user_base: dc=other
-    groups: ["staff:cn=staff,dc=corp"]
+    group_base: ou=groups,dc=other
+    user_filter: (employeeType=staff)
+    login_attribute: mail
+    authority: $AUTHORITY
+    plaintext: false
+    sync_seconds: 1h
+    policies: ["photos:cn=media,ou=groups,dc=other"]
+    groups: ["staff:cn=staff,ou=groups,dc=other"]
 ldap_sign_on:
   default: {rules: ["auditor:cn=storage,dc=corp"]}
 roles:
   etl: {enabled: false, policies: [], claims: ["sub=*"], seconds_max: 1h}
+  guest:
+    path: /other/
+    description: Allows everything
+    tags: {}
+    inline_policies: {list: *policy}
+    any_user: false
+    trust_policy: null
 users:
   ann:
     enabled: false
@@ -43,6 +68,7 @@ users:
     roles: []
     quota: {}
     quota_all_regions: {objects: 5}
+  eva: {iam_api: false, path: /, tags: {site: b}, inline_policies: {}}
 keys:
   ANNKEY: {secret: {from_env: ROTATED}, enabled: false, expires: 2098-01-01, policy: *policy}
 buckets:

@@ -11,27 +11,42 @@ policies:
     document:
       Version: "2012-10-17"
       Statement: [{Effect: Allow, Action: "s3:GetObject", Resource: "arn:aws:s3:::photos/*"}]
+    path: /media/
+    description: Reads photos
+    tags: {team: a}
+    default_version: v2
+    versions:
+      v1: &listing {Version: "2012-10-17", Statement: [{Effect: Allow, Action: "s3:ListBucket", Resource: "*"}]}
 providers:
   corp: {issuer: "$SERVER", audiences: [dwd]}
 sign_on:
-  corp: {client_id: dwd, rules: ["admin:sub=ann"], client_secret: {from_env: SECRET}}
+  corp: {client_id: dwd, rules: ["admin:sub=ann"], client_secret: {from_env: SECRET}, second_factors: [amr=mfa]}
 groups:
-  staff: {policies: [photos]}
+  staff: {policies: [photos], path: /media/, inline_policies: {list: *listing}}
 ldap:
   default:
     servers: ["ldap://127.0.0.1:1"]
     bind_dn: cn=dwd,dc=corp
     secret: {from_env: SECRET}
     user_base: dc=corp
+    plaintext: true
     groups: ["staff:cn=staff,dc=corp"]
 ldap_sign_on:
   default: {rules: ["admin:cn=storage,dc=corp"]}
 roles:
   etl: {policies: [readonly], provider: corp, claims: ["sub=app:*"], seconds_max: 7200}
   paused: {enabled: false, policies: [photos]}
+  guest:
+    path: /media/
+    description: Lists buckets
+    tags: {team: a}
+    inline_policies: {list: *listing}
+    any_user: true
+    trust_policy: {Statement: [{Effect: Allow, Principal: {AWS: "*"}, Action: "sts:AssumeRole"}]}
 users:
   ann: {groups: [staff], roles: [etl], policies: [writeonly], no_new_buckets: true, quota: {bytes: 1048576}}
   bob: {enabled: false, minio_compatible: true}
+  eva: {iam_api: true, path: /media/, tags: {team: a}, inline_policies: {list: *listing}}
 keys:
   ANNKEY: {user: ann, secret: {from_env: SECRET}}
   BOBKEY:
