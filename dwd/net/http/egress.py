@@ -132,6 +132,9 @@ _DIALING: ContextVar[tuple[EgressPolicy, tuple[str, ...]]] = ContextVar("dialing
 class GuardedConnector(aiohttp.TCPConnector):
     """Pools connections to the hosts that `reach` allows, directly or through the proxy."""
 
+    sends_secrets = True
+    """Whether a request can hold a secret, such as a bearer token."""
+
     def __init__(
         self,
         reach: EgressPolicy = ANYWHERE,
@@ -190,8 +193,9 @@ class GuardedConnector(aiohttp.TCPConnector):
             is_fallback = False
         if proxy is None or not self._reach.public or config.is_exception(host, port):
             return None, ()
-        # A failed lookup may be an outage, so a proxy that nobody chose gets nothing that it could read.
-        if is_fallback and (not request.is_ssl() or _INTERNAL_NAME.fullmatch(host) or (host, port) in _direct_hosts):
+        # A failed lookup may be an outage, so a proxy that nobody chose gets no secret that it could read.
+        shows_secrets = self.sends_secrets and not request.is_ssl()
+        if is_fallback and (shows_secrets or _INTERNAL_NAME.fullmatch(host) or (host, port) in _direct_hosts):
             return None, ()
         addresses = await self._look_up_cached(host, None if is_fallback else LOOKUP_SECONDS)
         was_direct = (host, port) in _direct_hosts

@@ -54,6 +54,8 @@ Private networks are allowed, because admins register the servers and most are o
 class _Connector(TimedConnector, GuardedConnector):
     """Routes and guards each connection, and reports its progress to the request's timer."""
 
+    sends_secrets = False  # S3 requests hold only a signature
+
 
 class Server:
     """The connection pool and throttle for all buckets on a server. Create it on the event loop, and close it."""

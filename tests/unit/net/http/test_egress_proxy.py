@@ -8,6 +8,7 @@ import re
 import socket
 import traceback
 from collections import deque
+from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -21,6 +22,7 @@ from dwd.net.http.tls import client_context
 from dwd.node.config.egress import Egress
 from dwd.node.config.listing import list_effective_settings
 from dwd.node.config.settings import Settings
+from dwd.objects.s3client import server as s3_server
 from tests.support.fakes.proxy import HOST, PASSWORD, rename, run_tinyproxy
 from tests.support.fakes.vendors import Slack
 
@@ -185,6 +187,18 @@ async def test_stray_proxy_gets_no_plain_text_and_no_internal_name(mock, monkeyp
     with pytest.raises(Unavailable, match="cannot resolve"):
         await post(url)
     assert not mock.asked
+
+
+@pytest.mark.parametrize(("host", "asked"), [(HOST, 1), ("s3.corp.test", 0), ("minio", 0)])
+async def test_s3_remote_without_tls_follows_the_variable_only_to_an_unknown_outside_name(
+    mock, monkeypatch, host, asked
+):
+    monkeypatch.setenv("http_proxy", mock.url)
+    monkeypatch.delattr(s3_server.TimedConnector, "connect")  # it needs a running request
+    async with egress.open_session(s3_server._Connector(SITE)) as session:
+        with suppress(*egress.HTTP_FAILURES):
+            await session.get(f"http://{host}/")
+    assert len(mock.asked) == asked
 
 
 async def test_stray_proxy_does_not_prolong_a_dns_outage(mock, monkeypatch):
