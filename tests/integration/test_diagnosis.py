@@ -93,7 +93,8 @@ def test_perf_measures_every_part_and_leaves_nothing_when_a_node_is_named(six: C
         "commit": {"commit", "quorum read"},
     }
     assert measured[0]["figures"][0]["target"] == str(six.data("n2").resolve())
-    assert set(six.data("n2").iterdir()) == before
+    changed = set(six.data("n2").iterdir()) ^ before
+    assert [path for path in changed if "uptime.json" not in path.name] == []  # a new node writes it after a while
 
 
 @pytest.mark.campaign
