@@ -14,6 +14,7 @@ from contextlib import contextmanager, suppress
 from dwd.base.errors import Unavailable
 from dwd.features.ldap.accounts import Values
 from dwd.features.ldap.settings import LdapSettings
+from dwd.runtime import portable
 
 try:
     import ldap
@@ -137,7 +138,8 @@ class Connection:
         if self._ldap.get_option(ldap.OPT_X_TLS_PACKAGE) == "GnuTLS":  # it ignores the minimum version
             self._ldap.set_option(ldap.OPT_X_TLS_CIPHER_SUITE, "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1")
         self._ldap.set_option(ldap.OPT_X_TLS_PROTOCOL_MIN, ldap.OPT_X_TLS_PROTOCOL_TLS1_2)
-        with os.fdopen(os.memfd_create("ldap-ca"), "wb", buffering=0) as file:  # libldap reads CAs only from files
+        # libldap reads CAs only from files.
+        with os.fdopen(portable.create_memory_file("ldap-ca"), "wb", buffering=0) as file:
             file.write(self._settings.authority.encode())
             own, system = f"/proc/self/fd/{file.fileno()}", ssl.get_default_verify_paths().cafile
             self._ldap.set_option(ldap.OPT_X_TLS_CACERTFILE, system if system and not self._settings.authority else own)
