@@ -114,12 +114,16 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="SHA-1",
-        use="an S3 checksum; with HMAC, Signature Version 2 where it is accepted",
-        libraries=_OPENSSL,
+        use="an S3 checksum; with HMAC, TOTP and Signature Version 2 where it is accepted",
+        libraries=_OPENSSL + _CRYPTOGRAPHY,
         approved=False,
         protects=False,
-        spelled=("sha1",),
-        only_in=("dwd.api.s3.core.sigv2", "dwd.api.s3.core.post_policy"),
+        spelled=("sha1", "totp"),
+        only_in=(
+            "dwd.api.s3.core.sigv2",
+            "dwd.api.s3.core.post_policy",
+            "dwd.features.compliance.enforcement.core.totp",
+        ),
     ),
     Algorithm(
         name="MD5",

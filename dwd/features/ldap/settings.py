@@ -13,6 +13,7 @@ from dwd.api.admin.kinds.handler import Entry, InvalidField, Names
 from dwd.api.admin.single_sign_on import RANKED_ROLES
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.net.http.sockets import is_loopback
+from dwd.net.http.tls import new_client_context
 
 SERVERS_MAX, RULES_MAX, ROLE_RULES_MAX = 8, 1_000, 50
 TEXT_CHARACTERS_MAX, SETTINGS_BYTES_MAX = 1_024, 200_000
@@ -110,8 +111,8 @@ def _check_servers(settings: LdapSettings) -> None:
         raise InvalidField("plaintext", "plaintext excludes ldaps:// and a CA", hint="omit it to use TLS")
     if settings.authority:
         try:
-            ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=settings.authority)
-        except (ssl.SSLError, TypeError, ValueError):
+            new_client_context(settings.authority.encode())
+        except (ssl.SSLError, ValueError):
             raise InvalidField("authority", "the CA is not a certificate", hint="give it in PEM") from None
 
 

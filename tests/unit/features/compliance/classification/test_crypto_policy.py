@@ -18,8 +18,8 @@ from dwd.node.interpreter import build_process_options, prepare_process
 from tests.support.features.classification import refused
 
 ROOT = Path(__file__).parents[5]
-MAKE_CONTEXTS = {"dwd.net.http.tls", "dwctl.probe"}
-"""The probe only diagnoses a handshake that has failed."""
+MAKE_CONTEXTS = {"dwd.net.http.tls", "dwctl.probe", "dwd.net.http.egress_config"}
+"""The probe only diagnoses a handshake that has failed, and `egress_config` only parses a CA file."""
 PRIMITIVES = (
     r"\bhashlib\.([a-z]\w+)",
     r"^\s*from hashlib import (.+)",
