@@ -78,6 +78,7 @@ def test_path_that_never_existed_is_not_found(name):
         import_module(name)
 
 
+@pytest.mark.slow
 def test_tree_imports_by_current_paths():
     paths = (path for folder in ("dwd", "dwctl", "tests", "examples") for path in (ROOT / folder).rglob("*.py"))
     found = ((path, re.findall(r"^ *from (dw[\w.]+) import", path.read_text(), re.MULTILINE)) for path in paths)

@@ -9,6 +9,8 @@ import sys
 import tomllib
 from pathlib import Path
 
+import pytest
+
 from dwd.base.version import VERSION
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 
@@ -23,6 +25,7 @@ def breaks(released: set[str], present: set[str]) -> set[str]:
     return lost | {line for line in present - released if REQUIRES in line and line.split(REQUIRES)[0] in released}
 
 
+@pytest.mark.slow
 def test_no_line_of_a_released_surface_is_lost() -> None:
     """It is one test, because printing the surface takes seconds."""
     printed = subprocess.run([sys.executable, "-m", "tools.surface"], cwd=ROOT, capture_output=True, check=False)

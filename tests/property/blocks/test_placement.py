@@ -132,6 +132,7 @@ def test_shares_follow_weights_within_two_percent_from_a_hundred_slots(
         check_balance(layout, fragments)
 
 
+@pytest.mark.slow
 def test_a_change_keeps_the_shares_within_two_percent() -> None:
     devices = cluster(9, 3)
     layout = plan_layout(devices, epoch=EPOCH)
@@ -207,6 +208,7 @@ def test_large_clusters_are_spread_and_keep_what_they_have(nodes: int, per_node:
     assert moved.moved_slots <= 0.02 * 128 * 6
 
 
+@pytest.mark.slow
 def test_nothing_moves_when_nothing_changed() -> None:
     devices = cluster(11, 4, 2, (10, 20, 30))
     before = plan_layout(devices, epoch=EPOCH, held_for=(6,))

@@ -116,6 +116,7 @@ def replay(group: Group, state: State, query: HistoryPage) -> None:
         query = replace(query, after=page.images[-1].stamp, after_number=page.last_number)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(1, 6))])
 def test_scan_and_history_give_every_state_and_leak_nothing(
     tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch

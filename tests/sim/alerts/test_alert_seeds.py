@@ -28,6 +28,7 @@ def test_one_incident_is_opened_and_resolved_when_the_leader_is_harmed_at_any_st
     play_each(partial(run_one_harm, harm), range(1, run_one_harm(None, 0) + 1), "at step")
 
 
+@pytest.mark.slow
 def test_nothing_is_lost_or_doubled_when_leaders_keep_changing() -> None:
     play_each(run_seed, range(6), "with seed")
 

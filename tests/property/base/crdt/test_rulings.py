@@ -121,6 +121,7 @@ class Story:
         return False
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 1_500), marks=pytest.mark.campaign)])
 def test_rulings_end_lose_nothing_and_bring_nothing_back(shards: dict[RegionId, Group], seeds: range) -> None:
     for seed in seeds:

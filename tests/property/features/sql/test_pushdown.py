@@ -151,6 +151,7 @@ def hold_to_the_whole_table(database: duckdb.DuckDBPyConnection, text: str) -> N
         assert rows_of(narrowed, checked.text, checked.values) == rows_of(plain, checked.text, checked.values)
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(60), deadline=None)
 @given(text=QUERIES)
 @example(text="SELECT sequence FROM audit WHERE NOT bucket LIKE 'a_b'")

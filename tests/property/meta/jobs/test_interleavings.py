@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -89,6 +90,7 @@ async def live(happenings: list[Event], seed: int) -> None:
     assert [node.failures for node in cluster.nodes.values() if node.failures] == []
 
 
+@pytest.mark.slow
 @settings(max_examples=examples(40), deadline=None)
 @example(happenings=[(0.0, "cancel", 1)], seed=0)  # between a runner's look at the row and its lease
 @given(happenings=events, seed=st.integers(0, 1 << 30))

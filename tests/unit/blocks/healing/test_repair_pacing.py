@@ -136,6 +136,7 @@ async def test_repair_resumes_when_clients_became_slower_by_themselves():
     assert (await model.measure(60))[0] > 0.85
 
 
+@pytest.mark.slow
 @virtually
 async def test_limit_falls_when_heavy_load_becomes_light():
     model = Model()
@@ -196,6 +197,7 @@ async def test_repair_slows_down_until_the_lag_that_it_causes_ends():
     assert sum(shares) / len(shares) > 0.25
 
 
+@pytest.mark.slow
 @virtually
 async def test_pauses_of_many_disks_do_not_add_up():
     model = Model(disks=6)

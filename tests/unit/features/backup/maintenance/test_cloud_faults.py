@@ -56,6 +56,7 @@ async def repeat_until_accepted(act):
     raise AssertionError("it never succeeded")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("cloud", [True, False], indirect=True)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 5))])
 async def test_nothing_is_blocked_replaced_or_lost_when_any_request_may_fail(keep, cloud, monkeypatch, seed):
