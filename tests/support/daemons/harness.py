@@ -34,7 +34,8 @@ T = TypeVar("T")
 clock = SystemClock()
 LOG_TAIL_LINES = 30
 COMMAND_SECONDS = 180.0
-POLL_SECONDS = 0.1
+POLL_SECONDS, POLL_SECONDS_MAX = 0.1, 1.5
+"""A long wait polls less often: a probe that starts dwctl would otherwise keep a core from the daemons."""
 ANY_MACHINE_SQL = ("sql.watch.failures=off", "sql.sandbox_required=off", "sql.timeout=2m")
 """Settings with which queries are answered after many that failed, on any kernel, and on a slow machine."""
 
@@ -106,8 +107,9 @@ def dwd_later(seconds: int, *arguments: str) -> Ran:
 
 def until(what: str, probe: Callable[[], T], *, seconds: float = 60.0) -> T:
     """Ask `probe` until its answer is true; that answer. Fails with the last answer or error when time is up."""
-    deadline = clock.monotonic() + seconds
+    began = clock.monotonic()
     while True:
+        asked = clock.monotonic()
         last: object = None
         try:
             answer = probe()
@@ -120,9 +122,10 @@ def until(what: str, probe: Callable[[], T], *, seconds: float = 60.0) -> T:
             if error.response["ResponseMetadata"]["HTTPStatusCode"] != HTTPStatus.SERVICE_UNAVAILABLE:
                 raise
             last = error
-        if clock.monotonic() >= deadline:
+        now = clock.monotonic()
+        if now - began >= seconds:
             raise AssertionError(f"not within {seconds:.0f} s: {what}; last: {last!r}")
-        time.sleep(POLL_SECONDS)
+        time.sleep(max(POLL_SECONDS, min((now - began) / 4, 5 * (now - asked), POLL_SECONDS_MAX)))
 
 
 class Cluster:
