@@ -171,9 +171,15 @@ integration: $(READY) ## run the tests that start real daemons
 slow: $(READY) ## run the tests that take seconds each
 	$(IN_PARALLEL) -m "slow and not campaign"
 
+release-check: $(READY) $(S3_READY) $(SECURITY_READY) ## run a short form of every subject of the campaign
+## WITHOUT="test_image" omits what this machine cannot run
+	$(IN_PARALLEL) --fill-idle -o faulthandler_timeout=1800 -rsfE -m campaign \
+		--release-check=tests/release_check.toml $(addprefix --without=,$(WITHOUT))
+
 campaign: $(READY) $(S3_READY) $(SECURITY_READY) ## run the long tests and every sampled case (hours)
+## continues an interrupted run of the same source
 ## PART=2/20 runs one part; RECORD=1 saves the times
-	$(CAMPAIGN) -rsfE -m "campaign or sampled" $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
+	$(CAMPAIGN) -rsfE -m "campaign or sampled" --resume=dist/campaign $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
 
 upgrade-campaign: $(READY) ## test upgrades between real wheels, with faults
 	$(CAMPAIGN) -m campaign tests/integration/test_upgrades.py tests/integration/test_upgrade_faults.py tests/integration/test_upgrade_hook.py tests/integration/test_upgrade_pages.py
@@ -191,7 +197,7 @@ s3-conformance: $(S3_READY) ## run a checkout of ceph/s3-tests (S3_TESTS=folder)
 
 console: $(READY) ## test every console page in Chromium
 ## PICTURES=folder saves screenshots
-	CONSOLE_PICTURES=$(PICTURES) $(PYTEST) -m campaign tests/console
+	CONSOLE_PICTURES=$(PICTURES) $(CAMPAIGN) -m campaign tests/console
 
 SQLMAP ?=
 sql-guard: $(READY) ## count the errors of the SQL injection detector

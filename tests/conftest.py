@@ -37,6 +37,8 @@ pytest_plugins = [
     "tests.support.parts",
     "tests.support.sampling",
     "tests.support.scheduling",
+    "tests.support.release_check",  # this and the next import those above
+    "tests.support.resuming",
 ]
 collect_ignore = ["clients"]  # these have an environment of their own: `make s3`
 
@@ -79,7 +81,7 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
         yield
     finally:
         if SIX in item.config.stash and nextitem and nextitem.path != item.path:
-            later = item.session.items[item.session.items.index(nextitem) :]
+            later = item.session.items[item.session.items.index(item) + 1 :]
             if not any("six" in one.fixturenames for one in later):
                 item.config.stash[SIX].close()
                 del item.config.stash[SIX]

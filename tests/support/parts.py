@@ -52,12 +52,17 @@ def estimates(tests: Iterable[str]) -> list[int]:
     return [known.get(test) or ceil(fmean(by_file[test.partition("::")[0]] or [UNRECORDED_SECONDS])) for test in tests]
 
 
+def shares_fixtures(path: Path) -> bool:
+    """Returns whether the tests of a file may build on each other."""
+    return 'scope="module"' in path.read_text()
+
+
 def assign_parts(tests: Sequence[str], count: int, root: Path) -> list[int]:
     """Returns the part of each test. The tests' paths are relative to `root`."""
     units: list[list[int]] = []
     for path, pairs in groupby(zip(tests, estimates(tests), strict=True), lambda pair: pair[0].partition("::")[0]):
         seconds = [took for _, took in pairs]
-        units += [seconds] if 'scope="module"' in (root / path).read_text() else [[took] for took in seconds]
+        units += [seconds] if shares_fixtures(root / path) else [[took] for took in seconds]
     numbers = part_numbers([sum(unit) for unit in units], count)
     return [number for unit, number in zip(units, numbers, strict=True) for _ in unit]
 

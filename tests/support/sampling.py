@@ -34,13 +34,18 @@ def sample(cases: Iterable[T], *, one_in: int) -> Iterator[T]:
     return islice(cases, 0, None, one_in)
 
 
+def by_form(*, short: T, long: T) -> T:
+    """Returns the size or duration of a campaign test: `long` in the campaign, and `short` in the release check."""
+    return long if _run.thorough else short
+
+
 def seeds(count: int) -> list[Any]:
     """Returns parameters: the first seed for `make test`, and the others for the campaign."""
     return [0, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(1, count))]
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--thorough", action="store_true", help="try every case of the tests that are marked `sampled`")
+    parser.addoption("--thorough", action="store_true", help="try every sampled case, and run the long forms")
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -4,6 +4,7 @@ Collecting all tests takes most of a minute, and pytest-xdist would repeat that 
 
 A worker takes one batch at a time: all tests of the shared cluster, or else one file. Tests of daemons come first, on
 two workers. The other workers start after them: idle daemons use the cores for as long as their tests are held up.
+With `--fill-idle` they start at once, and take a batch whenever the running tests leave the cores partly idle.
 
 Hazard: importing a test must not start a thread or open a gRPC channel, since neither survives a fork.
 """
@@ -13,10 +14,12 @@ from __future__ import annotations
 import multiprocessing
 import os
 import sys
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import chain, groupby, pairwise
+from itertools import groupby, pairwise
 from multiprocessing.connection import Connection, wait
+from pathlib import Path
 from warnings import WarningMessage
 
 import pytest
@@ -24,21 +27,29 @@ import pytest
 from dwctl.dev.layout import ENV_PORTS, PORTS
 
 DAEMON_WORKERS = 2
+IDLE_CORES_MIN, IDLE_SECONDS = 0.5, 4.0
+"""Another batch starts when this many cores were idle on average for this long."""
 LAST_ON_SHARED = "test_disks"
 """It leaves a lost device in the shared cluster and in its older layouts."""
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--workers", type=int, default=1, metavar="N", help="run the tests in N processes")
+    parser.addoption("--fill-idle", action="store_true", help="use more than two workers only while cores are idle")
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    items[:] = in_order(items)
+
+
+def in_order(items: list[pytest.Item]) -> list[pytest.Item]:
     """Keeps the tests of a file together and in their order."""
     sharing = _sharing(items)
     with_daemons = {item.path for item in items if item.get_closest_marker("integration")}
-    items.sort(
-        key=lambda item: (item.path not in sharing, item.path not in with_daemons, item.path.stem == LAST_ON_SHARED)
+    return sorted(
+        items,
+        key=lambda item: (item.path not in sharing, item.path not in with_daemons, item.path.stem == LAST_ON_SHARED),
     )
 
 
@@ -52,14 +63,15 @@ def pytest_runtestloop(session: pytest.Session) -> bool | None:
         raise pytest.UsageError("each of the --workers would empty --basetemp: set TMPDIR instead")
     pool = Pool(session)
     of_daemons = {item.nodeid for item in session.items if item.get_closest_marker("integration")}
+    fills_idle = config.getoption("fill_idle")
     try:
         for number in range(count):
-            while number >= DAEMON_WORKERS and pool.workers and not of_daemons <= pool.finished:
+            while number >= DAEMON_WORKERS and not fills_idle and pool.workers and not of_daemons <= pool.finished:
                 pool.receive()
             if (to_parent := pool.fork()) is not None:
                 session.testsfailed = 0
                 _become_worker(config, to_parent, number, count)
-                for item, following in pairwise(chain(pool.claimed(), [None])):
+                for item, following in pool.claimed(only_when_idle=fills_idle and number >= DAEMON_WORKERS):
                     config.hook.pytest_runtest_protocol(item=item, nextitem=following)
                     if session.shouldfail:
                         break
@@ -103,14 +115,20 @@ class Pool:
         self.workers.clear()
         return writing
 
-    def claimed(self) -> Iterator[pytest.Item]:
-        """Yields the tests of the batches that no other worker has taken."""
+    def claimed(self, *, only_when_idle: bool) -> Iterator[tuple[pytest.Item, pytest.Item | pytest.Session]]:
+        """Yields the tests of the batches that no other worker has taken, each with the test that follows it.
+
+        The session follows the last test of a batch, so that only the session's fixtures stay.
+        """
         while True:
+            while only_when_idle and (seen := self._next.value) < len(self._batches):
+                if idle_cores(IDLE_SECONDS) >= IDLE_CORES_MIN and self._next.value == seen:
+                    break
             with self._next.get_lock():
                 number, self._next.value = self._next.value, self._next.value + 1
             if number >= len(self._batches):
                 return
-            yield from self._batches[number]
+            yield from pairwise([*self._batches[number], self._session])
 
     def receive(self) -> None:
         """Calls the hooks that workers have called."""
@@ -174,6 +192,19 @@ class Forwarder:
             one = warning_message
             plain = WarningMessage(str(one.message), one.category, one.filename, one.lineno)
             self.parent.send(("warning", {"warning_message": plain, "when": when, "nodeid": nodeid, "location": None}))
+
+
+def idle_cores(seconds: float) -> float:
+    """Returns how many of the usable cores are idle on average during the next `seconds`."""
+    usable = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+
+    def idle_ticks() -> int:
+        rows = map(str.split, Path("/proc/stat").read_text().splitlines())
+        return sum(int(row[4]) for row in rows if row[0] in usable)
+
+    before = idle_ticks()
+    time.sleep(seconds)
+    return (idle_ticks() - before) / os.sysconf("SC_CLK_TCK") / seconds
 
 
 def _become_worker(config: pytest.Config, parent: Connection, number: int, count: int) -> None:
