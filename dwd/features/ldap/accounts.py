@@ -59,6 +59,10 @@ def parse_account(dn: str, values: Values, login_attribute: str, now_ms: int) ->
     )
 
 
+def format_ldap_time(unix_ms: int) -> str:
+    return datetime.fromtimestamp(unix_ms / 1_000, UTC).strftime("%Y%m%d%H%M%S")
+
+
 def _find_refusal(values: Values, now_ms: int) -> str:
     if (
         _read_number(values, "useraccountcontrol") & _ACCOUNT_DISABLE
@@ -66,7 +70,7 @@ def _find_refusal(values: Values, now_ms: int) -> str:
         or _read_text(values, "nsaccountlock").lower() == "true"
     ):
         return "the account is disabled"
-    now = datetime.fromtimestamp(now_ms / 1_000, UTC).strftime("%Y%m%d%H%M%S")
+    now = format_ldap_time(now_ms)
     has_expired = (
         0 < _read_number(values, "accountexpires") <= (now_ms + _MS_FROM_1601_TO_1970) * _FILETIME_TICKS_PER_MS
         or 0 < _read_number(values, "shadowexpire") <= now_ms // DAY_MS

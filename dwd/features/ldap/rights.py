@@ -11,7 +11,8 @@ from collections.abc import Collection
 
 from dwd.api.admin.single_sign_on import RANKED_ROLES
 from dwd.api.admin.tokens import ROLES
-from dwd.features.ldap.accounts import Account
+from dwd.base.units import DAY_MS
+from dwd.features.ldap.accounts import Account, format_ldap_time
 from dwd.features.ldap.settings import split_rule
 from dwd.features.ldap.store import LdapConfig
 from dwd.meta.core.control.iam.entities import (
@@ -31,6 +32,11 @@ from dwd.meta.view import ControlView
 
 MISSING = "the account is not in the directory"
 UNMAPPED = "none of the account's groups is mapped to a policy"
+STALE_BEFORE = "ldap-stale-before"
+"""The user attribute with the time before which a copy of the account is distrusted. Enabling it removes this.
+
+Hazard: each domain controller dates a change by when it heard of it. A copy that looks older may thus be the newer one.
+"""
 _STALE = "the account was disabled, and this server has an older copy of it; if that lasts, edit the account once"
 
 
@@ -39,6 +45,7 @@ class RightsMapper:
 
     def __init__(self, view: ControlView, config: LdapConfig) -> None:
         self._view, self._role_rules = view, [split_rule(rule) for rule in config.role_rules]
+        self._servers = len(config.settings.servers)
         self._grants = defaultdict[str, list[tuple[Entity, str]]](list)
         for kind, name, dn in config.settings.list_grants():
             self._grants[dn].append((kind, name))
@@ -47,7 +54,7 @@ class RightsMapper:
         """Returns why the person may not sign in, whatever their groups are."""
         if (user := self._view.user(account.user)) and user.standing is Standing.DISABLED:
             return "an admin has disabled the user"
-        return account.refusal or (_STALE if self._is_stale(account) else "")
+        return account.refusal or (_STALE if self.is_stale(account) else "")
 
     def choose_role(self, groups: Collection[str]) -> TokenRole | None:
         roles = {role for role, dn in self._role_rules if dn in groups}
@@ -74,11 +81,12 @@ class RightsMapper:
         if account is None:
             return self._drop_unchanged(user, {LDAP_SUSPENDED: MISSING})
         disabled_at = max(account.changed, self._read(user).get(LDAP_DISABLED_AT, "0"))
-        return self._drop_unchanged(user, {LDAP_SUSPENDED: account.refusal, LDAP_DISABLED_AT: disabled_at})
+        wanted = {LDAP_SUSPENDED: account.refusal, LDAP_DISABLED_AT: disabled_at, STALE_BEFORE: disabled_at}
+        return self._drop_unchanged(user, wanted)
 
     def plan_update(self, account: Account, groups: Collection[str]) -> Attributes:
         """Returns the attribute changes for an account that is in good standing."""
-        if self._is_stale(account):
+        if self.is_stale(account):
             return {}
         old, reason = self._read(account.user), self.explain_no_access(account.user, groups)
         wanted = {key: "" for key, value in old.items() if value == FROM_LDAP and ":" in key}
@@ -86,10 +94,22 @@ class RightsMapper:
             wanted[kind.reference(name)] = old.get(kind.reference(name), FROM_LDAP)
         if LDAP_LOGIN not in old:
             wanted[NO_NEW_BUCKETS] = YES
-        return self._drop_unchanged(account.user, wanted | {LDAP_LOGIN: account.login, LDAP_SUSPENDED: reason})
+        wanted |= {LDAP_LOGIN: account.login, LDAP_SUSPENDED: reason, STALE_BEFORE: ""}
+        return self._drop_unchanged(account.user, wanted)
 
-    def _is_stale(self, account: Account) -> bool:
-        return "" < account.changed < self._read(account.user).get(LDAP_DISABLED_AT, "")
+    def is_stale(self, account: Account) -> bool:
+        return "" < account.changed < self._read(account.user).get(STALE_BEFORE, "")
+
+    def is_enabled_again(self, user: str, copies: Collection[Account | None], now_ms: int) -> bool:
+        """Judges an account that looks stale by its copies on all servers that answer.
+
+        One copy must be newer than the disabling. The server that reported it may be gone, so after a day it is enough
+        that all servers agree.
+        """
+        enabled = [copy for copy in copies if copy and not copy.refusal]
+        if len(enabled) == self._servers and self._read(user).get(STALE_BEFORE, "") < format_ldap_time(now_ms - DAY_MS):
+            return True
+        return len(enabled) == len(copies) and not all(map(self.is_stale, enabled))
 
     def _drop_unchanged(self, user: str, wanted: Attributes) -> Attributes:
         old = self._read(user)

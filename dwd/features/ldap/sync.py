@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -24,7 +26,7 @@ from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.guessing import REFUSED
 from dwd.features.ldap.reader import DirectoryReader, Parents
-from dwd.features.ldap.rights import MISSING, RightsMapper
+from dwd.features.ldap.rights import MISSING, STALE_BEFORE, RightsMapper
 from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT
 from dwd.features.ldap.store import LdapConfig, LdapStore
 from dwd.meta.core.control.iam.entities import (
@@ -123,7 +125,7 @@ class SyncPass:
         """Returns false if changes remain for the next pass. Raises DwError."""
         await self._client.run(self._config, DirectoryReader.require_people)
         await self._check_operators()
-        parents, differing = None, list[str]()
+        parents, differing, stale = None, list[str](), list[str]()
         try:
             parents = await self._client.run(self._config, DirectoryReader.read_parents)
             if missing := await self._client.run(self._config, DirectoryReader.list_missing_groups):
@@ -135,12 +137,31 @@ class SyncPass:
             ended = (user for user in users if user not in answer.accounts or answer.accounts[user].refusal)
             await self._commit({user: self._mapper.plan_suspension(user, answer.accounts.get(user)) for user in ended})
             differing += [user for user, changes in self._plan_updates(answer).items() if changes]
+            stale += [user for user in answer.groups if self._mapper.is_stale(answer.accounts[user])]
+        differing += await self._confirm_enabled(stale) if stale else []
         deadline = self._context.clock.monotonic() + UPDATE_SECONDS
         for start in range(0, len(differing), USERS_PER_LOOKUP):
             if self._context.clock.monotonic() > deadline:
                 return False
             await self._commit(self._plan_updates(await self._look_up(differing[start : start + USERS_PER_LOOKUP])))
         return True
+
+    async def _confirm_enabled(self, users: Sequence[str]) -> list[str]:
+        """Asks every server about accounts that look stale. Returns those that are enabled, and trusts them again."""
+        answers = []
+        for server in self._config.settings.servers:
+            config = replace(self._config, settings=self._config.settings.model_copy(update={"servers": (server,)}))
+            with suppress(Unavailable):
+                answers.append(await self._client.run(config, lambda reader: reader.find_by_user(users)))
+        now_ms = self._context.clock.unix_ms()
+        enabled = [
+            user
+            for user in users
+            if self._mapper.is_enabled_again(user, [accounts.get(user) for accounts in answers], now_ms)
+        ]
+        for start in range(0, len(enabled), USERS_PER_PAGE):
+            await self._commit({user: {STALE_BEFORE: ""} for user in enabled[start : start + USERS_PER_PAGE]})
+        return enabled
 
     async def _check_operators(self) -> None:
         tokens = [
