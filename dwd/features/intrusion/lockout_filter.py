@@ -77,6 +77,10 @@ class LockoutFilter:
             self.update(policy, self._stored, self._allowances)
         return True
 
+    def is_known_network(self, credential: str, address: str) -> bool:
+        known, network = self._directory.credential(credential), host_and_network_of(address)[1]
+        return known is not None and self._directory.familiar(known.who).knows(network, self._clock.unix_ms())
+
     def seconds_to_expiry(self) -> float:
         return (self._next_end_ms - self._clock.unix_ms()) / 1000
 

@@ -58,6 +58,7 @@ class IntrusionMiddleware:
         middleware.masks.append(lambda request: lockouts.mask_failure(request.credential, request.address))
         middleware.observers.insert(0, self.observe)  # it sees a request before the audit hook does
         middleware.sampling_secret = self._secret
+        middleware.is_known_network = lockouts.is_known_network
         lockouts.on_follow = middleware.suspects.set
         middleware.suspects.set(lockouts.suspects)
 

@@ -91,6 +91,8 @@ class Middleware:
 
         If it is empty, the workers report each request separately.
         """
+        self.is_known_network: Callable[[str, str], bool] = lambda _credential, _address: False
+        """Returns whether a credential's owner has recently signed in from the network of an address."""
         self.suspects = Suspects()
         self.refusals = RefusalLog()
         self.witness: AuditHook | None = None

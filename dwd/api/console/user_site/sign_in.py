@@ -12,7 +12,7 @@ from dwd.api.console.context import UserServices
 from dwd.api.console.user_site.sessions import Login, UserSessions, find_credential, record_user
 from dwd.base.errors import Busy, PermissionDenied, Unauthenticated
 from dwd.base.units import counted
-from dwd.base.validation.rates import Rate, Rates
+from dwd.base.validation.rates import CALLERS_MAX, Rate, Rates
 from dwd.meta.core.control.iam.entities import CLAIMS, GENERATION, LDAP_LOGIN, SECONDS_MAX, Entity
 from dwd.net.http.limiter import grouped
 from dwd.net.keys.access_keys import is_generated_id
@@ -27,7 +27,10 @@ from dwd.objects.s3client.core.requests import Keys
 KEY_FAILURES = Rate(per_second=0.1, burst=10)
 """Limits the failures for one key from one address."""
 CHOSEN_FAILURES = Rate(per_second=0.2, burst=50)
-"""Limits the failures from all addresses for a key whose secret may be guessable. One address cannot exhaust it."""
+"""Limits the failures for a key whose secret may be guessable. Strangers cannot exhaust it for the key's owner.
+
+It applies separately to each address that has signed in with the key, to the owner's known networks, and to the rest.
+"""
 ADDRESS_FAILURES = Rate(per_second=2, burst=200)
 """Limits all failures from one address, which a whole office may share. Successful sign-ins never count."""
 SIGNED_IN_SECONDS = 12 * 3_600
@@ -44,15 +47,19 @@ class UserSignIn:
         self._view = services.node.meta.view
         self._by_key, self._by_address = Rates(KEY_FAILURES), Rates(ADDRESS_FAILURES)
         self._by_chosen_key = Rates(CHOSEN_FAILURES)
+        self._signed_in: dict[str, None] = {}
+        """The pairs of an address and a key that have signed in, the most recent last."""
 
     def is_key(self, access_key: str) -> bool:
         return len(access_key) <= KEY_CHARACTERS_MAX and self._view.access_key(access_key).key is not None
 
     async def authenticate_key(self, access_key: str, secret: str, address: str) -> Login:
         network = grouped(address)
-        limits = [(self._by_key, f"{network} {access_key[:KEY_CHARACTERS_MAX]}"), (self._by_address, network)]
+        pair = f"{network} {access_key[:KEY_CHARACTERS_MAX]}"
+        limits = [(self._by_key, pair), (self._by_address, network)]
         if self.is_key(access_key) and self._may_be_chosen(access_key):
-            limits.append((self._by_chosen_key, access_key))
+            origin = "known" if self._middleware.is_known_network(access_key, address) else "unknown"
+            limits.append((self._by_chosen_key, pair if pair in self._signed_in else f"{origin} {access_key}"))
         for rates, caller in limits:
             if wait := math.ceil(rates.take(caller, self._services.node.clock.monotonic())):
                 hint = f"wait {counted(wait, 'second')}"
@@ -62,6 +69,7 @@ class UserSignIn:
             if credential := await find_credential(self._services.credentials, keys):
                 for rates, caller in limits:
                     rates.refund(caller)
+                self._remember(pair)
                 user = credential.caller.user
                 return Login(name=self._view.iam_attributes(Entity.USER, user).get(LDAP_LOGIN, user), keys=keys)
         hint = "enter the ID and the secret of an access key that is enabled and has not expired"
@@ -90,6 +98,12 @@ class UserSignIn:
         record_user(request, credential)
         await self._middleware.admit(request)
         return self._sessions.begin(login, credential)
+
+    def _remember(self, pair: str) -> None:
+        self._signed_in.pop(pair, None)
+        self._signed_in[pair] = None
+        if len(self._signed_in) > CALLERS_MAX:
+            del self._signed_in[next(iter(self._signed_in))]
 
     def _may_be_chosen(self, access_key: str) -> bool:
         return not is_generated_id(access_key) or GENERATION in self._view.iam_attributes(Entity.KEY, access_key)
