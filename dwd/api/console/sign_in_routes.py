@@ -27,6 +27,7 @@ from dwd.api.console.user_site.sessions import Login
 from dwd.api.console.user_site.sign_in import UserSignIn
 from dwd.api.rest.authentication import bearer_of
 from dwd.api.rest.mounts import MountRequest
+from dwd.api.rest.user_share import SIGN_IN_SHARE
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.middleware import run_request
 from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied
@@ -76,6 +77,7 @@ class SignInRoutes:
         if "password" in form:
             request.address, credential = client, ""
             authenticate = partial(self._sign_in.authenticate_password, form, client)
+            authenticate = partial(self._run_in_share, incoming, authenticate)
         elif self._users is None or credential or form["code"]:
             authenticate = partial(self._sign_in.authenticate_form, form, request.address)
         else:
@@ -92,16 +94,22 @@ class SignInRoutes:
             sent = browsers.cookies(head.headers, name)
             cookie = sent[0] if len(sent) == 1 else ""
             authenticate = partial(self._sign_in.finish_code_flow, provider, redirect_uri, cookie, head.query, address)
+            authenticate = partial(self._run_in_share, incoming, authenticate)
             return await self._start_session(
                 incoming, authenticate, _sanitize_redirect(parse_return_url(cookie)), before
             )
         go_to = _sanitize_redirect(head.query.get("next", ""))
         try:
+            incoming.admit_user(SIGN_IN_SHARE)
             url, cookie = await self._sign_in.begin_code_flow(provider, redirect_uri, go_to, address)
         except DwError as error:
             return await self._render_refusal(incoming, go_to, error)
         cookie_header = browsers.build_cookie_header(name, cookie, secure=incoming.secure, seconds=AWAY_SECONDS)
         return Reply(status=303, headers={"Location": url, **cookie_header})
+
+    async def _run_in_share(self, incoming: MountRequest, authenticate: Callable[[], Awaitable[SignedIn]]) -> SignedIn:
+        incoming.admit_user(SIGN_IN_SHARE)
+        return await authenticate()
 
     async def _serve_device_flow(self, incoming: MountRequest, form: Arguments) -> Reply:
         """Starts or polls the device flow. Only its outcome is audited, so polls do not fill the audit log."""

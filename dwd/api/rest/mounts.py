@@ -5,6 +5,7 @@ The mounted handler authenticates those requests itself.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Protocol
 
 from dwd.api.s3.body import BodySource
@@ -31,6 +32,8 @@ class MountRequest:
     """Whether the connection is safe from eavesdropping."""
     client: Sender | None = None
     """The client as access policies see it, which trusted proxies may have reported."""
+    admit_user: Callable[[float], None] = lambda _share: None
+    """Counts the request as a user's. Raises Busy if users already hold this share of one of the listener's limits."""
 
 
 class Mount(Protocol):

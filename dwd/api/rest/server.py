@@ -12,6 +12,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 
 from aiohttp import web
 
@@ -24,6 +25,7 @@ from dwd.api.rest.exchange import Endpoint, Exchange, RestContext
 from dwd.api.rest.mounts import Mount, MountRequest, host_name
 from dwd.api.rest.options import RestOptions
 from dwd.api.rest.principal import Principal
+from dwd.api.rest.user_share import UserShare
 from dwd.api.s3 import telemetry as gateway_telemetry
 from dwd.api.s3.core.head import RequestHead, check_headers, parse_head, parse_query, split_target
 from dwd.api.s3.exchange import Reply
@@ -117,6 +119,7 @@ class RestServer:
         self.requests = RequestLimiter(
             self._limiter, clock, places=self._options.requests_max, queue_seconds=self._options.place_seconds
         )
+        self._users = UserShare(self._options)
         self._refusals = Refusals("rest")
         self._http: HttpServer | None = None
         self._listener: Listener | None = None
@@ -188,6 +191,7 @@ class RestServer:
         try:
             reply = await self._route_request(ticket, headers, body)
             leaving = self._stopping or record.error == "rest.busy" or self.admission() is not Admission.OPEN
+            leaving = leaving or self._users.must_close(ticket, self._limiter.count)
             close = leaving or body.awaits_continue or body.silent or not can_keep_alive(request, headers)
             record.status = reply.status
             return await send(
@@ -195,6 +199,7 @@ class RestServer:
             )
         finally:
             self.requests.finish(ticket)
+            self._users.finish(ticket)
             self.clients.discard(record.request_id)
             seconds = self._clock.monotonic() - started
             telemetry.record_request(record, seconds, self._clock)
@@ -212,7 +217,7 @@ class RestServer:
             if mount := self.mounts.get("/" + path[1:].partition("/")[0]):
                 record.operation = "console"
                 await self._acquire_request_slot(ticket, headers)
-                reply = await mount.answer(self._build_mount_request(request, headers, body, record))
+                reply = await mount.answer(self._build_mount_request(ticket, headers, body))
                 return reply if reply.stream is None else await self._admit_reply(reply, record)
             if not self._is_loaded and path not in self._probe_paths:
                 await self._load_endpoints()
@@ -310,9 +315,8 @@ class RestServer:
             return True
         return self._options.published_on_loopback and _names_loopback(host)
 
-    def _build_mount_request(
-        self, request: web.BaseRequest, headers: dict[str, str], body: SocketBody, record: AccessRecord
-    ) -> MountRequest:
+    def _build_mount_request(self, ticket: Ticket, headers: dict[str, str], body: SocketBody) -> MountRequest:
+        request, record = ticket.request, ticket.record
         sender = sender_of(request)
         secure = bool(sender.tls_version) or self._options.tls_proxy
         head = parse_head(request.method, request.raw_path, headers)
@@ -321,8 +325,19 @@ class RestServer:
         console = self._build_request(Interface.CONSOLE, head, record)
         client = self._options.find_client(sender, headers)
         return MountRequest(
-            head=head, body=body, record=record, request=console, secure=secure, private=private, client=client
+            head=head,
+            body=body,
+            record=record,
+            request=console,
+            secure=secure,
+            private=private,
+            client=client,
+            admit_user=partial(self._admit_user, ticket),
         )
+
+    def _admit_user(self, ticket: Ticket, share: float) -> None:
+        if not self._users.try_admit(ticket, share):
+            raise _build_overload_error()
 
     def _admit_and_start_trace(self, endpoint: Endpoint, record: AccessRecord) -> None:
         if endpoint.operation.tag == BLOBS:

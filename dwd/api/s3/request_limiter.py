@@ -66,6 +66,7 @@ class Ticket:
     def release_slot(self) -> None:
         if self.place is not None:
             self.place.release()
+            self.place = None
         if self.turn is not None:
             self.turn.release()
 

@@ -30,6 +30,7 @@ from dwd.api.console.user_site.view import Handler, TemplateView, UserPage, User
 from dwd.api.rest.core.problems import build_problem_document
 from dwd.api.rest.core.routing import Route, Template
 from dwd.api.rest.mounts import MountRequest
+from dwd.api.rest.user_share import USERS_SHARE
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import DwError, InvalidArgument, NotFound, Unauthenticated
 from dwd.base.validation.rates import Rate, Rates
@@ -88,6 +89,7 @@ class UserSite:
             self._middleware.finish(request.create_sibling("SignOut", Effect.SIGN_IN))
             removal = browsers.session_cookie(self._options, "", incoming.secure)
             return Reply(status=204, headers={"HX-Redirect": SIGN_IN, **removal})
+        incoming.admit_user(USERS_SHARE)
         credential = await self.sessions.authenticate(session)
         record_user(request, credential)
         async with self._middleware.wrap_request(request.create_sibling("Visit", Effect.LOOK)):
