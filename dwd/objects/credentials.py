@@ -96,8 +96,6 @@ class ControlCredentials:
             if token:
                 raise PermissionDenied("s3.expired_token", "The provided token has expired.")
             raise Unauthenticated("s3.invalid_access_key", "The access key has expired.")
-        if credential.session is not None and is_session_revoked(self._view, credential.session):
-            raise _build_revoked_error()
         return credential
 
     async def _load_key(self, access_key: str, session: Session | None = None) -> Credential | None:
@@ -144,9 +142,8 @@ class ControlCredentials:
         elif session.user:
             caller, who = await self._build_person_caller(access_key, session), f"user/{session.user}"
         else:
-            if session.provider not in Entity.PROVIDER.list_referenced(
-                self._view.iam_attributes(Entity.ROLE, session.role)
-            ):
+            providers = Entity.PROVIDER.list_referenced(self._view.iam_attributes(Entity.ROLE, session.role))
+            if session.provider not in providers or is_session_revoked(self._view, session):
                 raise _build_revoked_error()
             caller, who = await self._build_role_caller(access_key, session, {}), session.web_identity
         caller = replace(caller, session_keys=self._list_condition_keys(session))

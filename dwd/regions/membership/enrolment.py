@@ -22,6 +22,7 @@ from dwd.meta.core.control.replication.schema import VERSION
 from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
+from dwd.objects.iam.revoked_sessions import list_keys_of_revoked_sessions
 from dwd.regions.approval_delay import APPROVALS_VERSION, read_delay_seconds
 from dwd.regions.membership.admission import APPLY, APPLY_WITH_IAM
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
@@ -80,7 +81,7 @@ class Enrolment:
             version=self.meta.version(CONTROL_GROUP),
         )
         await self.meta.refresh_view(deadline=deadline)
-        path = APPLY_WITH_IAM if self.meta.view.list_iam_holders(*AFFECT_ACCESS) else APPLY
+        path = APPLY_WITH_IAM if self._needs_iam_details() else APPLY
         try:
             reply = await send_join_request(token, application, self.clock, deadline=deadline, path=path)
         except DwError as error:
@@ -88,6 +89,11 @@ class Enrolment:
                 raise _make_older_regions_error("the inviting region") from error
             raise
         return await self.paxos.learn(reply.charter, deadline=deadline)
+
+    def _needs_iam_details(self) -> bool:
+        """Returns whether a region below DETAILS_VERSION would grant access that this one refuses."""
+        view = self.meta.view
+        return bool(view.list_iam_holders(*AFFECT_ACCESS) or list_keys_of_revoked_sessions(view, self.clock.unix_ms()))
 
     async def admit(self, token: str, application: Application) -> CharterNews:
         """Admits the cluster that presented the token with this ID, and returns the new config.
@@ -113,8 +119,10 @@ class Enrolment:
         if application.version < APPROVALS_VERSION and read_delay_seconds(self.meta.view):
             message = "approvals.delay is set, which needs release 1.4 in every region"
             raise SafetyRefused("approval.unsupported", message, hint="finalize 1.4 in this cluster first")
-        if application.version < DETAILS_VERSION and self.meta.view.list_iam_holders(*AFFECT_ACCESS):
-            message = "the IAM API is in use, which needs release 1.4 in every region"
+        if application.version < DETAILS_VERSION and self._needs_iam_details():
+            message = (
+                "the IAM API is in use or a user has just revoked sessions, which needs release 1.4 in every region"
+            )
             raise SafetyRefused("iam.unsupported", message, hint="finalize 1.4 in this cluster first")
         amend = partial(
             config_changes.admit,
@@ -153,7 +161,7 @@ class Enrolment:
 def _make_older_regions_error(regions: str) -> SafetyRefused:
     return SafetyRefused(
         "iam.unsupported",
-        f"this cluster uses the IAM API or keys from the console, but release 1.4 is not finalized in {regions}",
+        f"this cluster uses the IAM API, or users' own keys or revocations, but 1.4 is not finalized in {regions}",
         hint="upgrade there, run `dwctl upgrade finalize`, and join again",
     )
 

@@ -127,9 +127,16 @@ KINDS = (
     Kind(name="tokens", title="API tokens", tables={"api_tokens": Saved("API token")}),
     Kind(
         name="revoked_links",
-        title="Revoked links and sessions",
-        records={"share.revoked": Saved("revoked link"), "sts.revoked": Saved("revoked session")},
+        title="Revoked links",
+        records={"share.revoked": Saved("revoked link")},
         rollback_checks=(rollback_checks.REVOKED_LINK,),
+    ),
+    Kind(
+        name="revoked_sessions",
+        title="Revoked sessions",
+        stored_with="users",
+        replication=Replication.ALL_REGIONS,
+        rollback_checks=(rollback_checks.REVOKED_SESSION,),
     ),
     Kind(
         name="operators",

@@ -14,6 +14,7 @@ from dwd.net.keys import vault
 from dwd.objects.access.document import mentions_sessions
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.stored_format import POLICY
+from dwd.objects.iam import revoked_sessions
 from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.objects.revoked_links import REVOKED_LINKS
 
@@ -61,6 +62,10 @@ async def _list_providers_with_second_factor(state: StoredState) -> list[str]:
 
 async def _list_revoked_links(state: StoredState) -> list[str]:
     return [row.path for row in state.meta.view.records(f"{REVOKED_LINKS}/")]
+
+
+async def _list_keys_of_revoked_sessions(state: StoredState) -> list[str]:
+    return revoked_sessions.list_keys_of_revoked_sessions(state.meta.view, state.clock.unix_ms())
 
 
 IAM_IN_USE = RollbackCheck(
@@ -118,4 +123,11 @@ REVOKED_LINK = RollbackCheck(
     find=_list_revoked_links,
     message="revoked shared links become valid again until they expire",
     only_warns=True,
+)
+REVOKED_SESSION = RollbackCheck(
+    version=revoked_sessions.VERSION,
+    when="for 13 hours",
+    find=_list_keys_of_revoked_sessions,
+    message="earlier releases would accept revoked sessions that were issued with the keys {}",
+    hint="wait up to 13 hours, or end everybody's sessions by running `dwctl key disable` on these keys",
 )

@@ -10,12 +10,13 @@ What they manage depends on how they signed in:
 from __future__ import annotations
 
 from dwd.api.admin import users
+from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.browsing import get_local_endpoint
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.options import FILES
 from dwd.api.console.page import Arguments, Done
 from dwd.api.console.user_site.view import Content, UserPage, UserView
-from dwd.base.errors import Conflict, NotFound, PermissionDenied
+from dwd.base.errors import Conflict, DwError, NotFound, PermissionDenied
 from dwd.base.ids import stamp_ms
 from dwd.base.units import DAY_MS, counted, format_time
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, Entity
@@ -25,8 +26,9 @@ from dwd.meta.core.control.users import KEYS_PER_USER_MAX
 from dwd.net.middleware.request import Effect
 from dwd.objects.iam.child_keys import build_parent_reference, find_parent
 from dwd.objects.iam.key_use import read_last_uses
-from dwd.objects.iam.revoked_sessions import revoke_sessions
+from dwd.objects.iam.revoked_sessions import ASK_ADMIN, VERSION, revoke_sessions
 from dwd.objects.s3client.core.requests import Keys
+from dwd.regions.failover import lag_limit
 
 OWN_KEYS_MAX = 20
 RESERVED_KEYS = 20
@@ -85,7 +87,6 @@ async def _load(view: UserView) -> Content:
         "lifetimes": [*lifetimes, ("", f"at {format_time(ends_unix_ms)}" if ends_unix_ms else "when my access ends")],
         "has_policy": bool(policy),
         "endpoint": get_local_endpoint(node),
-        "has_regions": node.meta.view.federation() is not None,
         "region": node.s3.region,
     }
     return Content(values=values, parts={"keys": {"rows": rows, "now_ms": now_ms}})
@@ -148,7 +149,24 @@ async def _revoke_temporary(view: UserView, _form: Arguments) -> Done:
             raise make_form_error("only roles have temporary credentials to revoke", "revoke a key")
         request.target = session.web_identity
         await revoke_sessions(node.meta, node.clock, session)
-    return Done(message="Revoked your earlier credentials and links.", go_to=FILES)
+    await _require_regions_follow(node)
+    others = " Other regions follow shortly." if node.meta.view.federation() else ""
+    return Done(message=f"Revoked your earlier credentials and links.{others}", go_to=FILES)
+
+
+async def _require_regions_follow(node: AdminContext) -> None:
+    """Raises Conflict if another region may go on accepting the sessions that this one has revoked."""
+    if (federation := node.meta.view.federation()) is None:
+        return
+    links = node.regions.links
+    try:
+        older = await lag_limit.list_older_regions(node.meta, links, federation, VERSION, deadline=node.deadline())
+    except DwError as error:
+        message = "your credentials are revoked here, but may still work in a region that does not answer"
+        raise Conflict("console.partly_revoked", message, hint=f"{ASK_ADMIN} there") from error
+    if older:
+        message = f"your credentials are revoked here, but may still work in {', '.join(older)}"
+        raise Conflict("console.partly_revoked", message, hint=ASK_ADMIN)
 
 
 def _format(keys: Keys) -> str:

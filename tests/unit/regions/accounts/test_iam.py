@@ -6,16 +6,19 @@ import json
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from unittest.mock import AsyncMock, Mock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 
 from dwd.api.admin import deleted_keys, users
+from dwd.api.admin.kinds import rollback_checks
 from dwd.api.admin.kinds.users import KeyEntry, KeyHandler
 from dwd.api.admin.single_sign_on import SingleSignOn
+from dwd.api.console.user_site import keys as own_keys
 from dwd.api.rest.authentication import Authenticator, ControlTokens
 from dwd.base.errors import (
     AlreadyExists,
+    Conflict,
     InvalidArgument,
     PermissionDenied,
     SafetyRefused,
@@ -29,7 +32,8 @@ from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.iam.regions import LIMITED
 from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccount
 from dwd.objects.access.facts import RequestFacts
-from dwd.objects.iam.issuer import ensure_sealing_key
+from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
+from dwd.objects.iam.sessions import SessionRequest
 from dwd.regions.accounts import sender
 from dwd.regions.failover.lag_limit import list_older_regions
 from dwd.regions.membership import enrolment
@@ -276,3 +280,49 @@ async def test_cluster_that_uses_the_iam_api_joins_no_older_regions(regions, mon
         with pytest.raises(error):
             await replace(parts.enrolment, meta=meta).join("t", (), deadline=soon())
         assert send.call_args.kwargs["path"] == path
+
+
+async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(regions, monkeypatch) -> None:
+    both, eu, us = regions
+    eu.context.regions = both.sites[0].parts
+    issuer, request = (
+        SessionIssuer(eu.node.meta, eu.node.ring, eu.clock),
+        SessionRequest(role_arn="arn:aws:iam:::role/r"),
+    )
+    async with oidc_provider() as provider:
+        await eu.admin("PutOidcProvider", name="idp", issuer=provider.issuer, audiences=["dwd"])
+        await eu.admin("CreateIamRole", name="r", policies=["writeonly"], provider="idp", claims=["sub=*"])
+        ann, bob = [await issuer.issue_for_web_identity(provider.token(sub=sub), request) for sub in ("ann", "bob")]
+
+        async def put(world, issued):
+            return await Client(world, issued.access_key, issued.session.secret, issued.token).put(f"{BUCKET}/k")
+
+        async def revoke(issued):
+            view = MagicMock(services=Mock(node=eu.context), credential=issued)
+            await own_keys.PAGE.actions["revoke-temporary"](view, {})
+
+        await both.converge()
+        assert await put(us, ann) == OK
+        await revoke(ann)
+        again = await issuer.issue_for_web_identity(provider.token(sub="ann"), request)
+    await both.converge()
+    assert [await put(us, issued) for issued in (ann, again, bob)] == ["InvalidToken", OK, OK]
+    with monkeypatch.context() as patch:
+        patch.setattr(us.context.meta, "version", lambda _group: 20)
+        with pytest.raises(Conflict, match="may still work in us"):
+            await revoke(bob)
+    assert await put(eu, bob) == "InvalidToken"
+    other = both.sites[1].region
+    older = Application(
+        cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=20
+    )
+    with pytest.raises(SafetyRefused, match="revoked sessions"):
+        await eu.context.regions.enrolment.admit("token", older)
+
+    find_obstacles = rollback_checks.REVOKED_SESSION.find
+    (sealing,) = await find_obstacles(us.context)
+    us.clock.seconds = 13 * 3_600
+    assert not await find_obstacles(us.context)
+    await users.set_access_key(eu.context, sealing, enabled=False)
+    await eu.context.meta.refresh_view(deadline=soon())
+    assert not await find_obstacles(eu.context)
