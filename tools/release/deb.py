@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import gzip
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -88,6 +89,7 @@ def describe(root: Path, part: str, package: str) -> None:
         release=THIS,
         maintainer=MAINTAINER,
         python=PYTHON.name,
+        ldap=f", {_find_libldap()}" if any(root.rglob("_ldap.*.so")) else "",
         architecture=subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip(),
         size_kib=sum(path.lstat().st_size // 1024 + 1 for path in root.rglob("*")),
     )
@@ -95,6 +97,12 @@ def describe(root: Path, part: str, package: str) -> None:
     for name in ("postinst", "prerm", "postrm"):
         if (script := DEBIAN / f"{part}.{name}").exists():
             _write(root / "DEBIAN" / name, script.read_bytes(), mode=0o755)
+
+
+def _find_libldap() -> str:
+    """Returns the package of the libldap that this system links to. Its name and ABI differ between releases."""
+    depends = subprocess.check_output(["dpkg-query", "--show", "--showformat=${Depends}", "libldap-dev"], text=True)
+    return str(re.findall(r"libldap-?\d[\w.-]*", depends)[0])
 
 
 def _write(path: Path, content: bytes, *, mode: int = 0o644) -> None:

@@ -56,6 +56,16 @@ def test_package_of_the_service_keeps_settings_and_depends_on_its_slot(tmp_path:
     assert f"./usr/bin/dwd -> {deb.SLOT}/bin/dwd" in tool("dpkg-deb", "--contents", package).stdout
 
 
+def test_slot_with_ldap_depends_on_the_library_that_it_links_to(tmp_path: Path, monkeypatch) -> None:
+    answers = {"dpkg": "amd64", "dpkg-query": "libldap-2.5-0 (= 2.5.13+dfsg-5)"}
+    monkeypatch.setattr(deb.subprocess, "check_output", lambda command, **_: answers[command[0]])
+    deb.describe(tmp_path, "slot", "dwd-1")
+    assert "libldap" not in (tmp_path / "DEBIAN/control").read_text()
+    (tmp_path / "_ldap.cpython-311.so").touch()
+    deb.describe(tmp_path, "slot", "dwd-1")
+    assert "libstdc++6, libldap-2.5-0\n" in (tmp_path / "DEBIAN/control").read_text()
+
+
 @pytest.mark.campaign
 def test_ansible_reads_the_playbook() -> None:
     checked = tool(
