@@ -53,14 +53,21 @@ def dwd(*arguments: object, check: bool = True) -> subprocess.CompletedProcess[s
     return done
 
 
+@contextmanager
+def lock_shelf() -> Iterator[None]:
+    """Waits until no other process changes the shared slots. `dwd slot install` would fail instead of waiting."""
+    wheels.CACHE.mkdir(parents=True, exist_ok=True)
+    with (wheels.CACHE / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
 def stock(*releases: str) -> Path:
     """Returns a directory of slots that has these releases. They are signed and installed as an operator does it.
 
     The slots borrow this environment's libraries, and are kept until their wheels change. Raises NotBuilt.
     """
-    wheels.CACHE.mkdir(parents=True, exist_ok=True)
-    with (wheels.CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with lock_shelf():
         if not KEY.exists():
             dwd("slot", "keygen", KEY)
         for release in releases:

@@ -8,6 +8,7 @@ A wheel is kept in dist/proof under the hash of all that went into it, so it is 
 from __future__ import annotations
 
 import argparse
+import fcntl
 import hashlib
 import shutil
 import subprocess
@@ -106,18 +107,19 @@ def export_tree(release: str, target: Path) -> None:
 
 def _cached(release: str, digest: str, export: Callable[[Path], None]) -> Path:
     kept = CACHE / f"{release}-{digest[:16]}"
-    if not kept.exists():
-        CACHE.mkdir(parents=True, exist_ok=True)
-        # The source lies outside of the repository, whose ignored files git and hatchling would leave out.
-        with tempfile.TemporaryDirectory() as source, tempfile.TemporaryDirectory(dir=CACHE) as scratch:
-            export(Path(source))
-            built = Path(scratch) / "built"
-            _run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(built), cwd=Path(source))
-            if not kept.exists():
+    CACHE.mkdir(parents=True, exist_ok=True)
+    with (CACHE / f"{release}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not kept.exists():
+            # The source lies outside of the repository, whose ignored files git and hatchling would leave out.
+            with tempfile.TemporaryDirectory() as source, tempfile.TemporaryDirectory(dir=CACHE) as scratch:
+                export(Path(source))
+                built = Path(scratch) / "built"
+                _run(sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(built), cwd=Path(source))
                 built.rename(kept)
-        for stale in set(CACHE.glob(f"{release}-*")) - {kept}:
-            shutil.rmtree(stale, ignore_errors=True)
-    return next(kept.glob(f"dwd-{release}-*.whl"))
+            for stale in set(CACHE.glob(f"{release}-*")) - {kept}:
+                shutil.rmtree(stale, ignore_errors=True)
+        return next(kept.glob(f"dwd-{release}-*.whl"))
 
 
 def _run(*command: str, cwd: Path, stdin: bytes = b"") -> bytes:

@@ -11,10 +11,11 @@ from pathlib import Path
 import pytest
 
 from dwd.base.releases import series_for_active_version
-from perf.upgrade.lab import Lab, dwd
+from perf.upgrade.lab import Lab, dwd, lock_shelf
 from perf.upgrade.wheels import FIRST, SECOND, TAGGED, THIS, wheel
 from tests.integration.reader import Step, steps
-from tests.support.daemons.upgrading import require_no_failure, serving, versions
+from tests.support.daemons.upgrading import RATE, SPARSE_RATE, require_no_failure, serving, versions
+from tests.support.sampling import by_form
 
 pytestmark = pytest.mark.campaign
 ORDER = ("--soak", "5s", "--drain", "1s", "--waive", "backups")
@@ -37,7 +38,8 @@ def type_steps(lab: Lab, typed: Iterable[Step]) -> None:
             continue
         artefact = f"dwd-{THIS}.slot"
         places = {"/etc/dwd/dwd.toml": lab.config(step.machine), artefact: wheel(THIS).with_name(artefact)}
-        dwd(*(places.get(word, word) for word in words), "--slots", lab.slots)
+        with lock_shelf():
+            dwd(*(places.get(word, word) for word in words), "--slots", lab.slots)
 
 
 def require_unknown_key_blocks(lab: Lab) -> None:
@@ -51,7 +53,7 @@ def require_unknown_key_blocks(lab: Lab) -> None:
 
 
 def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:
-    with serving(tmp_path, TAGGED, THIS) as (lab, traffic):
+    with serving(tmp_path, TAGGED, THIS, rate=by_form(short=SPARSE_RATE, long=RATE)) as (lab, traffic):
         page, _ = parts_of_page()
         plan = next(number for number, step in enumerate(page) if "upgrade plan" in step.command)
         type_steps(lab, page[:plan])
