@@ -23,6 +23,8 @@ MAKE_TRIPS = PYTHON.pop("Before you begin")
 del PYTHON["Spark"]  # It needs Java and its own environment: tests/integration/test_spark.py runs it.
 QUIET = {"DO_NOT_TRACK": "1", "RAY_USAGE_STATS_ENABLED": "0", "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0"}
 """Nothing reports its use, and Ray stays on loopback."""
+SMALL_RAY = {"RAY_worker_niceness": "0", "RAY_DATA_PARQUET_FOOTER_NUM_ACTORS": "1"}
+"""By default, Ray starts eight processes for each read, at a priority so low that they starve on a busy machine."""
 
 
 def test_every_tool_of_the_page_has_its_code() -> None:
@@ -42,7 +44,7 @@ def test_a_tool_writes_and_reads_partitions(
 
     # Without this file, Ray queries cloud metadata addresses even though its usage reports are off.
     (tmp_path / "ray_bootstrap_config.yaml").write_text("{}")
-    environment = {**s3.environment, **QUIET, "HOME": str(Path.home() if tool == "DuckDB" else tmp_path)}
+    environment = {**s3.environment, **QUIET, **SMALL_RAY, "HOME": str(Path.home() if tool == "DuckDB" else tmp_path)}
     printed = run(sys.executable, "-c", PYTHON[tool].replace("lake/", f"{bucket}/"), environment=environment)
 
     assert f"{len(fares)} {sum(fares)}" in printed.splitlines()
