@@ -17,6 +17,7 @@ from tests.ageing.footprint import Footprint
 from tests.ageing.run import find_missing
 from tests.ageing.scenario import print_figures
 from tests.power_loss.ledger import Content
+from tests.support.sampling import by_form
 
 SIZE, GROWN = Counter(part=100), Counter(part=121)
 YOUNG = Footprint(ideal_bytes=100, device_bytes=125, memory=SIZE, metadata_files=SIZE, tables=SIZE, idle_calls=SIZE)
@@ -31,7 +32,8 @@ def test_store_survives_400_days_with_every_accident(nodes: str) -> None:
         pytest.skip(f"this needs {', '.join(missing)}")
     # A healthy run can outlast the campaign's limit for one test. This replaces that limit.
     faulthandler.dump_traceback_later(RUN_SECONDS_MAX + CLEANUP_SECONDS_MAX, exit=True, file=sys.__stderr__)
-    with subprocess.Popen([sys.executable, "-m", "tests.ageing.run", "--nodes", nodes]) as run:
+    options = by_form(short=("--days", "0", "--only", "power-cut", "dead-disk"), long=())
+    with subprocess.Popen([sys.executable, "-m", "tests.ageing.run", "--nodes", nodes, *options]) as run:
         try:
             assert run.wait(RUN_SECONDS_MAX) == 0
         finally:

@@ -7,10 +7,13 @@ import pytest
 
 from perf.upgrade.wheels import tagged_commit
 from tests.claims.run import find_missing
+from tests.support.sampling import by_form
 
 SEEDS_PER_TEST = 6
 TWO_NODES = "2"
 """A seed that draws two nodes, and loses one of them."""
+TWO_REGIONS = "25"
+"""A seed that draws two regions of one node, and loses one while it has a backlog."""
 
 pytestmark = [
     pytest.mark.campaign,
@@ -25,8 +28,13 @@ def run_claims(*options):
 
 @pytest.mark.parametrize("first", range(1, 61, SEEDS_PER_TEST))
 def test_cluster_survives_what_it_claims_to_survive(first):
-    ran = run_claims("--seed", str(first), "--seeds", str(SEEDS_PER_TEST))
+    seeds = range(first, first + SEEDS_PER_TEST)
+    if first == 1:
+        seeds = by_form(short=(TWO_NODES, TWO_REGIONS), long=seeds)
+    ran = run_claims("--only", *map(str, seeds))
     assert ran.returncode == 0, ran.stdout + ran.stderr
+    assert "destroying, because" in ran.stdout
+    assert "destroy region" in ran.stdout
 
 
 def test_false_claim_of_release_1_3_is_found():

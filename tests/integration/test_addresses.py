@@ -12,6 +12,7 @@ import pytest
 from dwctl.dev.layout import free_ports
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import Cluster, until
+from tests.support.sampling import by_form
 
 BUCKET = "movers"
 SAFETY = 4
@@ -64,26 +65,27 @@ def test_a_node_is_found_again_when_it_comes_back_under_another_name(cluster: Cl
 def test_a_cluster_serves_again_by_itself_after_its_nodes_changed_their_addresses(
     make_cluster: Callable[..., Cluster],
 ) -> None:
-    cluster = make_cluster(5)
+    cluster = make_cluster(by_form(short=3, long=5))
+    names = list(cluster.names)
+    last, majority = names[-1], names[: len(names) // 2 + 1]
     s3 = client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"])
     s3.create_bucket(Bucket=BUCKET)
     s3.put_object(Bucket=BUCKET, Key="settled", Body=b"settled")
 
     # One node, by another host name, while there is a leader.
-    cluster.act("stop", "n5")
-    (place,) = move(cluster, ["n5"], host="localhost")
-    cluster.act("start", "n5")
-    until("control says so", lambda: committed(cluster)["n5"] == place)
+    cluster.act("stop", last)
+    (place,) = move(cluster, [last], host="localhost")
+    cluster.act("start", last)
+    until("control says so", lambda: committed(cluster)[last] == place)
 
     # A majority of the voters at once.
-    cluster.act("stop", "n1", "n2", "n3")
-    moved = move(cluster, ["n1", "n2", "n3"])
-    cluster.start_all(["n1", "n2", "n3"])
-    puts_and_gets(cluster, "after-three")
-    until("control says so", lambda: [committed(cluster)[name] for name in ("n1", "n2", "n3")] == moved)
+    cluster.act("stop", *majority)
+    moved = move(cluster, majority)
+    cluster.start_all(majority)
+    puts_and_gets(cluster, "after-majority")
+    until("control says so", lambda: [committed(cluster)[name] for name in majority] == moved)
 
     # Every node at once, and none knows where another is: nobody is to be given up for that.
-    names = ["n1", "n2", "n3", "n4", "n5"]
     cluster.act("stop", *names)
     places = move(cluster, names)
     starting = [cluster.launch(name) for name in names]
@@ -94,7 +96,7 @@ def test_a_cluster_serves_again_by_itself_after_its_nodes_changed_their_addresse
     for process in starting:
         out, err = process.communicate(timeout=180)
         assert process.returncode == 0, out + err
-    puts_and_gets(cluster, "after-five")
+    puts_and_gets(cluster, "after-all")
 
 
 def listens(address: str) -> bool:

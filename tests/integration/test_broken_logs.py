@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import signal
 import subprocess
 import sys
 import textwrap
-import time
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +17,8 @@ from dwctl.dev import cluster as dev
 from dwctl.dev import processes
 from dwctl.dev.layout import DevFolder, make_plan, write_config
 from tests.power_loss.clients import BUCKET, clients
-from tests.power_loss.machine import CLOCK, PowerCluster
+from tests.power_loss.machine import PowerCluster
+from tests.support.daemons.harness import run, until
 
 pytestmark = pytest.mark.integration
 
@@ -43,13 +41,6 @@ FAILING_DAEMON = """
     OsFile.sync = sync
     sys.exit(run_daemon(load(Path(sys.argv[1]), os.environ)))
 """
-
-
-def until(what: str, condition: Callable[[], bool], seconds: float = 60.0) -> None:
-    deadline = CLOCK.monotonic() + seconds
-    while not condition():
-        assert CLOCK.monotonic() < deadline, f"waited in vain for {what}"
-        time.sleep(0.1)
 
 
 @pytest.mark.slow
@@ -110,16 +101,8 @@ def test_the_node_comes_back_with_new_replicas_when_its_log_directory_is_gone(tm
 
 
 def status(cluster: PowerCluster) -> dict[str, Any]:
-    command = [sys.executable, "-m", "dwctl.main", "cluster", "status", "--json"]
-    done = subprocess.run(
-        command,
-        capture_output=True,
-        text=True,
-        check=False,
-        env={**os.environ, "DWCTL_CLUSTER": str(cluster.folder.cluster)},
-    )
-    found: dict[str, Any] = json.loads(done.stdout) if done.returncode == 0 else {}
-    return found
+    done = run("dwctl.main", "cluster", "status", "--json", env={"DWCTL_CLUSTER": str(cluster.folder.cluster)})
+    return done.json if done.code == 0 else {}
 
 
 def replaced(found: dict[int, tuple[str, str]], old: set[str], *, count: int) -> bool:

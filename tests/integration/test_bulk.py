@@ -11,8 +11,9 @@ import pytest
 
 from tests.support.daemons.clients import content
 from tests.support.daemons.harness import Cluster, until
+from tests.support.sampling import by_form
 
-COUNT = 12_000
+COUNT, PACE = by_form(short=(4_000, "16"), long=(12_000, "8"))
 
 
 @pytest.mark.slow
@@ -59,7 +60,7 @@ def test_bucket_is_filled_and_emptied_while_its_shards_split_and_merge(
         cluster.dwctl("shard", "split", shards()[0], "--at", f"bulk/{COUNT // 2:05}", "--yes").good()
         assert filling.result().good().json["copied"] == COUNT
     assert cluster.dwctl("object", "cp", "-r", str(source), "dwd://bulk").good().json["unchanged"] == COUNT
-    emptying = cluster.dwctl("bucket", "empty", "bulk", "--pace", "8", "--yes", "--no-wait").good().json["job"]
+    emptying = cluster.dwctl("bucket", "empty", "bulk", "--pace", PACE, "--yes", "--no-wait").good().json["job"]
     until("it has begun", lambda: job(emptying)["done"])
     cluster.dwctl("job", "pause", emptying).good()
     cluster.dwctl("shard", "split", shards()[1], "--yes").good()

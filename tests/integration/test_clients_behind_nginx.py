@@ -19,11 +19,13 @@ from tests.clients.run import DWCTL, HERE
 from tests.integration.owasp import send
 from tests.support.daemons.harness import Cluster, until
 from tests.support.s3.certificate import self_signed
+from tests.support.sampling import by_form
 
 ROOT = Path(__file__).parents[2]
 PYTHON = ROOT / ".venv-s3/bin/python"
 NGINX = shutil.which("nginx") or shutil.which("nginx", path="/usr/sbin")
 PROXY, PROBER = "127.68.0.1", "127.69.0.1"
+LIGHT_CLIENTS = "test_boto3 or test_minio or test_obstore or test_s3cmd"
 pytestmark = [
     pytest.mark.campaign,
     pytest.mark.skipif(NGINX is None or not PYTHON.exists(), reason="needs nginx and the clients of `make s3`"),
@@ -63,6 +65,8 @@ def test_no_detector_fires_when_all_clients_share_a_proxy(make_cluster: Callable
     def events() -> list[tuple[str, str]]:
         return [(one["detector"], one["address"]) for one in cluster.dwctl("security", "events").good().json["events"]]
 
+    if clients != "Ray":
+        clients = by_form(short=LIGHT_CLIENTS, long=clients)
     cluster = make_cluster(1)
     with run_nginx(cluster) as proxied:
         command = [PYTHON, "-m", "pytest", "-c", HERE / "pytest.ini", "-rsf", "--tb=short", "-k", clients, HERE]

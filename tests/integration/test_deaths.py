@@ -8,7 +8,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Any
 
@@ -20,12 +19,15 @@ from dwctl.dev.layout import DevFolder
 from dwd.base.units import MIB
 from tests.support.daemons.clients import client_at, content
 from tests.support.daemons.harness import Cluster, until
+from tests.support.sampling import by_form
 
 pytestmark = pytest.mark.campaign
 
 BUCKET = "deaths"
 OLDER, OLD, NEW, LARGE = (content(str(size), size) for size in (50_000, 60_000, 70_000, 5 * MIB))
 PATIENCE_SECONDS = 180.0
+MOMENTS = by_form(short=range(1, 1_000, 2), long=range(1_000))
+"""An even moment is before a step, and an odd one is after it."""
 State = list[bytes | None]
 """The versions of a key, newest first. None is a delete marker."""
 BEFORE: State = [OLD, OLDER]
@@ -55,9 +57,11 @@ class Mortal:
         self._fuse.unlink()
         return answer
 
-    def insist(self, key: str, request: Callable[..., Any], *states: State, **arguments: Any) -> Any:
+    def insist(
+        self, key: str, request: Callable[..., Any], *states: State, moments: range = MOMENTS, **arguments: Any
+    ) -> Any:
         """Repeats a request with the node dying ever later. The key passes through `states` and never goes back."""
-        for moment in count():
+        for moment in moments:
             answer = self.attempt(moment, partial(request, Bucket=BUCKET, Key=key, **arguments))
             states = states[states.index(self.state(key)) :]
             if answer is not None:
@@ -89,11 +93,12 @@ class Mortal:
 
 def multipart(node: Mortal, key: str) -> None:
     s3 = node.s3
-    upload = node.insist(key, s3.create_multipart_upload, BEFORE)["UploadId"]
+    moments = by_form(short=MOMENTS[-1:], long=MOMENTS)  # no request reaches the last moment
+    upload = node.insist(key, s3.create_multipart_upload, BEFORE, moments=moments)["UploadId"]
     insist = partial(node.insist, key, UploadId=upload)
-    sent = insist(s3.upload_part, BEFORE, PartNumber=1, Body=LARGE)
+    sent = insist(s3.upload_part, BEFORE, moments=moments, PartNumber=1, Body=LARGE)
     source = {"CopySource": f"{BUCKET}/{key}", "CopySourceRange": "bytes=7-49999"}
-    copied = insist(s3.upload_part_copy, BEFORE, PartNumber=2, **source)["CopyPartResult"]
+    copied = insist(s3.upload_part_copy, BEFORE, moments=moments, PartNumber=2, **source)["CopyPartResult"]
     parts = [{"PartNumber": number, "ETag": part["ETag"]} for number, part in enumerate((sent, copied), 1)]
     made = LARGE + OLD[7:50_000]
     insist(s3.complete_multipart_upload, BEFORE, [made, *BEFORE], MultipartUpload={"Parts": parts})
@@ -118,7 +123,8 @@ def test_nothing_is_lost_or_resurrected_when_the_node_is_killed_at_every_step(
 ) -> None:
     cluster = make_cluster(1)
     cluster.dwctl("lifecycle", "set-day", "1", "--yes").good()
-    node, keys = Mortal(cluster), ("parts", "put", "delete", "rule-0", "rule-1")
+    rules = {f"rule-{moment}": moment for moment in (0, 1) if moment in MOMENTS}
+    node, keys = Mortal(cluster), ("parts", "put", "delete", *rules)
     node.s3.create_bucket(Bucket=BUCKET)
     node.s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
     for key in keys:
@@ -129,9 +135,9 @@ def test_nothing_is_lost_or_resurrected_when_the_node_is_killed_at_every_step(
     # The last attempt that dies has made its version, and the one that is answered makes another.
     node.insist("put", node.s3.put_object, BEFORE, [NEW, *BEFORE], [NEW, NEW, *BEFORE], Body=NEW)
     node.insist("delete", node.s3.delete_object, BEFORE, [None, *BEFORE], [None, None, *BEFORE])
-    for moment in (0, 1):
-        lifecycle(node, f"rule-{moment}", moment)
-    assert node.deaths >= 22
+    for key, moment in rules.items():
+        lifecycle(node, key, moment)
+    assert node.deaths >= by_form(short=6, long=22)
 
     until(
         "the collector has nothing left",
@@ -139,5 +145,5 @@ def test_nothing_is_lost_or_resurrected_when_the_node_is_killed_at_every_step(
         seconds=PATIENCE_SECONDS,
     )
     cluster.wait_whole(pages=True)
-    left = [[LARGE + OLD[7:50_000], OLDER], [NEW, NEW, *BEFORE], [None, None, *BEFORE], [OLD], [OLD]]
+    left = [[LARGE + OLD[7:50_000], OLDER], [NEW, NEW, *BEFORE], [None, None, *BEFORE], *([OLD] for _ in rules)]
     assert [node.state(key) for key in keys] == left

@@ -25,6 +25,7 @@ from tests.support.daemons.harness import Ran, until
 from tests.support.daemons.install import Node
 from tests.support.fakes.iam import policy
 from tests.support.fakes.meta_nodes import CLOCK
+from tests.support.sampling import by_form
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 SOON = datetime.fromtimestamp(CLOCK.unix_ms() // 1_000, UTC) + timedelta(days=2)
@@ -154,7 +155,7 @@ def fill(s3: Any) -> None:
     for bucket, key in product(BUCKETS, ("k", "a/b c+ü&<%41", "a-b", "folder/")):
         s3.put_object(Bucket=bucket, Key=key, Body=b"" if key.endswith("/") else key.encode(), Metadata={"of": "old"})
     s3.put_bucket_versioning(Bucket="paused", VersioningConfiguration={"Status": "Enabled"})
-    for number in range(1_050):
+    for number in range(by_form(short=110, long=1_050)):
         s3.put_object(Bucket="docs", Key="many", Body=str(number).encode())
     for bucket in BUCKETS:
         s3.delete_object(Bucket=bucket, Key="a-b")
@@ -225,8 +226,8 @@ def test_policy_that_cannot_be_honored_is_named_and_nothing_changes(sides: Sides
 
 def test_move_that_is_killed_at_each_step_goes_on_and_never_widens(sides: Sides) -> None:
     steps = sum(sides.migrate("--dry-run").good().json["additions"].values())
-    for _ in range(steps + 1):
-        assert sides.is_killed_after(1)
+    for changes in by_form(short=[steps // 2] * 2, long=[1] * (steps + 1)):
+        assert sides.is_killed_after(changes)
         with pytest.raises(ClientError, match=r"InvalidAccessKeyId|AccessDenied"):
             sides.clients("unsafe")[1].list_buckets()
     assert sides.migrate("--yes", "--accept-omissions").good().json["additions"] == {}
@@ -314,8 +315,9 @@ def test_finish_that_is_killed_at_each_step_goes_on(sides: Sides) -> None:
     sides.migrate("--yes", "--accept-omissions", "--bucket=last").good()
     old.put_object(Bucket="last", Key="late", Body=b"x")
     assert sides.is_killed_after(1, "--finish", "--bucket=last")  # has ended the mirror
-    kills = next(n for n in range(1, 20) if not sides.is_killed_after(min(n, 2), "--finish", "--bucket=last"))
-    assert kills >= 5
+    runs = by_form(short=[3, 100], long=[1, *[2] * 18])
+    kills = next(n for n, changes in enumerate(runs) if not sides.is_killed_after(changes, "--finish", "--bucket=last"))
+    assert kills >= by_form(short=1, long=4)
     assert state(new, "last") == state(old, "last") != []
     assert new.get_bucket_versioning(Bucket="last")["Status"] == "Suspended"
     assert new.get_bucket_lifecycle_configuration(Bucket="last")["Rules"][0]["Expiration"] == {"Days": 9}

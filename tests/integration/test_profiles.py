@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.daemons.clients import Anywhere, Load, bucket, content, verify
 from tests.support.daemons.harness import Cluster, until
+from tests.support.sampling import by_form
 
 FEW = {f"k{n}": size for n, size in enumerate((0, 5_000, 100_000, 131_072, 700_000, 5_000_000))}
 
@@ -66,15 +67,16 @@ def test_a_bucket_is_stored_anew_when_the_nodes_that_run_the_job_are_killed(
     cluster = make_cluster(6, profile="rs-4-2")
     with bucket(cluster, "killed") as name:
         client = Anywhere(cluster)
-        sizes = {f"k{n:03d}": 4_000_000 + n for n in range(60)}
+        sizes = {f"k{n:03d}": 4_000_000 + n for n in range(by_form(short=24, long=60))}
         for key, size in sizes.items():
             client.put(name, key, content(key, size))
         with Load(cluster, name) as load:
             started = cluster.dwctl("bucket", "set-profile", name, "rs-3-2", "--yes", "--no-wait")
             job = started.json["job"]
-            for _ in range(2):
+            for kills in range(by_form(short=1, long=2)):
                 found = until("a node runs the job", lambda: running_on(cluster, job))
                 if found == "over":
+                    assert kills, "the job ended before a node was killed"
                     break
                 cluster.act("kill", found)
                 until("clients go on", load.more(2))

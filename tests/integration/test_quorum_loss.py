@@ -14,6 +14,7 @@ import pytest
 from tests.support.daemons.clients import Anywhere
 from tests.support.daemons.harness import COMMAND_SECONDS, Cluster, dwd, empty, until
 from tests.support.daemons.quorum_loss import BUCKET, RUNNING, apply, groups, kill_at_once, start_fenced, writing
+from tests.support.sampling import by_form
 
 SETTLED = 8
 
@@ -111,7 +112,7 @@ def test_survivors_of_five_go_on_when_three_are_destroyed_and_the_recovery_is_cu
     settled, running = lose(cluster, victims)
     found = plan(cluster)
     assert sorted(node["name"] for node in found["nodes"]) == ["n1", "n4"]
-    for _ in range(3):
+    for _ in range(by_form(short=1, long=3)):
         cut_off(cluster, found["hash"])
     assert apply(cluster, found["hash"]).good().json["finished"]
     assert apply(cluster, found["hash"]).good().json["finished"], "it may be made again"

@@ -19,6 +19,7 @@ from tests.support.daemons.clients import content
 from tests.support.daemons.federation import Federation, federation
 from tests.support.daemons.harness import until
 from tests.support.daemons.upgrading import await_release, eventually, obeying_switch, require_tag, versions
+from tests.support.sampling import by_form
 
 pytestmark = pytest.mark.campaign
 
@@ -135,7 +136,7 @@ def test_region_leaves_the_tagged_release_while_the_other_is_down_and_they_meet_
 
 def test_regions_of_both_releases_seed_each_other_and_exchange_a_backlog(tmp_path):
     require_tag()
-    sizes = {f"{number:02}": (100, 20_000, 20_000, 300_000)[number % 4] for number in range(40)}
+    sizes = {f"{number:02}": (100, 20_000, 20_000, 300_000)[number % 4] for number in range(by_form(short=12, long=40))}
     with two_regions(tmp_path / "world", TAGGED, THIS) as (world, eu, us):
 
         def write(region, bucket, prefix):

@@ -16,6 +16,8 @@ from perf.upgrade.wheels import FIRST, NEXT, SECOND, TAGGED, THIS
 from tests.support.daemons.upgrading import (
     AT_ONCE,
     NEXT_VERSION,
+    RATE,
+    SPARSE_RATE,
     await_release,
     await_rest,
     await_upgrade,
@@ -24,6 +26,7 @@ from tests.support.daemons.upgrading import (
     serving,
     versions,
 )
+from tests.support.sampling import by_form
 
 pytestmark = pytest.mark.campaign
 STAGES = tuple(Stage)
@@ -86,7 +89,7 @@ def test_another_node_goes_on_when_the_runner_is_lost(tmp_path: Path, harm: str,
 
 
 def test_finalizing_goes_on_when_its_runner_is_killed(tmp_path: Path) -> None:
-    with serving(tmp_path, THIS, NEXT) as (lab, _):
+    with serving(tmp_path, THIS, NEXT, rate=by_form(short=SPARSE_RATE, long=RATE)) as (lab, _):
         lab.ask("upgrade", "start", NEXT, *AT_ONCE)
         lab.ask("upgrade", "finalize", "--yes", "--no-wait")
         runner = await_runner(lab)

@@ -33,6 +33,7 @@ from tests.migrations.populations import put
 from tests.migrations.samples import CAPITALS, FINAL, NEXT, OBJECT_KEY, POISON_BYTES, POISONED, SIZES, binary
 from tests.migrations.subject import Subject
 from tests.support.fakes.meta_group import CLUSTER, SHARD
+from tests.support.sampling import by_form
 
 OBJECTS = 50
 BOTH = binary(SIZES, CAPITALS)
@@ -119,26 +120,28 @@ def test_batch_is_taken_back_whole_when_its_last_row_fails(shard: Subject, tmp_p
 
 @pytest.mark.campaign
 def test_migration_stops_at_the_millionth_row_and_is_taken_back(shard: Subject, tmp_path: Path) -> None:
+    poisoned = by_form(short=30_000, long=1_000_000)
     with shard.killed(tmp_path / "g", binary(POISONED)) as group:
         group.machine.rest()
         group.sql(
-            """WITH RECURSIVE n(i) AS (SELECT ?1 + 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000100)
+            """WITH RECURSIVE n(i) AS (SELECT ?1 + 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?3 + 100)
             INSERT INTO objects (bucket, key, size, version, etag, modified, changed, headers, checksum, part_count,
                 inline_bytes, sealing)
-            SELECT 'c', CAST(printf('%07d', i) AS BLOB), iif(i = 1000000, ?2, 0), 0, '', 0, 0, x'', '', 0, -1, x''
+            SELECT 'c', CAST(printf('%07d', i) AS BLOB), iif(i = ?3, ?2, 0), 0, '', 0, 0, x'', '', 0, -1, x''
             FROM n""",
             OBJECTS,
             POISON_BYTES,
+            poisoned,
         )
         group.sql("DELETE FROM state_hash")  # the next start makes it from the rows
         with group.killed(tmp_path / "large") as large:
-            with pytest.raises(Conflict, match=r"at the row \('c', '1000000', 0\)"):
+            with pytest.raises(Conflict, match=rf"at the row \('c', '{poisoned:07}', 0\)"):
                 large.take_to(NEXT, batch_rows=commands.BATCH_ROWS_MAX)
-            assert large.ledger().rows[-1].rows == 999_999
+            assert large.ledger().rows[-1].rows == poisoned - 1
             large.send(put("still served"))
             assert large.is_sound()
             large.take_to(NEWEST)
-            assert large.sql("SELECT count(*) FROM objects") == [(1_000_101,)]
+            assert large.sql("SELECT count(*) FROM objects") == [(poisoned + 101,)]
 
 
 def test_verification_names_a_row_that_a_client_wrote_behind_the_cursor(shard: Subject, tmp_path: Path) -> None:

@@ -10,11 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.s3.clients import program
+from tests.support.sampling import by_form
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 
-SIZES_MIB = ("9", *["1"] * 8)
-"""Two parts and eight files use all ten connections of the AWS CLI."""
+SIZES_MIB = by_form(short=("1",) * 3, long=("9", *["1"] * 8))
+"""Two parts and eight files use all ten connections of the AWS CLI. Three files outlast CREDIT_SECONDS."""
 
 
 @pytest.mark.parametrize("client", ["aws", "rclone"])

@@ -52,7 +52,14 @@ class Stage:
         self.record.quote(f"![The console at {address.partition('?')[0]}]({self.pictures.name}/{name}.png)")
 
 
-def take(record: Record, pictures: Path, *, calm_seconds: float = CALM_SECONDS) -> None:
+def take(
+    record: Record,
+    pictures: Path,
+    *,
+    objects: int = OBJECTS,
+    calm_seconds: float = CALM_SECONDS,
+    paged_seconds_max: float = PAGED_SECONDS_MAX,
+) -> None:
     """Ends the program when something does not go as the page says."""
     record.say("# Monitoring tour")
     record.say("`make tour-monitoring` generates this page and its screenshots from a six-node cluster on one machine.")
@@ -61,25 +68,25 @@ def take(record: Record, pictures: Path, *, calm_seconds: float = CALM_SECONDS) 
     with ExitStack() as stack:
         pager = stack.enter_context(PagerDuty())
         stack.callback(dwctl, lab, "dev", "down", "--dir", str(lab), check=False)
-        _set_up(record, pager)
-        visitors = Visitors(Cluster.existing(lab).s3, OBJECTS)
+        _set_up(record, pager, objects)
+        visitors = Visitors(Cluster.existing(lab).s3, objects)
         stack.callback(visitors.stop)
         window = Window(stack.enter_context(chromium()), record.ask("console")["url"])
         stage = Stage(record=record, pager=pager, window=window, pictures=pictures)
         _watch_the_calm(stage, calm_seconds)
         minutes = _minutes_left(record)
-        _kill(stage)
+        _kill(stage, paged_seconds_max)
         _count_the_cost(stage, minutes)
         _come_back(stage)
         _report(stage, visitors)
 
 
-def _set_up(record: Record, pager: PagerDuty) -> None:
+def _set_up(record: Record, pager: PagerDuty, objects: int) -> None:
     record.say("## Start a cluster and add a pager")
     record.say("Large objects have four data and two parity fragments, one on each of six nodes.")
     record.show(f"dwctl dev up --nodes 6 --zones 3 --profile rs-4-2 --dir {LAB}")
     record.show("dwctl bucket create photos")
-    write_files(record.folder / "pictures", range(OBJECTS))
+    write_files(record.folder / "pictures", range(objects))
     record.show("dwctl object cp -r pictures dwd://photos")
     record.say(
         """A local server stands in for PagerDuty. It validates the key and each event, and groups incidents by dedup
@@ -105,14 +112,14 @@ def _watch_the_calm(stage: Stage, seconds: float) -> None:
     stage.look("/ui?span=15m", sees="Budget", name="calm")
 
 
-def _kill(stage: Stage) -> None:
+def _kill(stage: Stage, paged_seconds_max: float) -> None:
     record, began = stage.record, time.monotonic()
     record.say("## Kill a node")
     record.show(f"dwctl dev kill {VICTIM}")
-    record.until("the pager has the incident", lambda: _incidents(stage.pager), seconds=PAGED_SECONDS_MAX)
+    record.until("the pager has the incident", lambda: _incidents(stage.pager), seconds=paged_seconds_max)
     seconds, incident = time.monotonic() - began, _incidents(stage.pager)[0]
     command = f"dwctl why node/{VICTIM}"
-    if seconds > PAGED_SECONDS_MAX or command not in str(incident.details):
+    if seconds > paged_seconds_max or command not in str(incident.details):
         sys.exit(f"after {seconds:.0f} s the pager has {incident}")
     record.say(
         f"""After {seconds:.0f} s the pager has a {incident.severity} incident: "{incident.summary}". It includes the

@@ -26,7 +26,7 @@ from dwd.blocks.placement.core.layout import (
 from dwd.blocks.placement.core.movement import Load, Movement
 from dwd.blocks.placement.core.placement import choose_partition_count, plan_layout
 from dwd.blocks.placement.core.profiles import parse_profile
-from tests.support.sampling import examples
+from tests.support.sampling import by_form, examples
 
 EPOCH = LayoutEpoch(1)
 GOLDEN = Path(__file__).parent / "golden"
@@ -198,7 +198,7 @@ def test_little_more_than_the_least_moves(nodes: int, zones: int, per_node: int,
     [(300, 2, 7), *(pytest.param(1_000, 1, zones, marks=pytest.mark.campaign) for zones in (1, 12))],
 )
 def test_large_clusters_are_spread_and_keep_what_they_have(nodes: int, per_node: int, zones: int) -> None:
-    devices = cluster(nodes, zones, per_node, (100, 110, 120))
+    devices = cluster(by_form(short=min(nodes, 300), long=nodes), zones, per_node, (100, 110, 120))
     before = plan_layout(devices, epoch=EPOCH, partitions=128, held_for=(6,))
     fewer = devices[per_node:]
     after = plan_layout(fewer, epoch=LayoutEpoch(2), previous=before, partitions=128, held_for=(6,))

@@ -8,6 +8,7 @@ import pytest
 from dwd.cluster.survival.core import fragment_check, loss, metadata_check, write_check
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
 from tests.sim.survival.run import check_seed
+from tests.support.sampling import by_form
 
 UNKNOWN = Finding(outcome=Outcome.UNKNOWN, need=Need.FRAGMENTS, text="")
 GOAL_ON_UNEVEN_NODES = 2072
@@ -31,7 +32,7 @@ FAULTS = {
     ids=["first", "thousands"],
 )
 async def test_no_claim_is_false(seeds):
-    outcomes = Counter()
+    seeds, outcomes = by_form(short=seeds[:60], long=seeds), Counter()
     assert [fault for seed in seeds for fault in await check_seed(seed, outcomes)] == []
     assert set(outcomes) == set(Outcome)
 

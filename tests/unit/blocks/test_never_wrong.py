@@ -20,6 +20,7 @@ from dwd.blocks.placement.core.profiles import parse_scheme
 from dwd.blocks.store import encode_block
 from dwd.blocks.writer import Encoded
 from tests.support.fakes.memory_blocks import MemoryCluster
+from tests.support.sampling import by_form
 
 OWNER = Owner(bucket="b", key="k")
 PROFILES = ("replica-2", "replica-3", "rs-2-1", "rs-4-2", "raid6-2", "raidz3-3", "rs-3-2")
@@ -150,7 +151,7 @@ async def test_what_is_read_is_right_or_refused_whatever_was_done_to_fragments(t
 
 @pytest.mark.campaign
 async def test_what_is_read_is_right_or_refused_for_many_seeds(tmp_path: Path) -> None:
-    await never_wrong(tmp_path, range(1_000, 4_000))
+    await never_wrong(tmp_path, range(1_000, by_form(short=1_200, long=4_000)))
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -26,6 +26,7 @@ from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.regions.conflicts.strategies import plan_resolution
 from tests.support.fakes.meta_group import Group
 from tests.support.fakes.virtual_time import SeededRng
+from tests.support.sampling import by_form
 
 REGIONS = tuple(map(RegionId, (1, 2, 3)))
 WAYS = list(permutations(REGIONS, 2))
@@ -124,7 +125,7 @@ class Story:
 @pytest.mark.slow
 @pytest.mark.parametrize("seeds", [range(30), pytest.param(range(30, 1_500), marks=pytest.mark.campaign)])
 def test_rulings_end_lose_nothing_and_bring_nothing_back(shards: dict[RegionId, Group], seeds: range) -> None:
-    for seed in seeds:
+    for seed in by_form(short=seeds[:50], long=seeds):
         story = Story(shards, seed)
         assert story.comes_to_rest(), seed
         held, latest = story.held(REGIONS[0]), max(story.changes)

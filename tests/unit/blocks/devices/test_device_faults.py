@@ -23,6 +23,7 @@ from dwd.runtime.journal.writer import QUEUE_BYTES_MAX
 from tests.support.blocks.faulty_device import rig
 from tests.support.blocks.fragments import fragment, key
 from tests.support.fakes.memory_blocks import CLUSTER, SeededRng
+from tests.support.sampling import by_form
 
 SMALL = os.urandom(70_000)
 
@@ -271,7 +272,7 @@ async def test_nothing_wrong_is_read_when_bytes_of_the_index_flip(tmp_path: Path
         with sqlite3.connect(index) as connection:
             connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         sound = index.read_bytes()
-        for at in (*range(0, 100, 10), *range(100, len(sound), step)):
+        for at in (*range(0, 100, 10), *range(100, len(sound), by_form(short=max(step, 331), long=step))):
             for left in made.path.glob("index.sqlite*"):
                 left.unlink()
             content = bytearray(sound)

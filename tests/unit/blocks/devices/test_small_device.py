@@ -30,6 +30,7 @@ from dwd.testing.faulty_files import FaultyFiles
 from dwd.testing.files import MemoryFiles
 from tests.support.blocks.small_device import PROFILE, SmallDevice, key
 from tests.support.fakes.memory_blocks import SeededRng
+from tests.support.sampling import by_form
 
 FRAGMENT_BYTES = 1_500_000
 """Of an object of 6 MB under rs-4-2."""
@@ -45,7 +46,8 @@ async def test_a_device_that_became_full_takes_as_much_again_once_it_is_emptied(
     async with SmallDevice(tmp_path, capacity) as small:
         first = await small.fill(CONTENT)
         assert first * FRAGMENT_BYTES > 0.75 * capacity, "most of a small device is for data"
-        for keep in (11, 7, 1):
+        rounds = (11, 7, 1)
+        for keep in by_form(short=rounds[:1], long=rounds) if capacity == GIB else rounds:
             numbers = sorted(small.stored)
             await small.delete([n for n in numbers if n % keep or keep == 1])
             left = len(small.stored)

@@ -21,6 +21,7 @@ from dwd.blocks.placement.core.profiles import parse_profile
 from dwd.runtime.journal.appender import FIRST_TAIL, Appender, Tail
 from dwd.runtime.journal.frames import Frame, Position
 from dwd.testing.files import MemoryFiles
+from tests.support.sampling import by_form
 
 JOURNAL = b"j" * 16
 VOLUMES = Path("/d/volumes")
@@ -181,7 +182,7 @@ def test_only_what_lies_there_is_lost_when_a_byte_of_a_volume_flips(shelf: Shelf
 
 @pytest.mark.campaign
 def test_only_what_lies_there_is_lost_when_any_byte_of_a_volume_flips(shelf: Shelf) -> None:
-    for at in flips(1, shelf):
+    for at in flips(by_form(short=11, long=1), shelf):
         check_flip(shelf, at)
 
 

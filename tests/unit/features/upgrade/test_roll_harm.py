@@ -20,6 +20,7 @@ from tests.support.fakes.job_cluster import JobNode
 from tests.support.fakes.upgrade_site import NEW, Flaws, Site
 from tests.support.fakes.virtual_time import run_mortally
 from tests.support.jobs.harness import AFTERMATH_SECONDS, PAUSE_SECONDS
+from tests.support.sampling import by_form
 
 HARMS = [(what, when) for what in ("kill", "pause", "n1", "n2", "n3") for when in ("before", "after")]
 """The runner is killed or paused, or the node of that name is killed."""
@@ -95,6 +96,7 @@ def survive(story: Story) -> int:
     calm = Harm(at=0, what="", when="")
     run_mortally(once(story, calm))
     harms = [Harm(at=at, what=what, when=when) for at in range(1, calm.seen + 1) for what, when in HARMS]
+    harms = by_form(short=harms[::7], long=harms)  # still every proposal, and every kind of harm
     for harm in harms:
         try:
             run_mortally(once(story, harm))
@@ -107,4 +109,4 @@ def survive(story: Story) -> int:
 @pytest.mark.campaign
 @pytest.mark.parametrize("story", [forth, forth_with_a_manual_canary, back_on_request, back_by_itself])
 def test_upgrade_survives_every_harm_at_every_step(story: Story) -> None:
-    assert survive(story) > 200
+    assert survive(story) > by_form(short=28, long=200)

@@ -17,7 +17,7 @@ from dwd.features.sql.core.statements import Statement, Value
 from dwd.features.sql.guard.check import check
 from dwd.features.sql.guard.checked import Vocabulary
 from tests.sql_corpus import ordinary
-from tests.support.sampling import examples
+from tests.support.sampling import by_form, examples
 
 NAMES = (*ordinary.TABLES, "lines")
 CATALOGUE = Catalogue(views=tuple(View(name=name, pattern="", format="") for name in NAMES))
@@ -61,6 +61,7 @@ def test_handwritten_queries_mean_the_same(shop: duckdb.DuckDBPyConnection) -> N
 
 @pytest.mark.parametrize("count", [15, pytest.param(1000, marks=pytest.mark.campaign)])
 def test_generated_queries_mean_the_same_also_with_edits(shop: duckdb.DuckDBPyConnection, count: int) -> None:
+    count = by_form(short=min(count, 100), long=count)
     compare(shop, ordinary.generated(count), r"\1 read('\2')", r"\1 public.\2")
 
 
