@@ -28,6 +28,7 @@ from dwd.net.keys.remote_keys import encrypt_remote_keys
 from dwd.objects.s3client.core.address import AWS_REGION, normalize_endpoint
 from dwd.objects.s3client.core.requests import Request
 from dwd.objects.transfer.remote_features import feature_settings
+from dwd.objects.transfer.remote_routes import forget_route, record_route
 
 _REGION = re.compile(r"[a-z0-9-]{1,32}")
 _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
@@ -103,7 +104,10 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     )
     await propose(context, command, deadline=context.deadline())
     _log.info("remote set", remote=spec.name, endpoint=command.endpoint or "AWS", by=by)
-    return await find_remote(context, spec.name)
+    stored = await find_remote(context, spec.name)
+    if existing is None or existing.endpoint != stored.endpoint:
+        await record_route(context.meta, stored, deadline=context.deadline())
+    return stored
 
 
 async def list_remotes(context: AdminContext) -> tuple[RemoteRow, ...]:
@@ -144,6 +148,7 @@ async def remove_remote(context: AdminContext, name: str, *, by: str) -> None:
     remote_tiers = await require_unused_tiers(context, name)
     await propose(context, RemoveRemote(name=name), deadline=context.deadline())
     await forget_tiers(context, remote_tiers)
+    await forget_route(context.meta, name, deadline=context.deadline())
     for setting in feature_settings(context.meta.view.topology(), name):
         _ = await context.meta.control(SetSetting(name=setting, value=""), deadline=context.deadline())
     _log.info("remote removed", remote=name, by=by)

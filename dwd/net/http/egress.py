@@ -132,22 +132,26 @@ _DIALING: ContextVar[tuple[EgressPolicy, tuple[str, ...]]] = ContextVar("dialing
 class GuardedConnector(aiohttp.TCPConnector):
     """Pools connections to the hosts that `reach` allows, directly or through the proxy."""
 
-    sends_secrets = True
-    """Whether a request can hold a secret, such as a bearer token."""
-
     def __init__(
         self,
         reach: EgressPolicy = ANYWHERE,
         *,
         prepare_socket: Callable[[socket.socket], None] = lambda _: None,
+        fallback_schemes: tuple[str, ...] = ("https",),
         **options: Any,
     ) -> None:
+        """Only `fallback_schemes` may use a proxy that nobody chose, and only for names that do not resolve.
+
+        A failed lookup may be an outage, so by default that proxy gets nothing that it could read.
+        """
+
         def open_socket(place: aiohttp.AddrInfoType) -> socket.socket:
             policy, _ = _DIALING.get()
             prepare_socket(sock := policy.open_socket(place))
             return sock
 
         self._reach, self._config = reach, get_egress_config()
+        self._fallback_schemes = fallback_schemes
         self._lookups: dict[str, tuple[float, tuple[str, ...]]] = {}
         self._lookup_lock = asyncio.Lock()
         super().__init__(resolver=_GuardedResolver(), socket_factory=open_socket, **options)
@@ -193,9 +197,8 @@ class GuardedConnector(aiohttp.TCPConnector):
             is_fallback = False
         if proxy is None or not self._reach.public or config.is_exception(host, port):
             return None, ()
-        # A failed lookup may be an outage, so a proxy that nobody chose gets no secret that it could read.
-        shows_secrets = self.sends_secrets and not request.is_ssl()
-        if is_fallback and (shows_secrets or _INTERNAL_NAME.fullmatch(host) or (host, port) in _direct_hosts):
+        may_fall_back = request.url.scheme in self._fallback_schemes
+        if is_fallback and (not may_fall_back or _INTERNAL_NAME.fullmatch(host) or (host, port) in _direct_hosts):
             return None, ()
         addresses = await self._look_up_cached(host, None if is_fallback else LOOKUP_SECONDS)
         was_direct = (host, port) in _direct_hosts
@@ -226,6 +229,19 @@ class GuardedConnector(aiohttp.TCPConnector):
         refused = tuple(address for address in addresses if not self._reach.permits(address))
         if refused or (not _parse_literal(request.host) and _NEVER_PROXIED.fullmatch(request.host.lower().rstrip("."))):
             raise aiohttp.ClientConnectorError(request.connection_key, _make_refusal(request.host, refused))
+
+
+async def needs_proxy_variables(origin: str) -> bool:
+    """Returns whether the host does not resolve now, and the environment names a proxy that could reach it."""
+    config = get_egress_config()
+    scheme, _, address = origin.partition("://")
+    host = re.sub(r":\d+$", "", address).strip("[]")
+    if not config.is_automatic or scheme not in config.proxies or _INTERNAL_NAME.fullmatch(host):
+        return False
+    with suppress(OSError):
+        async with asyncio.timeout(LOOKUP_SECONDS):
+            return not (_parse_literal(host) or await _look_up(host, 0))
+    return True
 
 
 def open_session(connector: GuardedConnector, **options: Any) -> aiohttp.ClientSession:

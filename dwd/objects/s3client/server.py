@@ -54,14 +54,17 @@ Private networks are allowed, because admins register the servers and most are o
 class _Connector(TimedConnector, GuardedConnector):
     """Routes and guards each connection, and reports its progress to the request's timer."""
 
-    sends_secrets = False  # S3 requests hold only a signature
-
 
 class Server:
     """The connection pool and throttle for all buckets on a server. Create it on the event loop, and close it."""
 
-    def __init__(self, *, clock: Clock, rng: Rng, authority: ssl.SSLContext | None = None) -> None:
-        """`authority` supplies the trusted CAs in place of the system's."""
+    def __init__(
+        self, *, clock: Clock, rng: Rng, authority: ssl.SSLContext | None = None, proxy_variables: bool = False
+    ) -> None:
+        """`authority` supplies the trusted CAs in place of the system's.
+
+        `proxy_variables` lets a name that does not resolve go to the proxy in the environment, even without TLS.
+        """
         self.clock = clock
         self.rng = rng
         self.phase_seconds = SILENCE_SECONDS_MAX
@@ -71,7 +74,11 @@ class Server:
         queue.on_connection_queued_end.append(_on_dequeued)
         self._session = open_session(
             _Connector(
-                REACH, limit=CONNECTIONS_MAX, ssl=authority or client_context(), prepare_socket=_set_user_timeout
+                REACH,
+                limit=CONNECTIONS_MAX,
+                ssl=authority or client_context(),
+                prepare_socket=_set_user_timeout,
+                fallback_schemes=("http", "https") if proxy_variables else (),
             ),
             trace_configs=[queue],
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_SECONDS),

@@ -23,6 +23,7 @@ from dwd.objects.s3client.core.requests import Keys, Request
 from dwd.objects.s3client.credentials import Credentials, HostCredentials
 from dwd.objects.s3client.server import Server
 from dwd.objects.transfer.remote_features import VERSION, StoredFeatures
+from dwd.objects.transfer.remote_routes import may_use_proxy_variables
 from dwd.runtime.turns import run_in_steps
 
 ASK_SECONDS = 10.0
@@ -51,7 +52,7 @@ class Remotes:
         self._ring = ring.for_purpose(PURPOSE)
         self._clock = clock
         self._rng = rng
-        self._servers: dict[tuple[str, bytes], Server] = {}
+        self._servers: dict[tuple[str, bytes, bool], Server] = {}
         self._creating_server = asyncio.Lock()
         self._features: WeakValueDictionary[tuple[str, str], StoredFeatures] = WeakValueDictionary()
         self._opened: dict[str, tuple[bytes, Keys]] = {}
@@ -66,9 +67,8 @@ class Remotes:
             await self._meta.refresh_view(deadline=self._clock.monotonic() + ASK_SECONDS)
         row = self.require_remote_row(remote)
         address = ServerAddress(endpoint=row.endpoint, region=row.region, virtual_host=row.virtual_host)
-        return HttpBucket(
-            await self._ensure_server(row), self.credentials(row), address, name, self._open_feature_store(row, name)
-        )
+        server = await self._ensure_server(row, proxy_variables=may_use_proxy_variables(self._meta, row))
+        return HttpBucket(server, self.credentials(row), address, name, self._open_feature_store(row, name))
 
     async def list_bucket_names(self, remote: str) -> list[str]:
         """Lists the remote's buckets. Raises NotFound and the server's errors."""
@@ -111,10 +111,10 @@ class Remotes:
             return StoredCredentials(self, row.name)
         return HostCredentials(self._clock, row.profile)
 
-    async def create_server(self, authority: bytes) -> Server:
+    async def create_server(self, authority: bytes, *, proxy_variables: bool = False) -> Server:
         """Creates an unshared connection pool. The caller must close it."""
         trusted = await asyncio.to_thread(client_context, authority, system_too=True) if authority else None
-        return Server(clock=self._clock, rng=self._rng, authority=trusted)
+        return Server(clock=self._clock, rng=self._rng, authority=trusted, proxy_variables=proxy_variables)
 
     def _open_feature_store(self, row: RemoteRow, bucket: str) -> StoredFeatures | None:
         if self._meta.version(CONTROL_GROUP) < VERSION:
@@ -124,11 +124,11 @@ class Remotes:
             store = self._features[row.name, bucket] = StoredFeatures(self._meta, self._clock, row, bucket)
         return store
 
-    async def _ensure_server(self, row: RemoteRow) -> Server:
-        """Returns the remote's shared connection pool. Changing the remote's CA creates a new pool."""
-        key = (row.name, row.authority)
+    async def _ensure_server(self, row: RemoteRow, *, proxy_variables: bool = False) -> Server:
+        """Returns the remote's shared connection pool. Changing the remote's CA or route creates a new pool."""
+        key = (row.name, row.authority, proxy_variables)
         if key not in self._servers:
             async with self._creating_server:
                 if key not in self._servers:
-                    self._servers[key] = await self.create_server(row.authority)
+                    self._servers[key] = await self.create_server(row.authority, proxy_variables=proxy_variables)
         return self._servers[key]

@@ -16,6 +16,7 @@ from dwd.objects.s3client.bucket import HttpBucket
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys
 from dwd.objects.s3client.credentials import FixedCredentials, HostCredentials
+from dwd.objects.transfer.remote_routes import may_use_proxy_variables
 
 CONTACT_SECONDS = 8.0
 
@@ -40,7 +41,11 @@ async def open_remote_bucket(handler: Handler[Any], remote: str, bucket: str) ->
             if (entry := handler.planned.get("remotes", {}).get(remote)) is None:
                 yield await handler.context.remotes.bucket(remote, bucket)
                 return
-            server = await handler.context.remotes.create_server(entry.authority.encode())
+            row = handler.view.remote(remote)
+            may_proxy = (
+                row is None or row.endpoint != entry.endpoint or may_use_proxy_variables(handler.context.meta, row)
+            )
+            server = await handler.context.remotes.create_server(entry.authority.encode(), proxy_variables=may_proxy)
             stack.push_async_callback(server.close)
             secret, token = reveal_secret(entry.secret_key), reveal_secret(entry.session_token)
             keys = Keys(access_key=entry.access_key, secret_key=secret, session_token=token)

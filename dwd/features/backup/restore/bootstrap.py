@@ -19,6 +19,7 @@ from dwd.features.backup.core.saved_control import SavedRemote
 from dwd.features.backup.restore.core.spec import KIND
 from dwd.features.backup.restore.progress import Pending, pending_restores
 from dwd.features.backup.restore.settings import build_set_remote
+from dwd.objects.transfer.remote_routes import record_route
 from dwd.runtime.worker import Progress
 
 _log = structlog.get_logger("dwd.dr")
@@ -72,6 +73,7 @@ class BootstrapWorker:
                 return Progress.IDLE
             if spec.remote is not None:
                 await dr.meta.control(build_set_remote(dr, spec.remote), deadline=dr.deadline())
+                await record_route(dr.meta, spec.remote.row, deadline=dr.deadline())
             repo = Repo(location=spec.location, read_only=True, added_unix_ms=dr.clock.unix_ms(), added_by="init")
             await repos(dr).put(ORIGIN, repo, secret=spec.secret)
             job, _ = await dr.jobs.start(KIND, spec.arguments, asked_by="init", deadline=dr.deadline(PLAN_SECONDS))

@@ -14,15 +14,21 @@ from types import SimpleNamespace
 
 import pytest
 
+from dwd.api.admin.remotes import RemoteSpec, set_remote
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unavailable
 from dwd.features.vulnerabilities.online import programs, web
+from dwd.meta.core.control.rows import KeySource
 from dwd.net.http import egress, egress_config
 from dwd.net.http.egress import PRIVATE, EgressPolicy, posted
 from dwd.net.http.tls import client_context
+from dwd.net.keys.keyring import new_keyring
 from dwd.node.config.egress import Egress
 from dwd.node.config.listing import list_effective_settings
 from dwd.node.config.settings import Settings
-from dwd.objects.s3client import server as s3_server
+from dwd.objects.transfer.remotes import Remotes
+from dwd.runtime.clock import SystemClock, SystemRng
+from tests.support.fakes.meta_nodes import soon
+from tests.support.fakes.object_node import object_node
 from tests.support.fakes.proxy import HOST, PASSWORD, rename, run_tinyproxy
 from tests.support.fakes.vendors import Slack
 
@@ -189,16 +195,27 @@ async def test_stray_proxy_gets_no_plain_text_and_no_internal_name(mock, monkeyp
     assert not mock.asked
 
 
-@pytest.mark.parametrize(("host", "asked"), [(HOST, 1), ("s3.corp.test", 0), ("minio", 0)])
-async def test_s3_remote_without_tls_follows_the_variable_only_to_an_unknown_outside_name(
-    mock, monkeypatch, host, asked
-):
-    monkeypatch.setenv("http_proxy", mock.url)
-    monkeypatch.delattr(s3_server.TimedConnector, "connect")  # it needs a running request
-    async with egress.open_session(s3_server._Connector(SITE)) as session:
-        with suppress(*egress.HTTP_FAILURES):
-            await session.get(f"http://{host}/")
-    assert len(mock.asked) == asked
+@pytest.mark.parametrize("scheme", ["http", "https"])
+async def test_dns_outage_reroutes_no_remote(mock, monkeypatch, tmp_path, scheme):
+    clock, ring = SystemClock(), new_keyring()
+    hosts = {"old": "old.corp.test", "direct": "s3.corp.test", "internal": "minio", "outside": HOST}
+    async with object_node(tmp_path) as node:
+        context = SimpleNamespace(meta=node.meta, clock=clock, keyring=lambda: ring, deadline=soon)
+        rest = {"region": "", "virtual_host": False, "authority": b"", "access_key": "a", "secret_key": "b"}
+        for name in (*hosts, "old"):  # "old" predates the variable, and gets new keys while it does not resolve
+            spec = RemoteSpec(name=name, endpoint=f"{scheme}://{hosts[name]}", source=KeySource.STORED, **rest)
+            await set_remote(context, spec, by="ann")
+            monkeypatch.setenv(f"{scheme}_proxy", mock.url)
+        mock.names.clear()
+        remotes = Remotes(meta=node.meta, ring=ring, clock=clock, rng=SystemRng())
+        for name in hosts:
+            await remotes.bucket(name, "data")
+        for host, server in zip(hosts.values(), remotes._servers.values(), strict=True):
+            request = SimpleNamespace(method="PUT", url=f"{scheme}://{host}/", headers={}, document=b"")
+            with suppress(Unavailable):
+                (await server.send_request(request)).close()
+        await remotes.close()
+    assert [HOST.encode() in request for request in mock.asked] == [True]
 
 
 async def test_stray_proxy_does_not_prolong_a_dns_outage(mock, monkeypatch):

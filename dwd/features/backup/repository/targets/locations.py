@@ -41,7 +41,7 @@ async def open_target(location: str) -> AsyncIterator[Target]:
         raise InvalidArgument("repository.bad_location", "invalid repository location", hint=hint)
     profile, place, authority = await asyncio.to_thread(read_aws_config)
     clock = SystemClock()
-    async with Server(clock=clock, rng=SystemRng(), authority=authority) as server:
+    async with Server(clock=clock, rng=SystemRng(), authority=authority, proxy_variables=True) as server:
         client = HttpBucket(server, HostCredentials(clock, profile), place, bucket, MemoryFeatures())
         yield make_s3_target(client, prefix, as_of)
 
