@@ -65,7 +65,7 @@ from dwd.features.backup.repository.identities import Identity, wrap
 from dwd.features.backup.repository.spool import ScratchDatabase
 from dwd.features.backup.repository.targets.as_of import AsOfTarget
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, OverwritingTarget, Target, VirtualPageTarget
-from dwd.features.backup.repository.virtual_pages import build_virtual_tree, load_virtual_page
+from dwd.features.backup.repository.virtual_pages import VirtualPages
 from dwd.runtime.request_window import RequestWindow
 
 CONDEMNED = "condemned/"
@@ -98,6 +98,7 @@ class Repository:
         self.scratch = scratch
         self.fingerprint = fingerprint_of(key.public)
         self.index = Index(target, key, scratch)
+        self._virtual_pages = VirtualPages()
         self._salt_seed = secrets.token_bytes(SALT_BYTES)
         self.newest_format = 1
         """The newest format that the cluster may write. Opening a writer upgrades the repository to it."""
@@ -194,7 +195,7 @@ class Repository:
     async def load(self, path: str) -> bytes:
         """Reads and decrypts a file."""
         if is_virtual_page(path):
-            return await load_virtual_page(self, path)
+            return await self._virtual_pages.load(self, path)
         return await asyncio.to_thread(self.key.unseal, path, await self.target.get(path))
 
     async def store(self, path: str, plain: bytes) -> int:
@@ -250,7 +251,7 @@ class Repository:
         if path.endswith((ROOT, LOG)):
             if isinstance(self.target, VirtualPageTarget):
                 self.target.read_virtual_page = self._seal_virtual_page
-            return await build_virtual_tree(self, path)
+            return await self._virtual_pages.build_tree(self, path)
         return await asyncio.to_thread(from_json, Tree, await self.load(path)) if path else Tree()
 
     async def rows(self, page: str) -> list[Row]:
@@ -498,7 +499,7 @@ class Index:
             except (Corrupt, VersionRefused) as error:
                 damage.append(error)
 
-        if packs := [pack for pack in packs if not pack.endswith(BODIES)]:
+        if packs := [pack for pack in packs if not (pack.endswith(BODIES) or pack.startswith(("pages/", "trees/")))]:
             window = RequestWindow(least=READS_AT_ONCE, most=READS_AT_ONCE_MAX)
             await window.run(await self.filter_unread(packs), read)
         return damage

@@ -14,7 +14,6 @@ import hashlib
 from collections.abc import Iterable, Sequence
 from dataclasses import field
 
-from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.features.backup.repository.core.content_root import EMPTY_ROOT, sum_of_roots
 from dwd.features.backup.repository.core.values import Page
@@ -231,17 +230,11 @@ def partition_of_pages(pages: Sequence[Page]) -> Partition:
     return Partition(base=tuple(runs), totals=sum_totals(totals))
 
 
-VIRTUAL_PAGE = "/not-a-file-use-list_needed_files/#"
-"""Follows the tree's path in that of a virtual page. No file system can store both, so a plain copy fails too."""
+VIRTUAL_PAGE = ".page-"
+"""Stands between the tree's path and the page's number in the path of a virtual page."""
 
 
 def is_virtual_page(path: str) -> bool:
     """Returns whether the path is that of a page from `build_virtual_tree`."""
-    return VIRTUAL_PAGE in path
-
-
-def refuse_virtual_page(path: str) -> None:
-    """Raises InvalidArgument for a virtual page, because a copy made of such pages cannot be restored."""
-    if is_virtual_page(path):
-        message = "a backup in format 2 cannot be copied page by page; copy the files that `list_needed_files` returns"
-        raise InvalidArgument("repository.virtual_page", message, hint="or run `dwctl backup export`", file=path)
+    tree, _, number = path.partition(VIRTUAL_PAGE)
+    return tree.endswith((ROOT, LOG)) and number.isdecimal()

@@ -23,7 +23,7 @@ from dwd.base.errors import InvalidArgument, OutcomeUnknown, Unavailable
 from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.base.units import MIB
 from dwd.features.backup.repository.core.damage import make_missing_error
-from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page, refuse_virtual_page
+from dwd.features.backup.repository.core.nodes import VIRTUAL_PAGE, is_virtual_page
 from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, StoredFile
 from dwd.runtime import portable
 from dwd.runtime.clock import SystemClock
@@ -49,7 +49,6 @@ class DirectoryTarget:
         self._opened = False
 
     async def put(self, path: str, pieces: Sequence[bytes]) -> bool:
-        refuse_virtual_page(path)
         return await self._call("writing", path, lambda file: _create(file, pieces, self.root / "partial"))
 
     async def get(self, path: str, offset: int = 0, length: int = FILE_BYTES_MAX) -> bytes:

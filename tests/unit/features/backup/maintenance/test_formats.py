@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from dwd.base.errors import InvalidArgument, Unavailable
+from dwd.base.errors import Unavailable
 from dwd.features.backup.catalogue import lookup
 from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.repository.core import nodes
@@ -94,8 +94,6 @@ async def check_page_through_target(keep: Keep) -> None:
     stored = await repository.target.get(page.path, 0, 30) + await repository.target.get(page.path, 30)
     assert decode_page(repository.key.unseal(page.path, stored)) == await repository.rows(page.path)
     assert await repository.target.exists(page.path)
-    with pytest.raises(InvalidArgument, match="list_needed_files"):
-        await repository.target.put(page.path, [stored])
 
 
 async def test_page_of_a_tree_is_read_from_a_directory(keep: Keep) -> None:
@@ -107,9 +105,18 @@ async def test_page_of_a_tree_is_read_from_s3(keep: Keep) -> None:
     await check_page_through_target(keep)
 
 
-async def test_page_of_a_tree_cannot_be_saved_beside_its_root(keep: Keep) -> None:
-    await keep.back_up("a")
+async def test_backup_is_whole_when_a_program_copied_its_pages_and_packs(keep: Keep) -> None:
+    stamp = await keep.back_up("a", "long" * 100)
     reader = await keep.reader()
-    (page,) = (await reader.tree(await reader.manifest("b1"))).pages
-    with pytest.raises(OSError, match="list_needed_files"):
-        (keep.directory / page.path).write_bytes(b"page")
+    tree = await reader.tree(manifest := await reader.manifest("b1"))
+    paths = [*tree.packs, *(page.path for page in tree.pages), manifest.tree]
+    sink = {path: await reader.repository.target.get(path) for path in paths}
+    for folder in ("trees", "pages", "packs", "index"):
+        for file in keep.files(folder):
+            file.unlink()
+    for path, stored in sink.items():
+        (keep.directory / path).write_bytes(stored)
+    assert await keep.restorable() == [stamp]
+    await keep.done("backup.verify", repo="r", depth="content")
+    await keep.done("backup.prune", repo="r")
+    assert await keep.restorable() == [stamp]

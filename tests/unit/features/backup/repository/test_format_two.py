@@ -576,7 +576,8 @@ async def test_pages_give_all_versions_when_a_program_for_format_one_reads_them(
     tree = await Reader(repository := await store.open()).tree(manifest)
     assert await read_pages(tree) == state
     assert (sum(page.versions for page in tree.pages), tree.merkle_root) == (len(state), manifest.merkle_root)
-    assert tree.packs == [path for path in await list_needed_files(repository, manifest) if path.startswith("packs/")]
+    named = {*tree.packs, manifest.tree, manifest.control, manifest.path}
+    assert named == set(await list_needed_files(repository, manifest))
     assert await check_file(repository, tree.pages[0].path)
     assert not await repository.index.index_packs(tree.packs)
     draft = (await store.writer()).draft(manifest.tree)
