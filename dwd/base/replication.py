@@ -168,7 +168,8 @@ class Replication:
         }
         after, holders = replace(self, moved_unix_ms=now_unix_ms), list(filter(before.is_full_replica, members))
         if not added and all(map(self.is_full_replica, holders)):
-            return after if self.sources else self
+            removes = any(before.is_stored_in(region) and not self.is_stored_in(region) for region in members)
+            return after if self.sources or removes else self
         earlier = () if added and any(map(after.can_seed_others, holders)) else before.sources
         sources = tuple(sorted({*earlier, *(region.name for region in holders)}))
         return replace(after, added=tuple(sorted((dict(before.added) | added).items())), sources=sources)

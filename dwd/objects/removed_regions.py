@@ -2,6 +2,8 @@
 
 For RETURN_MS after such a change, no tombstone of the bucket is collected. The returning region therefore still learns
 of every deletion. Only the region that made the change knows its time for certain, so other regions ask it.
+
+Release 1.3 records nothing. The removed region therefore makes its own record, once it has compared all its copies.
 """
 
 from __future__ import annotations
@@ -18,7 +20,7 @@ from dwd.objects.context import Context
 
 @frozen
 class RegionRemoval:
-    """A time at which the region still stored the bucket."""
+    """A time at which the region still stored the bucket, or had missed no deletion."""
 
     unix_ms: int
 
@@ -26,14 +28,23 @@ class RegionRemoval:
 async def record_removals(
     context: Context, federation: Federation, bucket: str, before: Replication, after: Replication
 ) -> None:
-    """Records the full replicas that a change of settings removes, and forgets old removals."""
+    """Records the regions that a change of settings removes, and forgets old removals."""
     records, now = _removals(context.meta, context.clock), context.clock.unix_ms()
     for record in records.read_local(context.meta.view):
         if record.value.unix_ms + RETURN_MS <= now:
             await records.remove(record.name)
     for region in federation.charter.members():
-        if before.is_full_replica(region) and not after.is_stored_in(region):
+        if before.is_stored_in(region) and not after.is_stored_in(region):
             await records.put(f"{bucket}/{region.number}", RegionRemoval(unix_ms=now))
+
+
+async def record_own_removal(meta: MetaClient, clock: Clock, bucket: str, unix_ms: int) -> None:
+    """Records that none of this region's copies was deleted elsewhere before that time."""
+    if (federation := meta.view.federation()) and clock.unix_ms() < unix_ms + RETURN_MS:
+        name = f"{bucket}/{federation.own.number}"
+        await _removals(meta, clock).update(
+            name, lambda old: RegionRemoval(unix_ms=max(unix_ms, old.unix_ms if old else 0))
+        )
 
 
 async def was_removed_recently(context: Context, bucket: str, region: Region, *, deadline: float) -> bool:
@@ -45,7 +56,7 @@ async def was_removed_recently(context: Context, bucket: str, region: Region, *,
 
 
 async def was_removed_here(meta: MetaClient, clock: Clock, bucket: str, region: int) -> bool:
-    """Returns whether this region removed the region with that number from the bucket within RETURN_MS."""
+    """Returns whether this region knows that the region with that number left the bucket within RETURN_MS."""
     record = await _removals(meta, clock).find(f"{bucket}/{region}")
     return record is not None and clock.unix_ms() < record.value.unix_ms + RETURN_MS
 

@@ -112,7 +112,8 @@ async def refuse_stale_copies(
                     "bucket; it would serve objects that were deleted over a week ago"
                 ),
                 hint=(
-                    "within five days, add it while the region that removed it is up; or delete the copies with "
+                    "within five days, add it after its `bucket.leave` job, or while the region that removed it is up; "
+                    "or delete the copies with "
                     f"`dwctl geo drop-copies {bucket}` in {region.name}; or add it with "
                     f"`dwctl geo bucket {bucket} --regions ... --with-stale-copies`, run `dwctl geo sync`, and in "
                     "that region delete the objects that `dwctl geo dead-letters list` shows"

@@ -18,7 +18,7 @@ from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.frozen import frozen
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.regions import Region, RegionState
 from dwd.base.replication import REPLICATION
 from dwd.base.units import counted, format_instant
@@ -31,6 +31,7 @@ from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
 from dwd.meta.usage import iter_bucket_usage
+from dwd.objects.removed_regions import record_own_removal
 from dwd.regions.membership.ports import Links
 from dwd.regions.replication.copies import BUCKET_GONE, NOT_WHOLE, AskAboutCopies, Held, build_drop_commands
 from dwd.regions.replication.lag import read_backlogs
@@ -42,6 +43,8 @@ from dwd.runtime.worker import Progress
 
 COMPARE, DROP = STEPS = ("compare", "drop")
 FORCED = b'{"forced":true}'
+TIMED_CURSOR_VERSION = 21
+"""From this version on, all nodes read a cursor that also says until when no deletion was missed."""
 LOOK_SECONDS = 5.0
 AGAIN_SECONDS = 3_600.0
 """How long to wait before starting another job, if a failed or canceled job left copies behind."""
@@ -96,18 +99,19 @@ class DropCopiesKind:
 
     async def run(self, job: RunningJob) -> None:
         bucket, done, after = job.arguments["bucket"], 0, None
+        current_until = self._clock.unix_ms()
         if job.cursor:
-            done, key, name = json.loads(job.cursor)
-            after = Slot(key=key, name=name)
+            done, key, name, *more = json.loads(job.cursor)
+            after, current_until = Slot(key=key, name=name), min(more, default=0)
         elif job.step_name == DROP:
             await self._forget_locks(bucket)
         first, has_locks = (await self._find_full_replicas(bucket))[0], False
         async for page in self._trees.iter_entry_pages(first, bucket, self._meta.view.shared_bucket_id(bucket), after):
             if is_gone := await self.is_bucket_gone(bucket):
                 _require_delivered(page, first)
-            elif losers := await self._verify_and_find_losers(bucket, page, first, forced=job.plan.details == FORCED):
-                await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
-                raise _make_copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
+                current_until = 0
+            else:
+                current_until = min(current_until, await self._compare_page(job, bucket, page, first))
             if job.step_name == DROP:
                 locked = await self._find_locked(bucket, page, is_gone=is_gone)
                 if locked and not has_locks:
@@ -116,8 +120,12 @@ class DropCopiesKind:
                 copies = (Copy(slot=entry.slot, changed=entry.changed) for entry in page if entry.slot not in locked)
                 await self._drop(job, bucket, copies)
             done += sum(not entry.deleted for entry in page)
-            last = page[-1].slot
-            await job.report(done=done, cursor=json.dumps([done, last.key, last.name], ensure_ascii=False).encode())
+            cursor = [done, page[-1].slot.key, page[-1].slot.name]
+            if self._meta.version(CONTROL_GROUP) >= TIMED_CURSOR_VERSION:
+                cursor.append(current_until)
+            await job.report(done=done, cursor=json.dumps(cursor, ensure_ascii=False).encode())
+        if DROP not in job.plan.steps:
+            await record_own_removal(self._meta, self._clock, bucket, current_until)
 
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]
@@ -208,12 +216,11 @@ class DropCopiesKind:
             raise _make_copies_needed_error(f"a region of bucket {bucket} is fenced or removed")
         return holders
 
-    async def _verify_and_find_losers(
-        self, bucket: str, page: Sequence[Sighting], first: Region, *, forced: bool
-    ) -> list[Copy]:
-        """Returns the local versions that lost a conflict with a concurrent write in one of the bucket's regions.
+    async def _compare_page(self, job: RunningJob, bucket: str, page: Sequence[Sighting], first: Region) -> int:
+        """Returns a time before which none of the versions was deleted in the bucket's regions, or 0.
 
-        Raises Unavailable unless every other version is in all those regions, or was delivered and deleted there.
+        It withdraws those that lost a conflict with a concurrent write there.
+        Raises Unavailable unless every version is in all those regions, or was delivered and deleted there.
         Raises Conflict for a version that none of them has a record of.
         """
         holders = await self._find_full_replicas(bucket)
@@ -223,7 +230,7 @@ class DropCopiesKind:
         versions = [entry for entry in page if not entry.deleted]
         answers = [await self._fetch_version_states(holder, bucket, versions) for holder in holders]
         trusts_horizon = await self._unknown.find(bucket) is None
-        losers = []
+        losers, forced = [], job.plan.details == FORCED
         for entry, *remotes in zip(versions, *answers, strict=True):
             is_gone = not any(remote.lives for remote in remotes)
             is_known = any(remote.dot or (trusts_horizon and remote.may_have_deleted(entry)) for remote in remotes)
@@ -244,7 +251,11 @@ class DropCopiesKind:
                     break
                 if not (_is_same_or_newer(remote, entry) or (is_gone and not remote.dot)):
                     raise _make_copies_needed_error(f"region {holder.name} lacks {entry.slot.key!r}")
-        return losers
+        if losers:
+            await self._drop(job, bucket, losers)  # they become conflict records, which travel to the holders
+            raise _make_copies_needed_error(f"{losers[0].slot.key!r} conflicts with a write from another region")
+        deletions = (stamp_ms(remote.dot) for answer in answers for remote in answer if not remote.lives)
+        return min(deletions, default=self._clock.unix_ms())
 
     async def _fetch_version_states(
         self, holder: Region, bucket: str, versions: Sequence[Sighting], *, with_locks: bool = False

@@ -122,7 +122,7 @@ def is_step_postponed(view: ControlView, step: SharedCommand, now_unix_ms: int) 
     settings = try_get_replication(view, step.bucket)
     if settings is None or settings.moved_unix_ms + TOMBSTONE_MS_MIN <= now_unix_ms:
         return False
-    return any(peer.name in settings.sources and not settings.is_stored_in(peer) for peer in federation.peers())
+    return any(not (peer.witness or settings.is_stored_in(peer)) for peer in federation.peers())
 
 
 async def read_replication_states(

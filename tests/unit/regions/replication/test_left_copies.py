@@ -9,15 +9,18 @@ import pytest
 
 from dwd.base.errors import Conflict, DwError, SafetyRefused
 from dwd.base.formats import classification as classes
+from dwd.base.replication import Rule
 from dwd.base.units import DAY_MS
 from dwd.base.versions import Lock, LockMode
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
 from dwd.meta.core.control.replication.federation_config import encode_charter
 from dwd.meta.core.shard.replication.commands import CollectTombstones, Copy, DropCopies
 from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.records import Records
 from dwd.objects import replication
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.documents import store_document
+from dwd.objects.removed_regions import RegionRemoval
 from dwd.regions.failover.core import transitions
 from dwd.regions.replication import left_copies
 from dwd.regions.replication.copies import BUCKET_GONE, AskAboutCopies
@@ -27,7 +30,7 @@ from dwd.regions.replication.rollback.watermarks import Watermark
 from dwd.regions.replication.shard_config import is_step_postponed
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.regions import BUCKET, SHARD, USER, federation
-from tests.support.fakes.solo_job import carry_out
+from tests.support.fakes.solo_job import SoloJob, carry_out
 from tests.support.fakes.waiting import until
 from tests.support.regions.copies import drop, lock
 from tests.support.regions.replication import configure, move
@@ -69,10 +72,19 @@ async def test_locked_versions_stay_despite_force_until_their_locks_end(tmp_path
         assert us.rows(SIZES) == [(1,), (2,), (4,), (5,)]
 
 
-async def test_region_returns_to_an_old_bucket_with_its_copies_and_learns_of_deletions(tmp_path, monkeypatch):
+@pytest.mark.parametrize("is_filtered", [False, True])
+async def test_region_returns_to_an_old_bucket_with_its_copies_and_learns_of_deletions(
+    tmp_path, monkeypatch, is_filtered
+):
     monkeypatch.setattr(replication, "RECENT_MS", -DAY_MS)
     async with federation(tmp_path, "eu", "us") as world:
         (eu, us), collect = world.sites, CollectTombstones(bucket=BUCKET, before=0)
+        if is_filtered:
+            await move(world, "eu")
+            await eu.objects.set_destinations(USER, BUCKET, (Rule(region="us", prefix="g"),), deadline=soon())
+            await Records("region-removal", RegionRemoval, meta=eu.meta, clock=CLOCK).remove(
+                f"{BUCKET}/{us.region.number}"
+            )
         await eu.put("kept", b"1")
         await eu.put("gone", b"22")
         await world.converge()
@@ -103,6 +115,30 @@ async def test_region_returns_to_an_old_bucket_through_any_region(tmp_path, monk
             await configure(through, everywhere=True)
             await until(lambda: not any(site.meta.view.replication(BUCKET).regions for site in world.sites))
             await until(lambda: us.rows(SIZES) == [(1,)])
+
+
+@pytest.mark.parametrize("is_collected", [False, True])
+async def test_region_that_release_1_3_removed_returns_unless_a_tombstone_is_gone(tmp_path, monkeypatch, is_collected):
+    monkeypatch.setattr(replication, "RECENT_MS", -DAY_MS)
+    monkeypatch.setattr("dwd.api.admin.rpc.bucket_regions.record_removals", AsyncMock())
+    async with federation(tmp_path, "eu", "us") as world:
+        (eu, us), arguments = world.sites, {"bucket": BUCKET, "keep": "yes"}
+        await eu.put("kept", b"1")
+        await eu.put("gone", b"22")
+        await world.converge()
+        await move(world, "eu")
+        await world.converge()
+        await eu.delete("gone")
+        if is_collected:
+            await world.eventually(eu.collect_tombstones)
+        await us.parts.leaving.run(SoloJob(await us.parts.leaving.plan(arguments, force=False), arguments))
+        if is_collected:
+            with pytest.raises(SafetyRefused, match="stale copies"):
+                await move(world, "eu", "us")
+        else:
+            await move(world, "eu", "us")
+            await world.converge()
+            assert us.rows(SIZES) == [(1,)]
 
 
 @pytest.fixture
