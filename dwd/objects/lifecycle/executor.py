@@ -36,6 +36,8 @@ from dwd.runtime.observability.metrics import Audience
 
 MOVED_BYTES_MAX = 512 * 1024
 """The maximum total size of the object headers in one MoveVersions command, which changes storage classes."""
+MOVED_DATA_BYTES_MAX = 4 * 1024**3
+"""Limits the objects' total size in such a command, because the shard compares the blocks of copies."""
 
 _ACTIONS = metrics.counter(
     "dwd.lifecycle.actions",
@@ -99,7 +101,7 @@ class ActionExecutor:
             _ACTIONS.add(receipt.count, action="expired")
 
     async def _transition_versions(self, due: Sequence[DueVersion], storage_class: str) -> None:
-        for batch in _batch_moves([_build_move(action, storage_class) for action in due]):
+        for batch in _batch_moves(due, storage_class):
             command = MoveVersions(
                 bucket=self.bucket.name,
                 bucket_epoch=self.bucket.epoch,
@@ -117,7 +119,7 @@ class ActionExecutor:
             event = RecordEvent(
                 kind="bucket.transition_incomplete",
                 text=f"Objects in bucket {bucket} changed to {storage_class}, but data that they share with copies "
-                "did not move; to move it, upload them again",
+                "waits for those to change too or be deleted; to move it now, upload the objects again",
                 about=(subjects.bucket(bucket),),
                 severity=Severity.WARNING,
                 key=f"transition {bucket} {storage_class} {day}",
@@ -149,15 +151,17 @@ def _build_move(action: DueVersion, storage_class: str) -> Moved:
     return Moved(key=row.key, version=row.version, seen=row.changed, headers=headers)
 
 
-def _batch_moves(moves: Sequence[Moved]) -> Iterator[list[Moved]]:
+def _batch_moves(due: Sequence[DueVersion], storage_class: str) -> Iterator[list[Moved]]:
     """Yields batches that each fit into one command."""
     batch: list[Moved] = []
-    size = 0
-    for move in moves:
-        if batch and (len(batch) == MOVED_MAX or size + len(move.headers) > MOVED_BYTES_MAX):
+    size = data = 0
+    for action in due:
+        move = _build_move(action, storage_class)
+        is_full = len(batch) == MOVED_MAX or data > MOVED_DATA_BYTES_MAX
+        if batch and (is_full or size + len(move.headers) > MOVED_BYTES_MAX):
             yield batch
-            batch, size = [], 0
+            batch, size, data = [], 0, 0
         batch.append(move)
-        size += len(move.headers)
+        size, data = size + len(move.headers), data + action.version.object.size
     if batch:
         yield batch

@@ -2,7 +2,7 @@
 
 The table `restores` has one row for each copy, with the key (bucket, key, version). Its column `until` is the time at
 which the copy expires, in Unix milliseconds. A negative value instead marks a storage class change that must be retried
-(`dwd.meta.core.shard.deferred_moves`).
+(`dwd.meta.core.shard.deferred_moves`). For values from 2**62 on, see `waiting_moves`.
 
 A storage class may keep its data in a remote tier, but uploads always write to local devices. So from version 11 on,
 `dwd.meta.core.shard.blocks` marks each new block outside the standard class, so that it is moved later.

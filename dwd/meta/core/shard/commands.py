@@ -742,7 +742,7 @@ class Moved:
 class MoveVersions:
     """Changes the storage class of up to MOVED_MAX versions, and marks their blocks for transition.
 
-    It skips versions that have changed, and blocks that other objects share. Receipt.count is the number moved.
+    It skips versions that have changed, and blocks that warmer objects share. Receipt.count is the number moved.
     Receipt.more tells that it skipped such blocks.
     """
 

@@ -14,9 +14,10 @@ from enum import IntEnum
 from typing import assert_never
 
 from dwd.base.errors import InvalidArgument, InvariantViolation
+from dwd.base.ids import BlockId
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard import extents, references
+from dwd.meta.core.shard import extents, references, waiting_moves
 from dwd.meta.core.shard.commands import Drain
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Value, has_version
@@ -58,6 +59,18 @@ def release_manifest(shard: Shard, manifest: int) -> None:
     shard.tx.run("UPDATE manifests SET refs = refs - 1 WHERE manifest = ?", (manifest,))
     if row[0] == 1:
         queue_cleanup(shard, DrainKind.MANIFEST, manifest)
+    elif first := next(iter_manifest_blocks(shard, manifest), None):
+        waiting_moves.schedule_retries(shard.tx, first)
+
+
+def iter_manifest_blocks(shard: Shard, manifest: int) -> Iterator[BlockId]:
+    """Yields the block of each extent of a manifest, in order."""
+    (parts,) = shard.tx.row("SELECT parts FROM manifests WHERE manifest = ?", (manifest,)) or (b"",)
+    for _, list_id, _ in iter_parts(parts):
+        position = 0
+        while row_extents := _read_extents(shard, list_id, position):
+            yield from (extent.block for extent in row_extents)
+            position += len(row_extents)
 
 
 def process_cleanup_queue(shard: Shard, command: Drain, at: At) -> Receipt:

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import BlockId
-from dwd.meta.core.shard import blocks, classes
+from dwd.meta.core.shard import blocks, classes, waiting_moves
 from dwd.meta.core.shard.bundles import members
 from dwd.meta.core.shard.resharding import foreign
 from dwd.meta.core.shard.state import Shard
@@ -38,15 +38,18 @@ def release(shard: Shard, name: BlockId, at: At) -> None:
     if member := members.find(shard.tx, name):
         if member.refs > 1:
             members.change_refs(shard, name, -1)
+            waiting_moves.schedule_retries(shard.tx, name)
         elif members.remove(shard, member, at):
             release(shard, member.bundle, at)
     elif row := blocks.find_by_original_id(shard.tx, name):
         if row[blocks.REFS] > 1:
             blocks.change_refs(shard, row, -1)
+            waiting_moves.schedule_retries(shard.tx, name)
         else:
             blocks.queue_for_gc(shard, row, at)
     else:
         foreign.change_refs(shard.tx, name, -1)
+        waiting_moves.schedule_retries(shard.tx, name)
 
 
 def release_many(shard: Shard, names: Sequence[BlockId], at: At) -> None:

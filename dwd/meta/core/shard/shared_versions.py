@@ -35,7 +35,7 @@ def _iter_classes(reader: Reader, bucket: str, key: bytes, content: Present) -> 
         (bucket, key, SEARCHED_MAX, content.blocks, content.manifest),
     )
     for stamp, is_null, headers in rows:
-        yield NULL_VERSION if is_null else stamp, _decode_needed_class(headers)
+        yield NULL_VERSION if is_null else stamp, decode_needed_class(headers)
 
 
 def choose_class(needed: Iterable[str]) -> str:
@@ -71,6 +71,7 @@ def _is_shared(reader: Reader, content: Present) -> bool:
     return row is not None and row[blocks.REFS] > 1
 
 
-def _decode_needed_class(headers: bytes) -> str:
+def decode_needed_class(headers: bytes) -> str:
+    """Returns the class that a version with these headers needs, or "" for the standard class."""
     more = decode_header_parts(headers).more if headers[:1] == FORMAT_WITH_MORE else {}
     return "" if more.get("restored") else str(more.get("class", ""))

@@ -13,7 +13,7 @@ from dwd.base.versions import Versioning
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.job import UndoKind
 from dwd.meta.core.control.events.commands import ListEvents
-from dwd.meta.core.shard.commands import Drain, Moved, MoveVersions
+from dwd.meta.core.shard.commands import Drain, DueRestores, Moved, MoveVersions
 from dwd.meta.core.shard.queries import BucketBlocks, ListVersions
 from dwd.meta.core.shard.shared_versions import COLDER
 from dwd.objects.bodies import GivenBody
@@ -72,14 +72,14 @@ async def send(site, command):
     return await site.meta.shard(SHARD, command, deadline=soon())
 
 
-async def read_row(site, position):
-    return (await site.meta.list_versions(ListVersions(bucket="bkt", prefix="k"), deadline=soon())).versions[position]
+async def read_row(site, position, key="k"):
+    return (await site.meta.list_versions(ListVersions(bucket="bkt", prefix=key), deadline=soon())).versions[position]
 
 
-async def move(site, position, storage_class="GLACIER"):
-    row, epoch = await read_row(site, position), site.meta.view.bucket("bkt").epoch
+async def move(site, position, storage_class="GLACIER", key="k"):
+    row, epoch = await read_row(site, position, key), site.meta.view.bucket("bkt").epoch
     headers = encode_headers(replace(decode_headers(row.headers), storage_class=storage_class))
-    moved = Moved(key="k", version=row.version, seen=row.changed, headers=headers)
+    moved = Moved(key=key, version=row.version, seen=row.changed, headers=headers)
     await send(site, MoveVersions(bucket="bkt", bucket_epoch=epoch, storage_class=storage_class, versions=(moved,)))
 
 
@@ -168,6 +168,27 @@ async def test_rule_warns_once_of_data_that_another_key_shares(site, copy):
 async def test_deletion_stops_reading_versions_at_the_first_warm_one(site, monkeypatch):
     for _ in range(3):
         await delete_and_undo(site)
-    monkeypatch.setattr("dwd.meta.core.shard.shared_versions._decode_needed_class", decode := Mock(return_value=""))
+    monkeypatch.setattr("dwd.meta.core.shard.shared_versions.decode_needed_class", decode := Mock(return_value=""))
     await site.objects.delete_version(ADMIN, "bkt", "k", site.first, deadline=soon())
     assert decode.call_count == 1
+
+
+@pytest.mark.parametrize("in_parts", [False, True])
+async def test_block_takes_the_warmest_class_of_its_copies_until_they_are_deleted(site, in_parts):
+    source, where, objects = CopySource(bucket="bkt", key="k"), ("bkt", "copy"), site.objects
+    if in_parts:
+        upload = await objects.create_upload(ADMIN, *where, headers=DEFAULT, checksum_kind=None, deadline=soon())
+        part = await objects.copy_part(ADMIN, source, None, *where, upload.upload_id, 1, deadline=soon())
+        parts = (CompletedPart(number=1, etag=part.etag),)
+        copy = await objects.complete_upload(ADMIN, *where, upload.upload_id, parts, deadline=soon())
+    else:
+        copy = await objects.copy(ADMIN, source, *where, deadline=soon())
+    await move(site, 0)
+    assert await settle(site) == "STANDARD"
+    await move(site, 0, "STANDARD_IA", "copy")
+    assert await settle(site) == "STANDARD_IA"
+    await objects.delete_version(ADMIN, *where, copy.version, deadline=soon())
+    await send(site, Drain(limit=100))
+    assert await settle(site) == "GLACIER"
+    left = await site.meta.read_group(SHARD, DueRestores(before_unix_ms=0, limit=1), deadline=soon())
+    assert (left.restored, left.next_unix_ms) == ((), 0)
