@@ -1,5 +1,7 @@
-"""A real Prometheus watches real clusters under load and faults. Every query of every dashboard must find data in it,
-and the built-in history must give the answers that Prometheus gives.
+"""A real Prometheus watches real clusters under load and faults. Every designed panel must find data in it, and so
+must every generated panel whose metric was reported. The built-in history must give the answers that Prometheus gives.
+
+The short form has one cluster and no faults, so it demands data only for the metrics that were reported.
 """
 
 from __future__ import annotations
@@ -10,7 +12,7 @@ import re
 import shutil
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -23,12 +25,14 @@ from dwd.features.metrics.local import STEP
 from tests.support.daemons.clients import Load, catch_up, client_at
 from tests.support.daemons.federation import Federation, federation
 from tests.support.daemons.harness import Cluster, until
+from tests.support.sampling import by_form
 from tools.dashboards.showing import prometheus, targets_of
 
 pytestmark = [pytest.mark.campaign, pytest.mark.skipif(not shutil.which("prometheus"), reason="needs Prometheus")]
 
 BOARDS = Path(__file__).parents[2] / "deploy" / "grafana"
 SCRAPE_SECONDS = 2
+SELECTOR = r"dwd_\w+\{.*?\}"
 VARIABLES = {"$__rate_interval": "30s", "$__range": "30m"}
 VARIABLES |= dict.fromkeys(("$region", "$cluster", "$node", "$bucket"), ".*")
 
@@ -43,14 +47,20 @@ class Prometheus:
         found = self._get("query", query=expression, **({"time": at} if at else {}))["result"]
         return {series["metric"].get("node", ""): float(series["value"][1]) for series in found}
 
-    def has_data(self, expression: str) -> bool:
+    def has_data(self, expression: str, *, allow_nan: bool = False) -> bool:
         for name, value in VARIABLES.items():
             expression = expression.replace(name, value)
         if variable := re.fullmatch(r"label_values\((.*), (\w+)\)", expression):
             return bool(self._get(f"label/{variable[2]}/values", **{"match[]": variable[1]}))
         span = {"start": self._started, "end": time.time(), "step": SCRAPE_SECONDS}  # noqa: TID251 - as above
         found = self._get("query_range", query=expression, **span)["result"]
-        return any(value != "NaN" for series in found for _, value in series["values"])
+        return any(allow_nan or value != "NaN" for series in found for _, value in series["values"])
+
+    def shows_what_was_reported(self, expression: str) -> bool:
+        """A rate needs two samples, and the quantile of an idle histogram is NaN. An invalid query raises."""
+        selectors = re.findall(SELECTOR, re.sub(r'\w+=~"\$\w+"(, )?', "", expression))
+        was_reported = all(self.has_data(f"count_over_time({one}[20s]) > 1") for one in selectors)
+        return self.has_data(expression, allow_nan=True) or not was_reported
 
     def sees(self, expression: str) -> None:
         until(f"Prometheus sees {expression}", lambda: self.now(expression), seconds=120)
@@ -71,7 +81,7 @@ def expressions() -> Iterator[tuple[str, str]]:
                 yield f"{path.stem}: ${variable['name']}", variable["query"]
         for panel in board["panels"]:
             for target in panel.get("targets", ()):
-                for expression in (target["expr"], *re.findall(r"dwd_\w+\{.*?\}", target["expr"])):
+                for expression in (target["expr"], *re.findall(SELECTOR, target["expr"])):
                     yield f"{path.stem}: {panel['title']}", expression
 
 
@@ -128,6 +138,21 @@ def replicate_and_cut(world: Federation, seen: Prometheus) -> None:
     seen.sees("dwd_geo_conflicts_total")
 
 
+def write_and_read(cluster: Cluster) -> None:
+    with Load(cluster, "photos") as load:
+        until("clients write", load.more(30), seconds=120)
+    load.check()
+
+
+def check_panels(seen: Prometheus, *, had_faults: bool) -> None:
+    queries = list(dict.fromkeys(expressions()))
+    assert [(where, one) for where, one in queries if not seen.shows_what_was_reported(one)] == []
+    empty = [(where, one) for where, one in queries if not seen.has_data(one)]
+    assert len(queries) - len(empty) > 100
+    if had_faults:  # a generated panel has the name of its metric as its title
+        assert [(where, one) for where, one in empty if ": dwd." not in where] == []
+
+
 def compare(cluster: Cluster, seen: Prometheus) -> None:
     """Both sample at other moments, so the burst that they are asked about has quiet before and after it."""
     clients = [client_at(cluster.document["s3"], url) for url in cluster.document["s3"]["endpoints"]]
@@ -145,6 +170,7 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
         values = ours("gateway.requests", "--by", "node", "--window", "20s", *burst)[0]
         return len(values) == 3 and not any(values.values())
 
+    write_and_read(cluster)
     until("the first requests are past", rests)
     began = time.time()  # noqa: TID251 - as above
     for number in range(90):
@@ -177,16 +203,18 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
 
 def test_every_panel_finds_data_and_the_history_agrees(make_cluster: Callable[..., Cluster], tmp_path: Path) -> None:
     cluster = make_cluster(3, profile="rs-2-1")
-    with federation(tmp_path / "world") as world:
-        contexts = [one.env["DWCTL_CLUSTER"] for one in (cluster, *world.clusters.values())]
+    has_faults = by_form(short=False, long=True)
+    with federation(tmp_path / "world") if has_faults else nullcontext() as world:
+        contexts = [one.env["DWCTL_CLUSTER"] for one in (cluster, *(world.clusters.values() if has_faults else ()))]
         targets = [target for context in contexts for target in targets_of(context)]
         with prometheus(tmp_path, targets, seconds=SCRAPE_SECONDS) as url:
             seen = Prometheus(url)
             seen.sees(f"sum(up) == {len(targets)}")
             client_at(cluster.document["s3"], cluster.document["s3"]["endpoint"]).create_bucket(Bucket="photos")
             catch_up(cluster)
-            replicate_and_cut(world, seen)
-            lose_a_disk_and_the_quorum(cluster, seen)
-            back_up_and_drill(cluster, tmp_path, seen)
+            if has_faults:
+                replicate_and_cut(world, seen)
+                lose_a_disk_and_the_quorum(cluster, seen)
+                back_up_and_drill(cluster, tmp_path, seen)
             compare(cluster, seen)
-            assert [(where, one) for where, one in dict.fromkeys(expressions()) if not seen.has_data(one)] == []
+            check_panels(seen, had_faults=has_faults)

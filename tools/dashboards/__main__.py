@@ -16,13 +16,13 @@ FOLDER = Path(__file__).resolve().parents[2] / "deploy" / "grafana"
 def documents() -> dict[Path, str]:
     """Returns every dashboard's file with its text."""
     declared()  # the boards look their metrics up as they are imported
-    from tools.dashboards import drawing, recovery, requests, storage  # noqa: PLC0415
+    from tools.dashboards import drawing, generated, recovery, requests, storage  # noqa: PLC0415
 
     boards = (
         *(requests.OVERVIEW, storage.NODES, storage.BLOCKS, storage.RAFT),
-        *(requests.S3, recovery.GEO, requests.SLOS, recovery.JOBS),
+        *(requests.S3, recovery.GEO, requests.SLOS, recovery.JOBS, generated.SECURITY),
     )
-    return {FOLDER / f"{board.name}.json": drawing.document(board) for board in boards}
+    return {FOLDER / f"{board.name}.json": drawing.document(board) for board in generated.add_missing_panels(boards)}
 
 
 def main() -> None:

@@ -90,11 +90,16 @@ def _variables(query: Query, line: Line) -> list[str]:
 
 
 def _widths(panels: tuple[Panel, ...]) -> list[int]:
-    """Numbers share a line. Of the others, a multiple of three stand three abreast, and else two."""
+    """Numbers share a line. Of the others, a multiple of three stand three abreast, and else two.
+
+    A panel that is left over fills its line.
+    """
     numbers = sum(panel.look is Look.NUMBER for panel in panels)
     others = len(panels) - numbers
     abreast = 3 if others % 3 == 0 else min(2, others)
-    return [COLUMNS // (numbers if panel.look is Look.NUMBER else abreast) for panel in panels]
+    widths = [COLUMNS // (numbers if panel.look is Look.NUMBER else abreast) for panel in panels]
+    widths[-1] += -sum(widths) % COLUMNS
+    return widths
 
 
 def _panel(panel: Panel) -> Any:

@@ -24,6 +24,9 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models import dashboard, units
 
+from dwd.features.metrics import catalogue
+from dwd.runtime.observability.prometheus_names import prometheus_name
+
 DEPLOY = Path(__file__).parents[3] / "deploy"
 BOARDS = {path.stem: json.loads(path.read_text()) for path in sorted((DEPLOY / "grafana").glob("*.json"))}
 each_board = pytest.mark.parametrize("board", BOARDS.values(), ids=list(BOARDS))
@@ -54,12 +57,32 @@ def fits(value: Any, kind: Any) -> bool:
     return all(fits(getattr(value, name), of) for name, of in fields.items())
 
 
-def test_the_eight_are_there_with_their_variables() -> None:
+def test_all_boards_are_there_with_their_variables() -> None:
     variables = {name: [one["name"] for one in board["templating"]["list"]] for name, board in BOARDS.items()}
-    assert list(BOARDS) == ["blocks", "geo", "jobs", "nodes", "overview", "raft", "s3", "slos"]
+    assert list(BOARDS) == ["blocks", "geo", "jobs", "nodes", "overview", "raft", "s3", "security", "slos"]
     assert variables["s3"] == ["datasource", "region", "cluster", "node", "bucket"]
     for name, board in BOARDS.items():
         assert set(re.findall(r"\$\{?([a-z]\w*)", json.dumps(board))) == set(variables[name])
+
+
+def list_queries() -> list[str]:
+    return [target["expr"] for board in BOARDS.values() for panel in panels(board) for target in panel["targets"]]
+
+
+def test_every_metric_of_the_catalogue_has_a_panel() -> None:
+    shown = set(re.findall(r"(dwd_\w+)\{", " ".join(list_queries())))
+    metrics = [catalogue.find_metric(json.loads(row)[0]) for row in catalogue.FILE.read_text().splitlines()]
+    assert len(metrics) > 200
+    missing = [name for name in map(prometheus_name, metrics) if not shown & {name, f"{name}_bucket", f"{name}_count"}]
+    assert not missing, "run `make dashboards`"
+
+
+@pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
+def test_prometheus_takes_every_query(tmp_path: Path) -> None:
+    queries = (re.sub(r"\$__\w+", "5m", query) for query in list_queries())
+    rules = [{"record": f"query_{number}", "expr": query} for number, query in enumerate(queries)]
+    (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "panels", "rules": rules}]}))
+    subprocess.run(["promtool", "check", "rules", tmp_path / "rules.yml"], check=True)
 
 
 @each_board
