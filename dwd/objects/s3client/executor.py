@@ -79,11 +79,11 @@ class RequestExecutor:
 
         An error is raised even if it arrives in the body of a 200 response.
         """
-        return await self.insist(lambda: self.ask_once(request))
 
-    async def ask_once(self, request: Request) -> Answer:
-        """Works like `ask`, but does not retry."""
-        return await self._read(await self._send_signed(request), SLOW_PHASES if request.slow else 1)
+        async def attempt() -> Answer:
+            return await self._read(await self._send_signed(request), SLOW_PHASES if request.slow else 1)
+
+        return await self.insist(attempt)
 
     async def send_command(self, request: Request) -> Answer:
         """Sends a request that expects an empty response. Raises Corrupt if there is a body, such as a login page."""

@@ -4,8 +4,7 @@ Each hold is an encrypted file in the repository, `holds/<backup number>`, which
 therefore stays in force when another cluster takes over the repository. If the repository's storage (the target)
 supports S3 object lock, a job also applies the hold there.
 
-A hold ends when its file is deleted. On S3, a deletion that failed may arrive after the hold was placed again. Such a
-release leaves the mark `holds/<backup number>.<random token>.release`. Later holds on that backup get a copy,
+On S3, the deletion for a release may arrive after the hold was placed again. Each hold there has a copy,
 `holds/<backup number>.<random token>`, which no earlier deletion can name. Prunes and verifications restore the file
 from it.
 """
@@ -15,7 +14,7 @@ from __future__ import annotations
 import secrets
 from contextlib import suppress
 
-from dwd.base.errors import Corrupt, NoSpace, NotFound, PermissionDenied
+from dwd.base.errors import Corrupt, NotFound, PermissionDenied
 from dwd.base.ids import JobId
 from dwd.base.remarks import sanitize_remark
 from dwd.features.backup.catalogue import repo_lock
@@ -41,38 +40,23 @@ async def restore_legal_holds(repository: Repository) -> bool:
     return restored
 
 
-async def _list_copies(repository: Repository, *, marks: bool = False) -> dict[str, list[str]]:
-    """Maps the paths of holds to those of their copies, or of the marks of their releases."""
+async def _list_copies(repository: Repository) -> dict[str, list[str]]:
+    """Maps the paths of holds to those of their copies."""
     copies: dict[str, list[str]] = {}
     async for file in repository.target.files("holds/"):
-        if (match := HOLD_COPY.fullmatch(file.path)) and bool(match[2]) == marks:
+        if match := HOLD_COPY.fullmatch(file.path):
             copies.setdefault(match[1], []).append(file.path)
     return copies
 
 
-async def _write_copy(repository: Repository, path: str, reason: str) -> bool:
-    """Copies a hold that a late deletion could end, and returns whether it did. `reason` applies if one already has."""
+async def _write_copy(repository: Repository, path: str, reason: str = "") -> bool:
+    """Copies a hold on S3, and returns whether it did. `reason` applies if the hold's file is missing."""
     # Release 1.3 would leave a copy in force when it releases the hold.
-    if is_needed := repository.newest_format > 1 and path in await _list_copies(repository, marks=True):
-        reason = await _read_reason(repository, path) or reason
+    is_needed = repository.newest_format > 1 and isinstance(repository.target, OverwritingTarget)
+    if is_needed and (reason := await _read_reason(repository, path) or reason):
         await repository.store(f"{path}.{secrets.token_hex(16)}", reason.encode())
-    return is_needed
-
-
-async def _delete_hold(repository: Repository, path: str) -> None:
-    """Deletes a hold's file. A mark stays if a request may still be under way, as it may after a crash."""
-    target, mark = repository.target, f"{path}.{secrets.token_hex(16)}.release"
-    if not isinstance(target, OverwritingTarget):
-        await target.delete(path)
-        return
-    try:
-        await repository.store(mark, b"")
-    except NoSpace:  # the release may be the only way to free space
-        await repository.release_reserve()
-        with suppress(NoSpace):
-            await repository.store(mark, b"")
-    if await target.delete_conclusively(path):
-        await target.delete(mark)
+        return True
+    return False
 
 
 async def _delete_all(repository: Repository, paths: list[str]) -> None:
@@ -112,8 +96,7 @@ async def set_legal_hold(dr: DrContext, repo: str, backup: str, reason: str | No
             if not numbers:
                 raise NotFound("backup.not_held", f"{backup[:40]!r} has no legal hold", hint="see `dwctl backup list`")
             path = numbered_path("holds", number := numbers[0])
-            await _delete_all(repository, copies.get(path, []))
-            await _delete_hold(repository, path)
+            await _delete_all(repository, [*copies.get(path, []), path])
         else:
             await finish_pending_prune(dr, repo, repository)
             manifest = await Reader(repository).manifest(backup)
@@ -131,6 +114,8 @@ async def sync_legal_holds(dr: DrContext, repo: str, repository: Repository) -> 
     """Starts a `backup.lock` job for each legal hold or release that is not yet fully applied to the target."""
     await restore_legal_holds(repository)
     held, locked = await list_backup_numbers(repository, "holds/"), await list_backup_numbers(repository, "locks/")
+    for path in sorted({numbered_path("holds", number) for number in held} - set(await _list_copies(repository))):
+        await _write_copy(repository, path)  # the hold was placed before finalizing
     confirmed = {int(record.name) async for record in target_locks(dr, repo).each()}
     for number in sorted((held | locked) - (held & locked & confirmed)):
         if number in locked or await has_object_lock(repository):

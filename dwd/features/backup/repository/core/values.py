@@ -12,8 +12,8 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import Stamp
 from dwd.features.backup.core.saved import Scope
 
-HOLD_COPY = re.compile(r"(holds/[0-9]{10})\.[0-9a-f]{32}(\.release)?")
-"""Matches the path of a legal hold's copy, or of the mark of its release. The first group is the path of the hold."""
+HOLD_COPY = re.compile(r"(holds/[0-9]{10})\.[0-9a-f]{32}")
+"""Matches the path of a legal hold's copy. The group is the path of the hold."""
 
 
 @frozen

@@ -39,10 +39,6 @@ class OverwritingTarget(Protocol):
         """Replaces a damaged file in one step."""
         ...
 
-    async def delete_conclusively(self, path: str) -> bool:
-        """Deletes a file. Returns False if a request failed on the way, which may still take effect later."""
-        ...
-
 
 @runtime_checkable
 class VirtualPageTarget(Protocol):

@@ -34,9 +34,9 @@ from dwd.features.backup.repository.targets.port import FILE_BYTES_MAX, STALE_LO
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import ByteRange
 from dwd.objects.s3client.bucket import HttpBucket
-from dwd.objects.s3client.core.answers import ListedVersion, encode_deletion, read_deletion, read_history
+from dwd.objects.s3client.core.answers import ListedVersion, read_history
 from dwd.objects.s3client.core.features import Feature
-from dwd.objects.s3client.core.requests import Request, build_xml_request
+from dwd.objects.s3client.core.requests import Request
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.s3client.versions import HttpVersions
@@ -216,17 +216,6 @@ class S3Target:
                 raise PermissionDenied(
                     "repository.undeleted", message, hint="check the permissions of the remote's access key"
                 )
-
-    async def delete_conclusively(self, path: str) -> bool:
-        """Deletes a file, and returns whether the first request did."""
-        with suppress(DwError):
-            async with self._request(path) as key:
-                document = encode_deletion([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)])
-                answer = await self._bucket.executor.ask_once(build_xml_request("POST", "", "delete", document))
-                if not await run_in_steps(read_deletion(answer.document)):
-                    return True
-        await self.delete(path)
-        return False
 
     async def can_retain(self) -> bool:
         """Returns whether the bucket has object lock."""

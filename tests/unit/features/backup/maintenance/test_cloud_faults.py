@@ -133,20 +133,31 @@ async def test_repaired_file_stays_when_deletions_arrive_late(keep, cloud):
     assert await repository.load("control/file") == b"intact"
 
 
-async def test_legal_hold_stays_when_an_earlier_release_arrives_late(keep, cloud):
+@pytest.mark.parametrize("releaser", ["this cluster", "release 1.3"])
+async def test_legal_hold_stays_when_an_earlier_release_arrives_late(keep, cloud, releaser):
     await keep.retain(last=1)
     await keep.back_up("a")
     await keep.back_up("a")
-    await set_legal_hold(keep.parts, "r", "b1", "first case")
-    delay_next_deletion(cloud)
-    for reason in (None, "another case", None, "second case"):
-        await set_legal_hold(keep.parts, "r", "b1", reason)
-    await keep.done("backup.prune", repo="r")
-    cloud.deliver()
-    assert "r/holds/0000000001" not in cloud.current()
+    released = ["r/holds/0000000001"]
+    if releaser == "this cluster":
+        await set_legal_hold(keep.parts, "r", "b1", "first case")
+        released = list(cloud.current("r/holds/"))
+        await set_legal_hold(keep.parts, "r", "b1", None)
+    await set_legal_hold(keep.parts, "r", "b1", "second case")
+    for key in released:
+        cloud.store(key, None)
     await keep.done("backup.prune", repo="r")
     reader = await keep.reader()
     assert await read_legal_hold(reader.repository, await reader.manifest("b1")) == "second case"
+
+
+async def test_legal_hold_of_release_1_3_is_protected_after_a_verification(keep, cloud):
+    await keep.back_up("a")
+    await (await keep.reader()).repository.store("holds/0000000001", b"case")
+    await keep.done("backup.verify", repo="r")
+    cloud.store("r/holds/0000000001", None)
+    await keep.done("backup.prune", repo="r")
+    assert "r/holds/0000000001" in cloud.current()
 
 
 def leave_old_lock(cloud, path):

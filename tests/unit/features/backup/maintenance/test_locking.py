@@ -103,14 +103,15 @@ async def test_job_is_refused_when_it_names_no_backup(keep: Keep, backup: str) -
 
 
 @pytest.mark.usefixtures("cloud")
-@pytest.mark.parametrize("reasons", [["case 7"], ["case 7", None, "case 8"]])
-async def test_backup_on_s3_is_pruned_when_the_file_of_its_hold_was_deleted(keep: Keep, reasons: list) -> None:
+@pytest.mark.parametrize("reasons", [["case 7"], ["case 7", None, "case 8", None]])
+async def test_backup_on_s3_is_pruned_when_the_files_of_its_hold_were_deleted(keep: Keep, reasons: list) -> None:
     await keep.retain(last=1)
     for key in "ab":
         await keep.back_up(key)
     for reason in reasons:
         await set_legal_hold(keep.parts, "r", "b1", reason)
-    await keep.done("backup.verify", repo="r")
-    await (await keep.reader()).repository.target.delete("holds/0000000001")
+    target = (await keep.reader()).repository.target
+    async for file in target.files("holds/"):
+        await target.delete(file.path)
     await keep.done("backup.prune", repo="r")
     assert list(await read_manifest_digests(keep.parts, "r")) == [2]
