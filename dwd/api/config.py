@@ -151,6 +151,14 @@ class S3(Section):
             "in the Authorization header. false: never accept."
         ),
     )
+    uploads_without_hash: bool = Field(
+        default=False,
+        description=(
+            "Let MinIO-compatible buckets accept data in uploads without x-amz-content-sha256, as `curl -T` of "
+            "version 7 sends them. Whoever captures such a request, even an empty one, can repeat it with other "
+            "data for 15 minutes."
+        ),
+    )
     header_line_bytes_max: Size = Field(
         default=16 * KIB, ge=8 * KIB, le=64 * KIB, description="Maximum length of a request header line."
     )

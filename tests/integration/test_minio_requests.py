@@ -187,7 +187,10 @@ def minio(tmp_path_factory: pytest.TempPathFactory, webhook: str) -> Iterator[Se
 
 @pytest.fixture(scope="module")
 def servers(minio: Server, tmp_path_factory: pytest.TempPathFactory, webhook: str) -> Iterator[list[Server]]:
-    node = Node(tmp_path_factory.mktemp("dwd"), extra="[gateway]\nworkers = 1\n[s3]\nsignature_v2 = true\n")
+    node = Node(
+        tmp_path_factory.mktemp("dwd"),
+        extra="[gateway]\nworkers = 1\n[s3]\nsignature_v2 = true\nuploads_without_hash = true\n",
+    )
     node.init()
     (token := tmp_path_factory.mktemp("hook") / "token").write_text("new-token")
     with node.daemon() as daemon:
@@ -225,6 +228,7 @@ def test_curl_uploads_and_downloads(servers: list[Server], tmp_path: Path) -> No
         url = f"{server['endpoint']}/curl"
         steps = (["-XPUT", url], ["-T", str(file), f"{url}/a"], [f"{url}/a"], ["-XDELETE", f"{url}/a"])
         assert [subprocess.check_output([*curl, *step], timeout=60) for step in steps] == [b"", b"", data, b""]
+        subprocess.check_call([*curl, "-H", "x-amz-content-sha256:UNSIGNED-PAYLOAD", *steps[1]], timeout=60)
 
 
 def flatten(value: Any, path: str = "") -> dict[str, Any]:

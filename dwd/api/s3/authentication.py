@@ -67,6 +67,7 @@ class Authenticator:
         self._domains = options.domains
         self._takes_version_2 = options.signature_v2
         self._takes_version_2_header = options.signature_v2_header
+        self._takes_uploads_without_hash = options.uploads_without_hash
         self._keys = SigningKeys()
 
     async def authenticate(self, head: RequestHead, sender: Sender, request: Request) -> Identity:
@@ -96,7 +97,7 @@ class Authenticator:
         if claim.presigned and self._credentials.is_revoked(claim.signature):
             raise PermissionDenied("objects.access_denied", "The link has been revoked.")
         if assumed:
-            head = with_assumed_payload(head)
+            head = with_assumed_payload(head, allow_data=self._takes_uploads_without_hash)
         return Identity(
             caller=_attach_request_facts(
                 credential.caller,

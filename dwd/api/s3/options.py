@@ -67,6 +67,8 @@ class GatewayOptions:
     """Whether presigned URLs and upload forms may use the legacy AWS Signature Version 2."""
     signature_v2_header: bool = False
     """Whether MinIO-compatible buckets also accept version 2 in the Authorization header."""
+    uploads_without_hash: bool = False
+    """Whether MinIO-compatible buckets accept data in an upload that has no hash header and is signed as empty."""
     bucket_log_seconds: float = 60.0
     """How long a bucket's access log lines are buffered before they are written as one log object."""
     backlog: int = 4_096

@@ -52,6 +52,7 @@ def gateway_options(
         rate=rate if rate.per_second else None,
         customer_keys_over_http=settings.s3.customer_keys_over_http,
         signature_v2=version_2 is SignatureV2.ALWAYS or (version_2 is SignatureV2.AUTO and not settings.crypto.fips),
+        uploads_without_hash=settings.s3.uploads_without_hash,
         signature_v2_header=version_2 is SignatureV2.ALWAYS,
         header_line_bytes_max=settings.s3.header_line_bytes_max,
     )

@@ -12,6 +12,7 @@ from dataclasses import replace
 from dwd.api.s3.core.head import RequestHead
 from dwd.api.s3.core.query_headers import PAYLOAD_HASH
 from dwd.api.s3.core.routing import Operation, route
+from dwd.base.errors import InvalidArgument
 from dwd.objects.s3protocol.signing import UNSIGNED_PAYLOAD
 
 EMPTY_SHA256 = hashlib.sha256().hexdigest()
@@ -33,10 +34,18 @@ def drop_empty_headers(headers: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def with_assumed_payload(head: RequestHead) -> RequestHead:
+def with_assumed_payload(head: RequestHead, *, allow_data: bool) -> RequestHead:
     """Adds x-amz-content-sha256 to a request that lacks it, and whose signature covers the hash of an empty body.
 
-    `curl --upload-file` signs that way, so an object's data counts as unsigned. Any other body must really be empty.
+    The body must really be empty, or a captured request could be repeated with data. But `curl --upload-file` of
+    version 7 signs that way, so with `allow_data` an object's data counts as unsigned. Raises InvalidArgument.
     """
     is_upload = route(head) in {Operation.PUT_OBJECT, Operation.UPLOAD_PART}
-    return replace(head, headers={**head.headers, PAYLOAD_HASH: UNSIGNED_PAYLOAD if is_upload else EMPTY_SHA256})
+    if is_upload and not allow_data and head.headers.get("content-length", "").strip("0"):
+        raise InvalidArgument(
+            "s3.invalid_request",
+            f"Missing required header for this request: {PAYLOAD_HASH}. With curl, add "
+            f"-H {PAYLOAD_HASH}:{UNSIGNED_PAYLOAD}. Or set s3.uploads_without_hash on the server.",
+        )
+    payload = UNSIGNED_PAYLOAD if is_upload and allow_data else EMPTY_SHA256
+    return replace(head, headers={**head.headers, PAYLOAD_HASH: payload})

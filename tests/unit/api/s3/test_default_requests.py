@@ -27,7 +27,7 @@ CURL, VERSION_2 = SigV4Auth(KEYS, "s3", "us-east-1"), HmacV1Auth(KEYS)
 
 @pytest.fixture
 async def s3(tmp_path: Path) -> AsyncIterator[Gateway]:
-    options = GatewayOptions(port=0, signature_v2_header=True)
+    options = GatewayOptions(port=0, signature_v2_header=True, uploads_without_hash=True)
     async with object_node(tmp_path) as node, gateway(options, node.service) as running:
         await node.meta.control(CreateUser(name="alice"), deadline=soon())
         for bucket in ("moved", "plain"):
@@ -64,6 +64,7 @@ def test_any_region_works_unless_one_is_configured() -> None:
         for copy in (settings, settings.model_validate_json(settings.model_dump_json())):
             options = gateway_options(copy, 100, None)
             assert (options.any_region, options.signature_v2_header) == (expected, False)
+            assert not options.uploads_without_hash
 
 
 async def test_refusals_name_the_configured_region() -> None:
@@ -134,6 +135,17 @@ async def test_empty_preconditions_are_as_strict_as_in_other_buckets(s3: Gateway
 async def test_empty_header_does_not_satisfy_a_policy(s3: Gateway) -> None:
     await deny_uploads(s3, {"Null": {"s3:x-amz-acl": "true"}})
     assert [(await s3.call("PUT", "/moved/a", b"", {"x-amz-acl": acl})).status for acl in ("", "private")] == [403, 200]
+
+
+async def test_empty_upload_cannot_be_repeated_with_data_by_default(s3: Gateway) -> None:
+    async with gateway(GatewayOptions(port=0), s3.objects) as strict:
+        assert [await put(strict, CURL, "/moved/a", body) for body in ("", "x")] == [200, 400]
+        CURL.add_auth(request := AWSRequest("PUT", "http://localhost/moved/a", {"Host": "localhost"}))
+        head = ["PUT /moved/a HTTP/1.1", "Transfer-Encoding: chunked", *map(": ".join, request.headers.items())]
+        strict.forget()
+        await strict.send("\r\n".join([*head, "", "1", "x", "0", "", ""]).encode())
+        assert (await strict.receive()).status in {400, 411}
+    assert (await s3.call("GET", "/moved/a")).body == b""
 
 
 async def test_only_object_data_may_be_unsigned_when_the_hash_is_missing(s3: Gateway) -> None:
