@@ -105,7 +105,7 @@ class Daemon:
     async def start(self) -> None:
         """Starts all components and listeners. The node is ready once it reaches the cluster. Raises DwError."""
         stack = self._stack
-        node_context = self._claim_node()
+        node_context = await self._claim_node()
         tasks = await stack.enter_async_context(Tasks("node", self._on_task_failed))
         lag = LoopLag(node_context.clock)
         _ = tasks.spawn(lag.run(), name="loop lag")
@@ -177,10 +177,10 @@ class Daemon:
             "admin": addresses.admin,
         }
 
-    def _claim_node(self) -> NodeContext:
+    async def _claim_node(self) -> NodeContext:
         restrict_keys(paths_of(self._settings))
         require_nothing_to_restore(self._settings, self._ports.disk.files)
-        recover_if_expired(self._settings, clock=self._ports.clock, files=self._ports.disk.files)
+        await recover_if_expired(self._settings, clock=self._ports.clock, files=self._ports.disk.files)
         context = load_context(self._settings, self._ports, self._fail, although_fenced=True)
         self._stack.callback(context.claim.release)
         if not context.epochs.is_fenced_by_restore:

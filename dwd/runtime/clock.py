@@ -5,8 +5,11 @@ Hazard: `unix_ms` may jump either way when somebody sets the clock. Nothing may 
 
 from __future__ import annotations
 
+import ctypes
 import secrets
 import time
+
+_UNSYNCHRONIZED_ERROR_MICROSECONDS = 16_000_000
 
 
 class SystemClock:
@@ -22,6 +25,12 @@ class SystemClock:
 def read_boot_seconds() -> float:
     """Returns the time since the machine booted, including the time for which it was suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+def is_clock_synchronized() -> bool:
+    """Returns whether the kernel says that a time service keeps the clock right, as `timedatectl` shows it."""
+    timex = (ctypes.c_long * 32)()  # modes (0 only reads), offset, freq, maxerror, ...
+    return bool(ctypes.CDLL(None).adjtimex(timex) >= 0 and timex[3] < _UNSYNCHRONIZED_ERROR_MICROSECONDS)
 
 
 class SystemRng:

@@ -21,6 +21,7 @@ import yaml
 from botocore.exceptions import ClientError
 
 from dwctl.dev.layout import free_ports
+from dwd.runtime.clock import is_clock_synchronized
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import until
 
@@ -112,12 +113,18 @@ def test_dwctl_works_when_the_store_was_off_for_months_unless_its_operator_was_r
     with container.serve():
         pass
     container.environment |= {"LD_PRELOAD": str(library), "FAKETIME": "+200d", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    confirm = ("dwd", "recover-identity", "--clock-is-right", "--config", str(container.store / "dwd.toml"))
+    if not is_clock_synchronized():
+        with container.start() as process:
+            assert process.wait(120) != 0
+        assert "enable NTP" in container.log.read_text()
+        container.execute(*confirm).check_returncode()
     with container.serve():
-        assert "stop this node if its clock is wrong" in container.log.read_text()
         for words in ("add ann --role admin --out ann", "revoke operator --yes --context ann"):
             result = container.execute("dwctl", "operator", *words.split())
             assert result.returncode == 0, result.stderr
     revoked, container.environment["FAKETIME"] = certificate.read_bytes(), "+400d"
+    container.execute(*confirm).check_returncode()
     with container.serve():
         assert certificate.read_bytes() == revoked
 

@@ -4,7 +4,9 @@ The nodes then cannot connect to each other, so no Raft group can start and the 
 command signs offline instead. The node's private X25519 key (sealing.key) decrypts the cluster keyring. That keyring
 decrypts the CA key, which is in this node's database of the control group, the Raft group for cluster-wide state.
 
-A daemon that starts with an expired certificate does the same, unless the clock needs confirming.
+A daemon that starts with an expired certificate does the same, unless the clock needs confirming. A node without
+peers checks that before any Raft group starts. Log timestamps never decrease, so one entry from a clock that is ahead
+would end retention periods early, even after the clock is corrected.
 
 The new certificate is backdated to the start of the old one, so that machines with unset clocks accept it. Once a
 quorum of nodes has restarted, each renews its certificate as usual (`dwd.node.identity.renewal`).
@@ -19,6 +21,7 @@ is locked.
 
 from __future__ import annotations
 
+import asyncio
 import getpass
 import os
 from datetime import UTC, datetime, timedelta
@@ -47,6 +50,7 @@ from dwd.node.config.settings import Settings
 from dwd.node.data_dir.paths import lock_data_dir, paths_of
 from dwd.node.identity.recoveries import Recovery, record_recovery
 from dwd.node.membership.removal import removed_self_error, require_not_removed
+from dwd.runtime.clock import is_clock_synchronized
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
 
@@ -55,6 +59,10 @@ BEHIND = timedelta(minutes=10)
 """How far the clock may be behind the control group's last change, to allow for clock skew."""
 SILENT_MAX = timedelta(days=400)
 """The longest downtime that is accepted without the operator confirming that the clock is right."""
+UNCHECKED_MAX = timedelta(days=30)
+"""The longest downtime that needs neither peers nor a time service. A default certificate outlasts it anyway."""
+SYNCHRONIZE_SECONDS = 30
+"""How long a starting daemon waits for the time service. It must stay below the watchdog's timeout."""
 NO_COPY = "use another node that has been a member of the cluster for some time"
 _log = structlog.get_logger("dwd.node")
 
@@ -74,10 +82,11 @@ class StoppedControl:
 
     topology: Topology
     stamp: Stamp
+    voters: int = 1
 
 
 def recover_identity(
-    settings: Settings, *, clock: Clock, files: Files, clock_is_right: bool = False
+    settings: Settings, *, clock: Clock, files: Files, clock_is_right: bool = False, unattended: bool = False
 ) -> RecoveredIdentity:
     """Issues a one-day certificate for this node, whose own certificate has expired.
 
@@ -96,23 +105,54 @@ def recover_identity(
         stopped = read_offline_control(paths, files, identity.cluster_id)
         _require_member(stopped.topology, identity, paths)
         checked = _require_expired_certificate(identity, stopped, clock, clock_is_right=clock_is_right)
+        if unattended:
+            _require_confirmed_clock(stopped, clock, checked)
         authority = _load_authority(identity, stopped.topology, files, paths)
         return _issue_certificate(identity, authority, stopped.topology, files, paths, clock, checked, clock_is_right)
     finally:
         claim.release()
 
 
-def recover_if_expired(settings: Settings, *, clock: Clock, files: Files) -> None:
+async def recover_if_expired(settings: Settings, *, clock: Clock, files: Files) -> None:
     """Lets a starting daemon recover its own identity. Raises Unauthenticated if that needs an operator."""
     try:
         identities.load(paths_of(settings).identity, clock=clock)
     except Unauthenticated as expired:
         try:
-            recovered = recover_identity(settings, clock=clock, files=files)
+            recovered = await _recover_unattended(settings, clock, files)
         except DwError as error:
+            if error.code == "recover.still_valid":  # the time service has set the clock back
+                return
             message = f"{expired.message}; it was not renewed: {error.message}"
-            raise Unauthenticated(expired.code, message, hint=expired.hint) from error
-        _log.warning("renewed an expired certificate; stop this node if its clock is wrong", checked=recovered.checked)
+            hint = error.hint if error.code == "recover.clock_unconfirmed" else expired.hint
+            raise Unauthenticated(expired.code, message, hint=hint) from error
+        _log.warning("renewed an expired certificate", checked=recovered.checked)
+
+
+async def _recover_unattended(settings: Settings, clock: Clock, files: Files) -> RecoveredIdentity:
+    try:
+        return recover_identity(settings, clock=clock, files=files, unattended=True)
+    except SafetyRefused as error:
+        if error.code != "recover.clock_unconfirmed":
+            raise
+        _log.warning("waiting for the clock to be synchronized", reason=error.message, hint=error.hint)
+    for _ in range(SYNCHRONIZE_SECONDS):
+        if is_clock_synchronized():
+            break
+        await asyncio.sleep(1)
+    return recover_identity(settings, clock=clock, files=files, unattended=True)
+
+
+def _require_confirmed_clock(stopped: StoppedControl, clock: Clock, checked: tuple[str, ...]) -> None:
+    """Raises SafetyRefused if nothing tells a long downtime from a clock that is ahead."""
+    downtime = timedelta(milliseconds=clock.unix_ms() - stamp_ms(stopped.stamp))
+    if stopped.voters <= 1 and downtime > UNCHECKED_MAX and not is_clock_synchronized():
+        raise SafetyRefused(
+            "recover.clock_unconfirmed",
+            "the clock is not synchronized, and a wrong one would delete data early: " + "; ".join(checked),
+            hint="enable NTP, or check the date and run `dwd recover-identity --clock-is-right --config FILE` "
+            "with this node's dwd.toml; then start dwd again",
+        )
 
 
 def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> StoppedControl:
@@ -135,11 +175,11 @@ def read_offline_control(paths: Paths, files: Files, cluster: ClusterId) -> Stop
             database.validate_database(connection, cluster=cluster, group=CONTROL_GROUP, versions=KNOWN)
             connection.execute("BEGIN")
             topology = read.topology(SqliteTx(connection))
-            stamp = database.read_position(connection).stamp
+            position = database.read_position(connection)
             connection.execute("COMMIT")
         finally:
             connection.close()
-    return StoppedControl(topology=topology, stamp=stamp)
+    return StoppedControl(topology=topology, stamp=position.stamp, voters=len(position.configuration.voters()))
 
 
 def _require_member(topology: Topology, identity: Identity, paths: Paths) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -201,6 +201,44 @@ def test_a_clock_far_ahead_needs_a_word(machine: Machine) -> None:
     assert "--clock-is-right" in refusal.hint
     assert "2033-03" in refusal.message
     assert machine.recover(clock_is_right=True).recovery.clock_trusted
+
+
+async def test_single_node_starts_only_once_its_clock_is_confirmed(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "is_clock_synchronized", lambda: False)
+    monkeypatch.setattr(module, "SYNCHRONIZE_SECONDS", 0)
+    machine.clock.advance(200 * DAY)
+    with pytest.raises(Unauthenticated, match="not synchronized") as caught:
+        await module.recover_if_expired(machine.settings, clock=machine.clock, files=FILES)
+    assert "NTP" in caught.value.hint
+    assert not machine.paths.identity_recovery_file.exists()
+    machine.recover(clock_is_right=True)
+    await module.recover_if_expired(machine.settings, clock=machine.clock, files=FILES)
+
+
+@pytest.mark.parametrize(("real_days", "recoveries"), [(200, 1), (1, 0)])
+async def test_single_node_waits_for_the_time_service(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch, real_days: int, recoveries: int
+) -> None:
+    def synchronize_afterwards() -> bool:
+        machine.clock.set_unix_ms(START_MS + real_days * DAY * 1000)
+        monkeypatch.setattr(module, "is_clock_synchronized", lambda: True)
+        return False
+
+    monkeypatch.setattr(module, "is_clock_synchronized", synchronize_afterwards)
+    machine.clock.advance(200 * DAY)
+    await module.recover_if_expired(machine.settings, clock=machine.clock, files=FILES)
+    assert len(read_recoveries(FILES, machine.paths)) == recoveries
+
+
+async def test_node_with_peers_needs_no_time_service(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+    stopped = replace(module.read_offline_control(machine.paths, FILES, CLUSTER), voters=3)
+    monkeypatch.setattr(module, "read_offline_control", lambda *_: stopped)
+    monkeypatch.setattr(module, "is_clock_synchronized", lambda: False)
+    machine.clock.advance(200 * DAY)
+    await module.recover_if_expired(machine.settings, clock=machine.clock, files=FILES)
+    assert read_recoveries(FILES, machine.paths)
 
 
 def test_a_clock_past_all_reason_needs_no_word(machine: Machine) -> None:
