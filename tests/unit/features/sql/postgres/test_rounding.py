@@ -69,6 +69,32 @@ TIES = {
     "select (p / q)::numeric(4, 2) from x group by p / q": 3,
     "select (p / q)::text from x group by p / q": "3",
 }
+TIMES = """with recursive t as (select 1700000000999900 + n micros from generate_series(0, 99) g(n)),
+    u as (select micros / 1e6 s from t) """
+SHIFTS = {
+    "select count(distinct micros / 1e6) from t": 100,
+    "select count(distinct micros::numeric / 1000 / 1000) from t": 100,
+    "select count(distinct coalesce(-s, 0)) from u": 100,
+    "select count(*) from (select micros / 1e6 from t group by micros / 1e6 order by 1) z": 100,
+    "select count(*) from (select s from u union select s from u) z": 100,
+    "select count(*) from u a join u b using (s)": 100,
+    "select count(*) from u where s in (select max(s) from u)": 1,
+    "select count(*) from u where floor(s) = 1700000000": 100,
+    "select count(*) from u where s > 1700000000.999997": 2,
+    "select count(*) from u where s between 1700000000.999901 and 1700000000.999903": 3,
+    "select * from u order by s desc limit 1": 1700000000.999999,
+    "select max(micros) / 1000000.0 from t": 1700000000.999999,
+    "select max(s)::text from u": "1700000000.999999",
+    "select max(s)::numeric(16, 6) from u": Decimal("1700000000.999999"),
+    "select trunc(max(s), 3) from u": Decimal("1700000000.999"),
+    "select max(s) = avg(s) from u where s = 1700000000.999901": True,
+    "select -12345678901234.5 / 10": -1234567890123.45,
+    "select 1700000000123000000 / 1e9": 1700000000.123,
+    "select 1.14::numeric(38, 19) / 100 = 0.0114": True,
+    "select round(5::bigint / 1e9, 2)": 0,
+    "select null::bigint / 1e6": None,
+    ", r(n, v) as (select 1, 3::bigint / 10.0 union all select 2, v from r where n = 1) select max(v) from r": 0.3,
+}
 FORMULAS: dict[str, Callable[[Fraction, Fraction], Fraction]] = {
     "a / 60.0 * b": lambda a, b: a / 60 * b,
     "b / a * a": lambda _, b: b,
@@ -92,6 +118,11 @@ def run(database: Database, text: str) -> list[tuple[Any, ...]]:
 @pytest.mark.parametrize("query", TIES)
 def test_answer_is_that_of_exact_arithmetic(database: Database, query: str) -> None:
     assert run(database, ROWS + query) == [(TIES[query],)]
+
+
+@pytest.mark.parametrize("query", SHIFTS)
+def test_division_by_a_power_of_ten_keeps_all_digits(database: Database, query: str) -> None:
+    assert run(database, TIMES + query) == [(SHIFTS[query],)]
 
 
 @pytest.mark.slow

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import function_name
+from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.casts import format_significant, round_to_whole
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template_rule
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
 from dwd.features.sql.worker.postgres.translation.macros import as_numeric, call_macro
-from dwd.features.sql.worker.postgres.translation.rounding import as_float, round_digits
+from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_exact_quotient, round_digits
 from dwd.features.sql.worker.postgres.translation.text_forms import FREE_SCALE
 from dwd.features.sql.worker.syntax.expressions import call, cast, constant, fill, get_precision_and_scale, literal_of
 
@@ -22,6 +23,7 @@ _QUICK_SCALE_MAX = 3
 
 With more decimals it is converted through text, because a direct cast would add floating-point error.
 """
+_POWER_OF_TEN = re.compile(r"1(0*)(?:\.0*)?")
 _OPERATORS = frozenset("+-*/")
 _BUCKET: LiteralString = """CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
     WHEN $1 + $2 + $3 + $4 IS NOT NULL
@@ -65,11 +67,28 @@ def _translate_operator(context: Context, left: Node, right: Node) -> Node:
 
 def _translate_numeric_op(context: Context, left: Node, right: Node) -> Node:
     name = function_name(context.node)
+    if name == "/" and (quotient := _divide_by_power_of_ten(context, left, right)):
+        return quotient
     if name in {"*", "/"}:
         return as_numeric(call(name, _as_double(context, left), _as_double(context, right), like=context.node))
     if name in {"%", "mod"}:
         right = fill("$1 * $2", _truncate_quotient(context, left, right), right)
     return call_macro(context, "#add", left, right if name == "+" else fill("-$1", _as_double(context, right)))
+
+
+def _divide_by_power_of_ten(context: Context, dividend: Node, divisor: Node) -> Node | None:
+    """Returns None for other divisors, and for dividends that are inexact or too short to lose digits by rounding."""
+    while divisor["class"] == "CAST":
+        divisor = divisor["child"]
+    if not (power := _POWER_OF_TEN.fullmatch(str(divisor.get("literal", {}).get("text")))):
+        return None
+    places = len(power[1])
+    if function_name(dividend) == "#shift":
+        dividend, earlier = arguments(dividend)
+        return call_macro(context, "#shift", dividend, fill("$1 + $2", earlier, constant(places)))
+    name = context.type_of(dividend)
+    is_long = name.endswith(("BIGINT", "HUGEINT")) or get_precision_and_scale(name)[0] > DIGITS
+    return call_macro(context, "#shift", dividend, constant(places)) if is_long else None
 
 
 def _as_double(context: Context, value: Node) -> Node:
@@ -114,7 +133,7 @@ def _round_to_digits(context: Context, value: Node, digits: Node) -> Node:
     if context.kind(value) == "numeric" and digits["class"] not in {"CONSTANT", "PARAMETER"}:
         unit = fill("pow(10, $1)", digits)
         return as_numeric(fill("$1 / $2", round_to_whole(context, name, fill("$1 * $2", value, unit)), unit))
-    if context.kind(value) == "numeric" and 0 <= scale <= _QUICK_SCALE_MAX:
+    if context.kind(value) == "numeric" and 0 <= scale <= _QUICK_SCALE_MAX and not is_exact_quotient(context, value):
         units = round_to_whole(context, name, fill("$1 * $2", value, constant(10**scale)))
         target = f"DECIMAL(38,{scale})"
         quick = cast(fill("$1 / $2", units, constant(10**scale)), target)

@@ -13,7 +13,14 @@ from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of, unsupported_error
 from dwd.features.sql.worker.postgres.translation.literals import build_typed_array, parse_literal
-from dwd.features.sql.worker.postgres.translation.rounding import DIGITS, as_float, is_numeric, round_digits
+from dwd.features.sql.worker.postgres.translation.rounding import (
+    DIGITS,
+    as_float,
+    is_exact_quotient,
+    is_numeric,
+    round_digits,
+    round_unless_exact,
+)
 from dwd.features.sql.worker.postgres.translation.text_forms import (
     FREE_SCALE,
     as_text,
@@ -124,6 +131,8 @@ def format_significant(context: Context, node: Node, scale: int = 0) -> Node:
     A PostgreSQL `numeric` that is computed as a DOUBLE normally keeps 14 significant digits. A large value keeps 15 if
     the 15th is within the first `scale` decimal places. A large amount of money then does not lose its cents.
     """
+    if is_exact_quotient(context, node):
+        return cast(node, "VARCHAR")
     if context.kind(node) == "numeric":
         size = constant(10 ** (DIGITS - min(scale, _AMOUNT_SCALE_MAX)))
         return cast(fill(_AMOUNT, node, size, round_digits(context, node)), "VARCHAR")
@@ -135,7 +144,7 @@ def round_to_whole(context: Context, name: str, node: Node) -> Node:
 
     The value's floating-point error is rounded away first, because it could move the result to the wrong integer.
     """
-    return call(name, round_digits(context, node))
+    return call(name, round_unless_exact(context, node))
 
 
 def _to_scalar(context: Context, node: Node, name: str) -> Node | None:

@@ -34,6 +34,8 @@ _DEFINITIONS: Mapping[str, LiteralString] = {
         WHEN abs("#x") NOT BETWEEN 1e-9 AND 1e9 THEN "#x" + 0
         WHEN abs("#x" - round("#x", 11 - floor(log10(abs("#x")))::INT)) > abs("#x") * 1e-15 THEN "#x"
         ELSE round("#x", 11 - floor(log10(abs("#x")))::INT) END)[1]""",
+    # Divides by a power of ten. Parsing rounds only once, so the result is the DOUBLE nearest to the exact quotient.
+    "#shift": """CREATE OR REPLACE TEMP MACRO "#shift"(x, places) AS (x::VARCHAR || ('e-' || places))::DOUBLE""",
     # Writes a number without an exponent.
     "#text": r"""CREATE OR REPLACE TEMP MACRO "#text"(x) AS list_transform([split(x::VARCHAR, 'e')], lambda "#x": CASE
         WHEN "#x"[2] IS NULL THEN regexp_replace("#x"[1], '\.0$', '')

@@ -2,7 +2,7 @@
 
 In PostgreSQL these values have the type `numeric`, but DuckDB computes them as DOUBLEs. The rounding hides the
 floating-point error. Values are not rounded inside arithmetic or when a subquery passes them on, so 1 / 3.0 * 3 is
-still 1.
+still 1. A division by a power of ten has no error to hide, and keeps all its digits.
 """
 
 from __future__ import annotations
@@ -15,7 +15,14 @@ from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.context import KEEPS_KIND, STATISTICS, Context, branches
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
-from dwd.features.sql.worker.syntax.expressions import column, copy_tree, get_precision_and_scale, is_volatile, operands
+from dwd.features.sql.worker.syntax.expressions import (
+    column,
+    constant,
+    copy_tree,
+    get_precision_and_scale,
+    is_volatile,
+    operands,
+)
 from dwd.features.sql.worker.syntax.scopes import (
     alias_of,
     fingerprint_node,
@@ -30,6 +37,7 @@ from dwd.features.sql.worker.syntax.scopes import (
 )
 
 DIGITS = 14
+_KEEPS_DIGITS = re.compile(r"abs|min|max|greatest|least|lag|lead|(first|last)_value")
 _TAKES_FLOATS = re.compile(
     r"to_(timestamp|seconds)|make_\w+|quantile_cont|corr|(regr|covar)_\w+|a?(sin|cos|tan|cot)[h2]?|radians|degrees|cbrt"
 )
@@ -65,13 +73,38 @@ def _find_terms(node: Node) -> list[Node]:
     return arguments(node) if is_arithmetic else branches(node)
 
 
+def is_exact_quotient(context: Context, node: Node, visited: frozenset[int] = frozenset()) -> bool:
+    """Returns whether the node divides an exact number by a power of ten, or only passes such a quotient on."""
+    name = node.get("function_name", "").lower()
+    if name == "#shift":
+        return True
+    if id(node) in visited:  # a recursive query
+        return False
+    if (origin := context.scopes.find_definition(node)) is not node:
+        sources = [origin, *context.scopes.find_union_peers(node)]
+    elif _KEEPS_DIGITS.fullmatch(name) or (name == "-" and len(arguments(node)) == 1):
+        sources = arguments(node)
+    else:
+        sources = branches(node)
+    others = [source for source in sources if not is_exact_quotient(context, source, visited | {id(node)})]
+    return len(others) < len(sources) and all(other["class"] == "CONSTANT" for other in others)
+
+
+def round_unless_exact(context: Context, value: Node) -> Node:
+    return value if is_exact_quotient(context, value) else round_digits(context, value)
+
+
+def _needs_rounding(context: Context, value: Node) -> bool:
+    return is_numeric(context, value) and not is_exact_quotient(context, value)
+
+
 def round_digits(context: Context, value: Node) -> Node:
     return value if function_name(value) == "#round" else call_macro(context, "#round", value)
 
 
 def as_float(context: Context, value: Node) -> Node:
     """Removes rounding error from a `numeric` that is about to be used as a float. Other values are unchanged."""
-    return call_macro(context, "#float", value) if is_numeric(context, value) else value
+    return call_macro(context, "#float", value) if _needs_rounding(context, value) else value
 
 
 def round_operands(context: Context, node: Node) -> None:
@@ -86,11 +119,15 @@ def round_operands(context: Context, node: Node) -> None:
     if not any(is_numeric(context, value) for value in values):
         return
     meets_float = is_comparison and any(context.kind(value) in {"float", "real"} for value in values)
+    is_rounded = any(_needs_rounding(context, value) for value in values)
     for value in values:
         width, scale = get_precision_and_scale(context.type_of(value)) if is_comparison else (0, 0)
         if meets_float or _TAKES_FLOATS.fullmatch(function_name(node)):
             _replace(value, as_float(context, dict(value)))
-        elif scale and width > DIGITS:  # a long decimal must still equal its own average
+        elif scale and width > DIGITS and not is_rounded:
+            _replace(value, call_macro(context, "#shift", dict(value), constant(0)))
+        elif (scale and width > DIGITS) or (is_comparison and is_rounded and is_exact_quotient(context, value)):
+            # A long number must still equal its own average.
             _replace(value, round_digits(context, dict(value)))
         else:
             _round_each(context, [value])
@@ -130,7 +167,7 @@ def round_keys(context: Context, query: Node) -> None:
         item = with_referenced_items(query, [key])[-1]
         if item is key or function_name(item) == "#round" or not may_repeat(item):
             _round_each(context, [item], keep_names=item is not key)
-        elif is_numeric(context, item):  # the outer query still gets all digits
+        elif _needs_rounding(context, item):  # the outer query still gets all digits
             _replace(key, round_digits(context, copy_tree(item) | {"alias": ""}))
 
 
@@ -215,7 +252,7 @@ def _round_at_source(context: Context, use: Node) -> None:
 
 def _round_each(context: Context, values: list[Node], *, keep_names: bool = False) -> None:
     for value in values:
-        if is_numeric(context, value):
+        if _needs_rounding(context, value):
             alias = name_of(value) if keep_names else value.get("alias", "")
             _replace(value, round_digits(context, value | {"alias": ""}) | {"alias": alias})
 

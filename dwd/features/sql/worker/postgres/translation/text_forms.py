@@ -16,7 +16,7 @@ from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import arguments, function_name
 from dwd.features.sql.worker.postgres.translation.context import Context, as_kind, branches, kind_of
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
-from dwd.features.sql.worker.postgres.translation.rounding import round_digits
+from dwd.features.sql.worker.postgres.translation.rounding import round_unless_exact
 from dwd.features.sql.worker.syntax.expressions import (
     call,
     cast,
@@ -67,7 +67,8 @@ def format_as_text(context: Context, node: Node) -> Node:
         texts = {id(branch): format_as_text(context, branch) for branch in branches(node)}
         return map_tree(node, lambda branch: texts.get(id(branch))) | {"bound_type": "VARCHAR", "postgres_kind": "text"}
     if kind == "numeric":
-        return as_kind("text", call_macro(context, "#text", round_digits(context, node))) | {"bound_type": "VARCHAR"}
+        text = call_macro(context, "#text", round_unless_exact(context, node))
+        return as_kind("text", text) | {"bound_type": "VARCHAR"}
     if kind == "float" and (number := literal_of(node, "NUMERIC")):
         return constant(f"{Decimal(number):f}")
     if is_whole_row(context, node):
