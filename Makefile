@@ -139,6 +139,9 @@ proto: $(READY) ## generate dwd/pb from proto/
 docs: $(READY) ## generate the reference pages and deploy/dwd.toml
 	$(PY) tools/docs.py
 
+former-names: $(READY) ## declare former Python names for type checkers
+	$(PY) -m tools.former_names
+
 site: $(READY) ## build the manual as a site in dist/site
 	$(PY) -m tools.site dist/site
 
@@ -150,6 +153,7 @@ generated: $(READY)
 	$(PY) tools/protos.py --check
 	$(PY) tools/docs.py --check
 	$(PY) -m tools.dashboards --check
+	$(PY) -m tools.former_names --check
 
 lock: ## resolve the dependencies into the lock files
 ## UPGRADE=1 upgrades all; ONLY="a b" upgrades those

@@ -1,8 +1,8 @@
 """Keeps the module paths and names of earlier releases importable. `former_paths.txt` maps them to the current ones.
 
-An import hook adds a module's former names when the module is imported, so its source need not mention them. A former
-name without a current equivalent is defined in a module called `former_names`. Only `former_paths.txt` refers to such
-modules.
+An import hook adds a module's former names when the module is imported. `make former-names` declares those of the
+library packages for type checkers. A former name without a current equivalent is defined in a module called
+`former_names`, which only this hook imports.
 
 Invariant: a class or function is the same object under its former and its current name. Importing a former path
 normally returns the current module itself. If a former name now means something else in that module, the import returns

@@ -13,7 +13,7 @@ import json
 from collections.abc import Sequence
 from dataclasses import asdict
 from enum import StrEnum
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
@@ -94,6 +94,9 @@ class Rule:
         named = not _NAMES[event].isdisjoint(self.events)
         return named and key.startswith(self.prefix) and key.endswith(self.suffix)
 
+    if TYPE_CHECKING:  # former names, written by `make former-names`
+        wants = matches
+
 
 def encode_rules(rules: Sequence[Rule]) -> bytes:
     """Encodes the rules for storage. Returns b"" if there are none."""
@@ -135,3 +138,7 @@ def _decode_rule(fields: dict[str, Any]) -> Rule:
     for text in (rule.rule_id, rule.webhook, rule.prefix, rule.suffix, *rule.events):
         str.encode(text)  # raises for invalid strings: shards must not fail on it in the middle of a command
     return rule
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    with_legacy_names = to_legacy_rules

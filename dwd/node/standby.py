@@ -32,7 +32,7 @@ def stand_by() -> None:
 
 def _run_release_1_0_daemon(config: Path | None) -> int:
     """Runs the daemon of release 1.0 in standby mode, as `dwd run --standby` does in later releases."""
-    from dwd.runtime.importing import importing  # type: ignore[attr-defined]  # the name in 1.0
+    from dwd.runtime.importing import importing  # the name in 1.0
 
     with importing():
         from dwd.config.load import load  # type: ignore[import-not-found]  # the path in 1.0, which runs this

@@ -17,6 +17,7 @@ from contextlib import suppress
 from importlib.machinery import ModuleSpec
 from importlib.util import spec_from_file_location
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from dwd.base.former_paths import FormerNameLoader
 
@@ -79,3 +80,7 @@ class _Loader(FormerNameLoader):
         if status.st_ctime_ns != _pinned[path][0]:
             raise FileNotFoundError(path)
         return {"mtime": status.st_mtime, "size": status.st_size}
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    read_data = read_package_file

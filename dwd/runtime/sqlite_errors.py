@@ -10,6 +10,7 @@ Hazard: a failed sync (SQLITE_IOERR_FSYNC) may have lost data, so it never count
 from __future__ import annotations
 
 import errno
+from typing import TYPE_CHECKING
 
 import apsw
 
@@ -26,3 +27,7 @@ def find_exhaustion_errno(error: apsw.Error) -> int | None:
     if isinstance(error, apsw.CantOpenError) or extended in _OPENING:
         return find_descriptor_shortage()
     return None
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    short_of = find_exhaustion_errno

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -218,3 +219,7 @@ class SweptVolumes:
 
 def list_open_volumes(local: LocalFragments) -> list[Volumes]:
     return [device.volumes for device in local.devices() if device.state is DeviceState.OPEN]
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    open_volumes = list_open_volumes

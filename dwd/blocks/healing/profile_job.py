@@ -18,6 +18,7 @@ import asyncio
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
+from typing import TYPE_CHECKING
 
 from dwd.base.blocks import StoredBlock, compute_scanned_share
 from dwd.base.clock import Clock
@@ -441,3 +442,7 @@ def _unreadable_error(walk: Walk) -> Corrupt:
         f"{counted(walk.unreadable_count, 'unreadable block was', 'unreadable blocks were')} not converted: {ids}",
         hint="bring the devices back online, or check `dwctl heal list`; then start the job again",
     )
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    requested_policy = parse_policy_arguments

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId
@@ -119,3 +120,9 @@ def count_single_copy_buckets(view: ControlView, topology: Topology) -> int:
     return sum(
         count for policy, count in policies.items() if not choose_for_layout(policy, layout, settings).profile.parity
     )
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    single_copy_buckets = count_single_copy_buckets
+    stored_by_profile = read_bytes_by_profile
+    read_holdings = read_block_counts

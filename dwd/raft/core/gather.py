@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from dwd.base.errors import InvariantViolation
 from dwd.base.ids import LogIndex, Term
@@ -142,3 +142,7 @@ def _release_held_votes(state: State, held: list[Message]) -> None:
         state.outbox.durable.append(message)
     if own_vote is not None:
         receive_vote_reply(state, own_vote)
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    persisted = record_persisted

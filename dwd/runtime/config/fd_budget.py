@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from dwd.base.frozen import frozen
 
 
@@ -26,3 +28,6 @@ class FdBudget:
     def is_too_low(self) -> bool:
         """Whether the limit is below what the settings need."""
         return self.limit < self.needed
+
+    if TYPE_CHECKING:  # former names, written by `make former-names`
+        short = is_too_low

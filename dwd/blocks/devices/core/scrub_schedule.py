@@ -12,6 +12,7 @@ passes.
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from dwd.base.daily_window import ALWAYS, DailyWindow
 from dwd.base.frozen import frozen
@@ -171,3 +172,7 @@ def compute_scrub_rate(current: Pass, now_ms: int, days: float) -> float:
     if left <= 0:
         return HURRY_MAX * usual
     return min(HURRY_MAX * usual, max(usual, (current.total_bytes - current.done_bytes) / left))
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    rate_of = compute_scrub_rate

@@ -18,6 +18,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import structlog
 
@@ -245,3 +246,8 @@ class _Scan:
         if self._writable:
             self._files.remove(self._path(segment))
         self._tail = Tail(segment=segment, offset=0, sequence=self._tail.sequence)
+
+
+if TYPE_CHECKING:  # former names, written by `make former-names`
+    changes_of_frame = decode_index_changes
+    first_sequence = decode_first_sequence

@@ -1,0 +1,3 @@
+# Former names, written by `make former-names`; do not edit.
+from dwd.blocks.remote_tiers import *
+Depots = TierStore

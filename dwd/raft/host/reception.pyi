@@ -1,0 +1,3 @@
+# Former names, written by `make former-names`; do not edit.
+from dwd.raft.host.handler import *
+Reception = PeerHandler

@@ -1,0 +1,2 @@
+# Former names, written by `make former-names`; do not edit.
+from dwd.raft.host.submit import *
