@@ -140,11 +140,8 @@ class Clients:
             for error in sorted(set(result.errors))[:3]:
                 print(f"  {verb}: {error}", flush=True)
 
-        together = [threading.Thread(target=go, args=(verb,)) for verb in VERBS]
-        for thread in together:
-            thread.start()
-        for thread in together:
-            thread.join()
+        with ThreadPoolExecutor(len(VERBS)) as pool:
+            list(pool.map(go, VERBS))
         return found
 
     @contextlib.contextmanager
@@ -158,13 +155,13 @@ class Clients:
                 found = self.once(TURN_SECONDS)
                 total[time.time() - TURN_SECONDS / 2] = found
 
-        thread = threading.Thread(target=turns)
-        thread.start()
-        try:
-            yield total
-        finally:
-            over.set()
-            thread.join()
+        with ThreadPoolExecutor(1) as pool:
+            running = pool.submit(turns)
+            try:
+                yield total
+            finally:
+                over.set()
+            running.result()
 
 
 def load(

@@ -29,6 +29,7 @@ def test_calls_of_python_and_sqlite_are_counted_only_while_recording(tmp_path):
         process.stdout.readline()
         with record_file_calls(tmp_path, [process.pid]) as calls:
             process.communicate(timeout=60)
+    assert process.returncode == 0
     counts = Counter(f"{verb} {path}" for verb, path in calls)
     assert (counts["write plain"], counts["read plain"]) == (3, 2)
     assert min(counts["write database"], counts["read database"]) > 0

@@ -26,8 +26,8 @@ for name in sys.argv[1:]:
 ours = {module for name, module in sys.modules.items() if name.startswith("dw") and hasattr(module, "__file__")}
 ours = {module for module in ours if module.__spec__.origin}
 print(len(ours) - len({module.__file__ for module in ours}), "loaded twice")
-from dwd.base.former_paths import _table
-for former, current in _table().items():
+from dwd.base.former_paths import _load_path_table
+for former, current in _load_path_table().items():
     if ":" in current:
         (module, name), (home, member) = former.rsplit(".", 1), current.split(":")
         value = getattr(__import__(module, fromlist=[name]), name)
@@ -39,7 +39,7 @@ for former, current in _table().items():
 def test_every_released_module_and_moved_name_imports():
     names = [name for name in MODULES if not name.endswith("__main__") and name not in REMOVED]
     ran = subprocess.run([sys.executable, "-c", IMPORT_ALL, *names], capture_output=True, text=True, check=False)
-    assert (len(names) > 2000, ran.stdout) == (True, "0 loaded twice\n"), ran.stderr
+    assert (len(names) > 2000, ran.returncode, ran.stdout) == (True, 0, "0 loaded twice\n"), ran.stderr
 
 
 def test_former_path_gives_the_same_module_with_its_former_names():

@@ -31,6 +31,7 @@ from dwd.objects.access.values import read_date
 from tests.support.raft.scenario import parse, write
 
 FILES = sorted((Path(__file__).parent / "testdata" / "access").glob("*.txt"))
+assert FILES
 VERSION = "2012-10-17"
 
 

@@ -31,6 +31,7 @@ from tests.support.node.rows import node_row, topology
 from tests.support.raft.scenario import parse, write
 
 FILES = sorted((Path(__file__).parent / "testdata" / "fleet").glob("*.txt"))
+assert FILES
 UNITS = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
 

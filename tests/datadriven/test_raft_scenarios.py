@@ -9,6 +9,7 @@ import pytest
 from tests.support.raft.scenario import Scenario, parse, write
 
 FILES = sorted((Path(__file__).parent / "testdata" / "raft").glob("*.txt"))
+assert FILES
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)

@@ -23,6 +23,7 @@ from tests.support.daemons.install import Node
 
 HERE = Path(__file__).parent
 RELEASES = sorted(path.name.removeprefix("node-").removesuffix(".tar.xz") for path in HERE.glob("node-*.tar.xz"))
+assert RELEASES
 BUCKET = "golden"
 SIZES = {"empty": 0, "inline": 300, "small": 40_000, "large": 300_000}
 

@@ -83,6 +83,9 @@ class Writers:
                     self.began.set()
                 except _FAILURES:
                     self._stopping.wait(0.05)
+                except Exception as error:  # noqa: BLE001 - the campaign fails on it
+                    self.troubles.append(f"{key}: the writer crashed: {error!r}")
+                    return
 
     def _step(self, s3: Any, key: str, rng: SeededRng) -> None:
         """One operation; an error leaves its outcome open."""

@@ -47,6 +47,7 @@ def test_bug_is_not_found_when_something_else_explains_it(
 
 
 def test_patches_apply_to_the_tree_of_today() -> None:
+    assert all(any(folder.glob("*.patch")) for folder in mutate.SIMULATORS)
     for patch in sorted(one for folder in mutate.SIMULATORS for one in folder.glob("*.patch")):
         command = ["git", "apply", "--check", f"-C{mutate.CONTEXT_LINES}", "--recount", str(patch)]
         assert subprocess.run(command, cwd=mutate.ROOT, check=False).returncode == 0, patch.stem

@@ -7,6 +7,7 @@ import random
 import threading
 import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -46,9 +47,9 @@ class Visitors:
         self._rise, self._since = 0.0, time.monotonic()
         self._over = threading.Event()
         self._counts = [Counter[str]() for _ in range(THREADS)]
-        self._threads = [threading.Thread(target=self._visit, args=(counts,)) for counts in self._counts]
-        for thread in self._threads:
-            thread.start()
+        pool = ThreadPoolExecutor(THREADS)
+        self._visits = [pool.submit(self._visit, counts) for counts in self._counts]
+        pool.shutdown(wait=False)
 
     @property
     def rate(self) -> float:
@@ -64,8 +65,8 @@ class Visitors:
     def stop(self) -> Counter[str]:
         """Returns how many requests were `read`, `written`, `wrong` and `failed`."""
         self._over.set()
-        for thread in self._threads:
-            thread.join()
+        for visit in self._visits:
+            visit.result()
         return sum(self._counts, Counter())
 
     def _visit(self, counts: Counter[str]) -> None:

@@ -32,6 +32,8 @@ ROOT = Path(__file__).resolve().parents[3]
 SUITE, STS_SUITE = "s3tests/functional/test_s3.py", "s3tests/functional/test_sts.py"
 IAM_SUITE = "s3tests/functional/test_iam.py"
 SUITES = {"s3": SUITE, "sts": STS_SUITE, "iam": IAM_SUITE}
+TESTS_FAILED, NO_TESTS = 1, 5
+"""Exit codes of pytest."""
 NODES = 3
 DAY_SECONDS = 10
 """How long the suite takes a day of lifecycle rules to be."""
@@ -55,6 +57,8 @@ def main() -> None:
                 "user", "set", "main-gw0@example.com", "--iam-api" if name == "iam" else "--no-iam-api"
             ).good()
             run_suite(options, running, settings, results, SUITES[name])
+        if not results.stat().st_size:
+            sys.exit("no test matches the selection")
         found = scorecard(read(line) for line in results.read_text().splitlines())
     if options.json:
         options.json.write_text(found.json() + "\n")
@@ -175,7 +179,8 @@ def run_suite(options: argparse.Namespace, running: Cluster, settings: Path, res
     """Returns when every test was run; how they ended stands in `results`. STS and IAM tests share names."""
     parallel = [f"-n{options.jobs}", "--dist=worksteal"] if options.jobs > 1 and suite == SUITE else []
     chosen = ["-k", options.only] if options.only else []
-    subprocess.run(
+    size_before = results.stat().st_size
+    done = subprocess.run(
         [
             *(
                 options.python.absolute(),
@@ -204,6 +209,9 @@ def run_suite(options: argparse.Namespace, running: Cluster, settings: Path, res
         },
         check=False,
     )
+    has_run = done.returncode in {0, TESTS_FAILED} and results.stat().st_size > size_before
+    if not has_run and not (done.returncode == NO_TESTS and (options.only or options.rest)):
+        sys.exit(f"{suite} did not run to its end: pytest exited with {done.returncode}")
 
 
 def read(line: str) -> Result:

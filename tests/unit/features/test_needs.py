@@ -14,7 +14,8 @@ IMPORT_OR_REFERENCE = re.compile(rf'(?:from |import |")dwd\.features(?:\.| impor
 
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda one: one.name)
 def test_feature_needs_exactly_the_features_that_it_imports(feature):
-    paths = (Path(features.__file__).parent / feature.name).rglob("*.py")
+    paths = list((Path(features.__file__).parent / feature.name).rglob("*.py"))
+    assert paths
     imports = {found for path in paths for found in IMPORT_OR_REFERENCE.findall(path.read_text())}
     used = {name for name, module in imports if module not in {"points", "core"}}
     assert used - {feature.name} == set(feature.needs)

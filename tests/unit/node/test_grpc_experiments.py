@@ -24,5 +24,6 @@ def test_grpcio_knows_every_experiment_that_the_daemon_switches() -> None:
     environment.pop("GRPC_EXPERIMENTS", None)
     command = [sys.executable, "-c", PROGRAM, "--version"]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)
+    assert done.returncode == 0, done.stderr
     # The invented name shows that gRPC still reports unknown ones in these words.
     assert re.findall(r"Unknown experiment: (\w+)", done.stderr) == ["never_existed"], done.stderr

@@ -179,7 +179,7 @@ def test_a_prefix_of_the_unsynced_writes_survives_when_a_disk_had_begun(tmp_path
         file = files.open(data / "f")
         for number in range(1, 4):
             file.write_at(number, [b"%d" % number])
-        assert drop_unsynced(tmp_path / str(seed) / "undo", SeededRng(seed)) >= 0
+        drop_unsynced(tmp_path / str(seed) / "undo", SeededRng(seed))
         found.add(OsFiles().read(data / "f"))
     assert found <= {b"0", b"01", b"012", b"0123"}
     assert len(found) > 1
