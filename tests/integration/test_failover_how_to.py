@@ -1,4 +1,4 @@
-"""Runs the commands of the how-to on region failover, in their order."""
+"""Runs the commands of the README and the how-to on region failover, in their order."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 from tests.support.daemons.federation import federation
 
 HOW_TO = Path(__file__).parents[2] / "docs" / "how-to" / "failover.md"
+README = Path(__file__).parents[2] / "README.md"
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 
 
@@ -25,3 +26,18 @@ def test_every_command_succeeds(tmp_path: Path) -> None:
                 world.up()
         history = world.dwctl("us", "failover", "history").good().json["failovers"]
         assert [failover["manner"] for failover in history] == ["back", "unplanned", "back", "planned"]
+
+
+def mask_figures(text: str) -> str:
+    """Hides the job ID and the recovery time, which differ between runs."""
+    return re.sub(r"\bj\d+|(?<=RTO )[^,]+", "N", text)
+
+
+def test_readme_shows_what_a_failover_prints(tmp_path: Path) -> None:
+    steps = re.findall(r"^\$ dwctl (.+) --context (\w+)\n([^$`]+)", README.read_text(), re.MULTILINE)
+    assert steps
+    with federation(tmp_path) as world:
+        world.dwctl("eu", "wait", "region/us=healthy", "lag<5s").good()
+        for command, region, shown in steps:
+            ran = world.dwctl(region, *shlex.split(command), json_out=False).good()
+            assert set(mask_figures(shown).splitlines()) - {"…"} <= set(mask_figures(ran.out + ran.err).splitlines())
