@@ -192,3 +192,11 @@ async def test_block_takes_the_warmest_class_of_its_copies_until_they_are_delete
     assert await settle(site) == "GLACIER"
     left = await site.meta.read_group(SHARD, DueRestores(before_unix_ms=0, limit=1), deadline=soon())
     assert (left.restored, left.next_unix_ms) == ((), 0)
+
+
+async def test_one_standard_copy_keeps_the_block_of_two_archived_ones(site):
+    for key in ("cold", "warm"):
+        await site.objects.copy(ADMIN, CopySource(bucket="bkt", key="k"), "bkt", key, deadline=soon())
+    for key, expected in (("k", "STANDARD"), ("cold", "STANDARD"), ("warm", "GLACIER")):
+        await move(site, 0, key=key)
+        assert await settle(site) == expected
