@@ -23,6 +23,7 @@ from dwd.base.errors import (
     PermissionDenied,
     SafetyRefused,
     Unauthenticated,
+    Unavailable,
     VersionRefused,
 )
 from dwd.base.ids import CONTROL_GROUP
@@ -312,6 +313,13 @@ async def test_revoked_oidc_session_is_refused_everywhere_or_the_user_is_told(re
         with pytest.raises(Conflict, match="may still work in us"):
             await revoke(bob)
     assert await put(eu, bob) == "InvalidToken"
+    with monkeypatch.context() as patch:
+        patch.setattr(eu.context.regions.links, "ask", AsyncMock(side_effect=Unavailable("geo.unreachable", "down")))
+        with pytest.raises(Conflict, match="region that does not answer"):
+            await revoke(again)
+        assert [await put(world, again) for world in (eu, us)] == ["InvalidToken", OK]
+    await both.converge()
+    assert await put(us, again) == "InvalidToken"
     other = both.sites[1].region
     older = Application(
         cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False, version=20
