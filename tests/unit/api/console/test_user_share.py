@@ -19,7 +19,14 @@ from dwd.objects.values import Caller
 from tests.unit.api.console import rig as rigs
 
 
-@pytest.mark.parametrize("limit", [{"requests_max": 8}, {"gate": ConnectionLimits(connections=8, per_address=8)}])
+@pytest.mark.parametrize(
+    "limit",
+    [
+        {"requests_max": 8},
+        {"gate": ConnectionLimits(connections=8, per_address=8)},
+        {"gate": ConnectionLimits(transfers=8)},
+    ],
+)
 async def test_operator_gets_in_while_users_fill_the_listener(limit, monkeypatch):
     credential = Credential(caller=Caller(user="kim", access_key="k", admin=False), secret="s", who="user/kim")
     services, progress, release = Mock(), asyncio.Queue(), asyncio.Event()
