@@ -29,6 +29,7 @@ from pathlib import Path
 
 from dwd.base.errors import StorageFailed
 from dwd.base.units import KIB, MIB
+from dwd.runtime import portable
 from dwd.runtime.bus_errors import handle_bus_errors
 
 RESERVE_BYTES = 8 * MIB
@@ -66,7 +67,7 @@ class _Reserve:
                 self._follow_mappings()
             if self._descriptor is not None and free_bytes > 2 * RESERVE_BYTES:
                 for offset in range(os.fstat(self._descriptor).st_size, RESERVE_BYTES, PIECE_BYTES):
-                    os.posix_fallocate(self._descriptor, offset, PIECE_BYTES)
+                    portable.preallocate(self._descriptor, offset, PIECE_BYTES)
 
     def release_piece(self) -> bool:
         """Returns whether any space was released."""
@@ -80,7 +81,8 @@ class _Reserve:
         for path, start, end in _list_mapped_indexes():
             if _find_mount_point(path) == self._root:
                 if self._descriptor is None:
-                    self._descriptor = os.open(path.parent, os.O_TMPFILE | os.O_WRONLY, 0o600)
+                    with tempfile.TemporaryFile(dir=path.parent) as file:
+                        self._descriptor = os.dup(file.fileno())
                 self._mapping = f"/proc/self/map_files/{start:x}-{end:x}"
                 return
         descriptor, self._descriptor = self._descriptor, None
