@@ -50,7 +50,7 @@ class ReleaseCheck:
     def __init__(self, config: pytest.Config, selection: dict[Path, list[str]]) -> None:
         self._selection, self._without = selection, set(config.getoption("without"))
         self._source, self._owner = work_tree.describe(config.rootpath), os.getpid()
-        self._subjects, self._tested = set[str](), set[str]()
+        self._subjects, self._tested, self._skipped = set[str](), set[str](), set[str]()
         self._verdict: list[str] = []
 
     @pytest.hookimpl(wrapper=True, trylast=True)
@@ -68,6 +68,8 @@ class ReleaseCheck:
         self._subjects = {item.nodeid.partition("::")[0] for item in items}
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        if report.skipped and not hasattr(report, "wasxfail"):
+            self._skipped.add(report.nodeid)
         if report.failed or (report.when == "call" and report.passed):
             self._tested.add(report.nodeid.partition("::")[0])
 
@@ -84,6 +86,8 @@ class ReleaseCheck:
         outcome = "passed" if session.exitstatus == pytest.ExitCode.OK else "FAILED"
         scope = f"{len(self._tested)} of {len(self._subjects) + len(self._without)} subjects tested"
         omitted = f", without {' '.join(sorted(self._without))}" if self._without else ""
+        if self._skipped:
+            omitted += f", skipped tests: {len(self._skipped)}"
         self._verdict = [*problems, f"release check of {self._source or 'this source'}: {outcome}, {scope}{omitted}"]
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)

@@ -36,7 +36,7 @@ class Journal:
     """The first line of the file names the source. Each other line holds a test and its outcome."""
 
     def __init__(self, path: Path, source: str) -> None:
-        self._path, self._owner = path, os.getpid()
+        self._path, self._source, self._owner = path, source, os.getpid()
         self._earlier: dict[str, set[str]] = {"passed": set(), "failed": set()}
         self._incomplete, self._finished = set[str](), set[str]()
         self._omitted = 0
@@ -73,6 +73,8 @@ class Journal:
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         if os.getpid() != self._owner:
             return
+        if work_tree.describe(session.config.rootpath) != self._source:  # undoing the change must not revive passes
+            self._path.unlink(missing_ok=True)
         if self._omitted and session.exitstatus == pytest.ExitCode.NO_TESTS_COLLECTED:
             session.exitstatus = pytest.ExitCode.OK
         if session.exitstatus not in {pytest.ExitCode.OK, pytest.ExitCode.TESTS_FAILED}:
@@ -80,7 +82,7 @@ class Journal:
         if self._earlier["failed"]:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
         if all(item.nodeid in self._finished for item in session.items):
-            self._path.unlink()
+            self._path.unlink(missing_ok=True)
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
         if self._omitted:

@@ -59,6 +59,11 @@ def test_check_fails(run, statement, said):
     assert result.ret == 1
 
 
+def test_verdict_counts_skipped_tests(run):
+    result = run("--release-check=chosen.toml", b_two="pytest.skip()")
+    result.stdout.fnmatch_lines(["*: passed, 2 of 2 subjects tested, skipped tests: 1"])
+
+
 def test_verdict_names_omitted_subjects_and_uncommitted_changes(run, pytester):
     (pytester.path / "new.py").touch()
     result = run("--release-check=chosen.toml", "--without=test_a", a_two="assert 0")
@@ -92,6 +97,12 @@ def test_part_keeps_its_tests_when_it_continues(run):
 def test_run_starts_again_when_the_source_has_changed(run, pytester):
     run("--resume=journal", a_three=INTERRUPT)
     pytester.makepyfile(test_b=SUITE)
+    run("--resume=journal").assert_outcomes(passed=8)
+
+
+def test_passes_on_a_change_that_was_undone_do_not_count(run, pytester):
+    run("--resume=journal", a_one="open('new.py', 'w').close()", a_three=INTERRUPT)
+    (pytester.path / "new.py").unlink()
     run("--resume=journal").assert_outcomes(passed=8)
 
 
