@@ -31,6 +31,7 @@ async def record_route(meta: MetaClient, row: RemoteRow, *, deadline: float) -> 
             return
     command = SetSetting(name=_build_setting_name(row.name), value=row.endpoint or _AWS)
     _ = await meta.control(command, deadline=deadline)
+    await meta.refresh_view(deadline=deadline)  # a bucket that is opened next keeps its route
     _log.warning("the remote's name does not resolve, so it may use the proxy in the environment", remote=row.name)
 
 

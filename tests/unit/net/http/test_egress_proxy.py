@@ -11,11 +11,15 @@ from collections import deque
 from contextlib import suppress
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
+from dwd.api.admin.kinds import remote_access
 from dwd.api.admin.remotes import RemoteSpec, set_remote
 from dwd.base.errors import InvalidArgument, PermissionDenied, Unavailable
+from dwd.features.backup.core.saved_control import SavedRemote
+from dwd.features.backup.restore import bootstrap
 from dwd.features.vulnerabilities.online import programs, web
 from dwd.meta.core.control.rows import KeySource
 from dwd.net.http import egress, egress_config
@@ -216,6 +220,37 @@ async def test_dns_outage_reroutes_no_remote(mock, monkeypatch, tmp_path, scheme
                 (await server.send_request(request)).close()
         await remotes.close()
     assert [HOST.encode() in request for request in mock.asked] == [True]
+
+
+async def test_first_restore_and_cluster_file_reach_a_remote_behind_the_proxy(mock, monkeypatch, tmp_path):
+    monkeypatch.setenv("http_proxy", mock.url)
+    for name in ("repos", "pending_restores"):
+        monkeypatch.setattr(bootstrap, name, lambda _: AsyncMock(**{"find.return_value": None}))
+    clock, ring, jobs = SystemClock(), new_keyring(), AsyncMock(**{"start.return_value": (1, None)})
+    jobs.page.return_value.jobs = ()
+    place = {"endpoint": f"http://{HOST}", "region": "us-east-1", "virtual_host": False, "profile": ""}
+    row = SimpleNamespace(name="origin", authority=b"", source=KeySource.STORED, access_key="a", **place)
+    row.changed_by = "init"
+    entry = SimpleNamespace(authority="", access_key="", secret_key=None, session_token=None, **place)
+    saved = SavedRemote(row=row, keys=b"keys")
+    spec = bootstrap.BootstrapSpec(location="", secret=b"", arguments={}, nodes=0, remote=saved)
+    async with object_node(tmp_path) as node:
+        remotes = Remotes(meta=node.meta, ring=ring, clock=clock, rng=SystemRng())
+        context = SimpleNamespace(meta=node.meta, clock=clock, ring=ring, jobs=jobs, remotes=remotes)
+        context.deadline = lambda *_: soon()
+        worker = bootstrap.BootstrapWorker(context, spec, lambda: None)
+        for _ in range(2):
+            await worker.work()
+        monkeypatch.setattr(remote_access, "HttpBucket", lambda server, *_: server)
+        monkeypatch.setattr("dwd.objects.transfer.remotes.HttpBucket", lambda server, *_: server)
+        request = SimpleNamespace(method="PUT", url=f"http://{HOST}/", headers={}, document=b"")
+        for name, planned in (("origin", {}), ("origin", {"origin": entry}), ("new", {"new": entry})):
+            handler = SimpleNamespace(context=context, view=node.meta.view, planned={"remotes": planned})
+            async with remote_access.open_remote_bucket(handler, name, "data") as server:
+                with suppress(Unavailable):
+                    (await server.send_request(request)).close()
+        await remotes.close()
+    assert len(mock.asked) == 3
 
 
 async def test_stray_proxy_does_not_prolong_a_dns_outage(mock, monkeypatch):
