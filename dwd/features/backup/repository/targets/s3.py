@@ -55,6 +55,11 @@ CHUNK_BYTES = 256 * KIB
 _NOT_UNDERSTOOD = frozenset({"remote.malformed_answer", "remote.cut_off", "remote.too_long"})
 _NUMBERED = ("config/", "manifests/")
 """The folders in which writers compete for the next file name, each with different contents."""
+_UNCONTESTED = frozenset(
+    {"archive", "condemned", "control", "ended", "holds", "imports", "index", "locks"}
+    | {"packs", "pages", "partial", "reached", "reserve", "stubs", "trees"}
+)
+"""A repository's other top-level names. Their files need no lock, whereas a program's own files may."""
 _IF_ABSENT = Precondition(if_none_match=("*",))
 _BALLOT = re.compile(r"/lock-[0-9a-f]{32}-(?P<round>[0-9a-f]{8})[0-9a-f]{16}-(?P<kind>claim|value)-(?P<name>[^/]+)\Z")
 _OLD_LOCK = re.compile(r"/lock-[0-9a-f]{32}-[0-9a-f]{16}\Z")
@@ -102,7 +107,7 @@ class S3Target:
                 if error.code != "remote.changed":
                     raise
                 return False
-            if path.startswith(_NUMBERED):
+            if path.partition("/")[0] not in _UNCONTESTED:
                 return await self._lock(path).create(key, body)
             if is_absent := not await bucket.has_key(key):
                 _ = await bucket.insist(lambda: bucket.put(key, body))
