@@ -179,7 +179,7 @@ class TestWhileNodeIsDead:
         alert.get_by_role("button", name="Acknowledge").click()
         expect(alert).to_contain_text("acknowledged by operator")
         expect(window.tab.locator("#part-traffic canvas")).to_have_count(3)
-        assert "One more node Cluster stops" in visitor.get("/ui/topology").text
+        assert "One more node Stops, recoverable" in visitor.get("/ui/topology").text
         assert visitor.get("/ui/slos/reports/this?format=pdf").body.startswith(b"%PDF")
 
     def test_placement_of_an_object_is_sound(self, wounded) -> None:

@@ -184,13 +184,20 @@ class Footprint:
         until("the queries have left nothing", look, seconds=20)
 
     def _sockets_now(self) -> int:
-        """Leaves out the pooled streams to device processes, which outlive a query."""
+        """Leaves out the pooled streams to device processes and the node's channel to itself, which outlive a query."""
         devices = (pid for pid in _children(self._daemon) if b"dwd.node.device_processes" in _read(pid, "cmdline"))
-        return _sockets(self._daemon) - sum(map(_sockets, devices))
+        return _sockets(self._daemon) - sum(map(_sockets, devices)) - _sockets_to_itself(self._daemon)
 
 
 def _sockets(pid: int) -> int:
     return sum(str(path.readlink()).startswith("socket:") for path in Path(f"/proc/{pid}/fd").iterdir())
+
+
+def _sockets_to_itself(pid: int) -> int:
+    own = {str(path.readlink()) for path in Path(f"/proc/{pid}/fd").iterdir()}
+    rows = [line.split() for table in ("net/tcp", "net/tcp6") for line in _read(pid, table).decode().splitlines()[1:]]
+    ends = {(row[1], row[2]) for row in rows if f"socket:[{row[9]}]" in own}
+    return sum((remote, local) in ends for local, remote in ends)
 
 
 def _children(parent: int) -> list[int]:

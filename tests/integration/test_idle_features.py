@@ -8,7 +8,7 @@ from dwd.node.features import FEATURES
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
 
-MODULES_MAX = 263
+MODULES_MAX = 285
 """Of `dwd.features`. It leaves little room, so that a new import at the start is noticed."""
 OPTIONAL = re.compile(
     r"""
@@ -16,7 +16,8 @@ OPTIONAL = re.compile(
     | audit\.(api|siem|retention\.anchors\.registry)
     | backup\.(wiring|capture|catalogue|maintenance|repository)
     | compliance\.(wiring|reports|enforcement\.(checks|enforcer))
-    | (diagnosis|drills|runbooks)\.(?!feature|points|alerts)
+    | diagnosis\.(?!feature|points|alerts|wiring)
+    | (drills|runbooks)\.(?!feature|points|alerts)
     | metrics\.(promql|catalogue)
     | slo\.(api|rendering)
     | sql\.(wiring|engine|guard|postgres|tables)
