@@ -184,7 +184,13 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
         def look() -> dict[str, float]:
             seconds = (int(time.time()) // STEP - int(began) // STEP + 1) * STEP  # noqa: TID251 - as above
             values, expression, at = ours(*words, "--window", f"{seconds}s")
-            assert values == pytest.approx(seen.now(expression, at // STEP * STEP), rel=tolerance), expression
+            at = at // STEP * STEP
+            if "p90" in words:  # Prometheus extrapolates a bucket less if it starts at zero, which shifts the rank
+                ranks = (f"({0.9 - tolerance},", f"({0.9 + tolerance},")
+                low, high = (seen.now(expression.replace("(0.9,", rank), at)[""] for rank in ranks)
+                assert low < values[""] < high, expression
+            else:
+                assert values == pytest.approx(seen.now(expression, at), rel=tolerance), expression
             return values
 
         return until("both give the same answer", look, seconds=30)
@@ -196,7 +202,7 @@ def compare(cluster: Cluster, seen: Prometheus) -> None:
         "n3": 18,
     }
     agree(0.2, "gateway.requests", "--by", "node", *burst)
-    agree(0.1, "gateway.request.duration", "--read", "p90", *burst)
+    agree(0.04, "gateway.request.duration", "--read", "p90", *burst)
     agree(1e-3, "gateway.request.duration", "--read", "mean", "--by", "node", *burst)
     agree(1e-9, "devices.capacity", "--where", "node=~n.", "--combine", "mean")
 
