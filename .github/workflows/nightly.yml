@@ -132,7 +132,7 @@ jobs:
       - run: make --keep-going ${{ matrix.targets }}
         shell: bash -el {0}
       - if: matrix.targets == 's3'
-        run: .venv/bin/python -m pytest -m campaign tests/integration/test_clients_behind_nginx.py
+        run: .venv/bin/python -m pytest --thorough -m campaign tests/integration/test_clients_behind_nginx.py
         shell: bash -el {0}
       - if: matrix.targets == 's3'
         run: |
