@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from dwd.features.intrusion.core.activity import ActivityCounts, Overwrites
+from dwd.features.intrusion.core.activity import ONE_IN, ActivityCounts, Overwrites, Writer
 from dwd.features.intrusion.core.cidr import host_and_network_of
 from dwd.features.intrusion.core.directory import Directory
 from dwd.features.intrusion.core.local_guesses import Link
@@ -16,6 +16,7 @@ from dwd.features.intrusion.lockout_filter import LOCKED_OUT, SLOWED, LockoutFil
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Interface, Request
 from dwd.runtime import changes
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.metrics import Audience, counter
 
 UNKNOWN_KEY = "s3.invalid_access_key"
@@ -47,6 +48,7 @@ class IntrusionMiddleware:
     def __init__(self, lockouts: LockoutFilter, directory: Directory, secret: bytes) -> None:
         self._filter, self._directory = lockouts, directory
         self._secret, self._overwrites = secret, Overwrites(secret)
+        self._clock = SystemClock()  # its times are compared with those of gateway workers
         self.activity = ActivityCounts()
         self.watching = False
         self.on_canary: Callable[[Request], None] = lambda _: None
@@ -90,13 +92,9 @@ class IntrusionMiddleware:
         who, effect, bucket = request.who, request.effect, request.bucket
         deleted, regranted, scrambled = False, False, 0
         if not request.code:
-            objects = {request.key: request.sample} if request.followed is None else request.followed
-            if effect is _READ and request.size:
-                for key in objects:
-                    self._overwrites.read(who, bucket, key)
-            elif effect is _WRITE:
-                for key, sample in objects.items():
-                    scrambled += self._overwrites.record_write(who, bucket, key, sample)
+            if (effect is _READ and request.size) or effect is _WRITE:
+                if request.followed or self._overwrites.is_tracked(request.key):
+                    scrambled = self._track_objects(request)
             else:
                 deleted, regranted = (
                     effect is _DELETE,
@@ -115,6 +113,27 @@ class IntrusionMiddleware:
             use.regranted |= regranted
         elif effect is _LIST:
             use.listed = True
+
+    def _track_objects(self, request: Request) -> int:
+        """Records a read or write, and returns the estimated number of objects that this request encrypted.
+
+        A read that is reported late can reveal an overwrite. That counts against the credential that wrote.
+        """
+        who, bucket, scrambled = request.who, request.bucket, 0
+        objects = {request.key: request.sample} if request.followed is None else request.followed
+        for key, sample in objects.items():
+            at = request.followed_at[key] if request.followed_at else self._clock.monotonic()
+            if request.effect is _WRITE:
+                caller = Writer(
+                    credential=who and request.credential, address=request.address, presigned=request.presigned
+                )
+                scrambled += self._overwrites.record_write(who, bucket, key, sample, at=at, writer=caller)
+            elif writer := self._overwrites.read(who, bucket, key, at):
+                use = self.activity.get_or_add_row(
+                    who, writer.credential, writer.address, bucket, writer.presigned, harmful=True
+                )
+                use.scrambled += ONE_IN
+        return scrambled
 
     def _count_failure(self, request: Request) -> None:
         """Counts a failed sign-in if its error code is in GUESSES.

@@ -154,6 +154,8 @@ class Request:
 
     Only the objects that intrusion detection tracks are included.
     """
+    followed_at: Mapping[str, float] | None = field(default=None, repr=False)
+    """The machine's monotonic time of the first read or last write of each object in `followed`."""
 
     def fail(self, error: DwError) -> None:
         """Records the error that ended the request."""

@@ -5,7 +5,7 @@ the audit log records each of them.
 
 Invariant: ransomware detection tracks a sample of the objects, and the daemon sees their reads and writes in the
 original order. The order matters: a read and then an overwrite is a sign of ransomware, but a write and then a read is
-not.
+not. Each also carries its time, by which the daemon orders it among the requests of other processes.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from operator import attrgetter
 
 from dwd.features.intrusion.core.activity import Overwrites, looks_encrypted
 from dwd.net.middleware.request import OF_OBJECTS, Effect, Interface, Request
+from dwd.runtime.clock import SystemClock
 from dwd.runtime.observability.metrics import Audience, counter
 
 WAITING_MAX = 50_000
@@ -48,7 +49,7 @@ _UNSEEN = counter(
 class _Record:
     """One request, or an aggregate that has the `values` of its first request.
 
-    `sample` is the first bytes of the request's data, in hex. `followed` has a sample for each tracked object key.
+    `sample` is the first bytes of the request's data, in hex. `followed` has a sample and a time for each tracked key.
     """
 
     values: tuple[object, ...]
@@ -57,7 +58,7 @@ class _Record:
     size: int
     count: int = 1
     sample: str = ""
-    followed: dict[str, str] | None = None
+    followed: dict[str, tuple[str, float]] | None = None
 
 
 _columns = attrgetter("values", "effect", "is_part", "size", "count", "sample", "followed")
@@ -67,6 +68,7 @@ class FinishedRequests:
     """The requests that a worker has finished since the last heartbeat."""
 
     def __init__(self) -> None:
+        self._clock = SystemClock()  # all processes of a machine share its monotonic time
         self._waiting = deque[_Record]()
         self._entries = self._samples = 0
         self._overwrites: Overwrites | None = None
@@ -113,9 +115,9 @@ class FinishedRequests:
         else:
             record.count += 1
             record.size += request.size
-        if is_followed and request.key not in record.followed:
-            record.followed[request.key] = request.sample.hex()
-            self._entries += 1
+        if is_followed and (request.effect is Effect.WRITE or request.key not in record.followed):
+            self._entries += request.key not in record.followed
+            record.followed[request.key] = request.sample.hex(), self._clock.monotonic()
 
     def _append(self, request: Request) -> _Record:
         record = _Record(_values(request), request.effect, request.whole is not None, request.size)
@@ -140,7 +142,8 @@ def decode_finished(encoded: bytes) -> Iterator[Request]:
         if is_part:
             request.whole = Request(door=Interface.S3, id=request.id)
         if followed is not None:
-            request.followed = {key: bytes.fromhex(start) for key, start in followed.items()}
+            request.followed = {key: bytes.fromhex(start) for key, (start, _) in followed.items()}
+            request.followed_at = {key: at for key, (_, at) in followed.items()}
         yield request
 
 

@@ -63,3 +63,26 @@ def test_intrusion_detection_counts_the_same_when_requests_are_summed(seed: int)
     requests = [make_request(rng.choice(effects), rng.randrange(150), **rng.choice(variants)) for _ in range(1_000)]
     assert any(use.scrambled for use in count_uses(requests))
     assert count_uses(report(requests)) == count_uses(requests)
+
+
+@pytest.mark.parametrize("is_other_a_worker", [False, True])
+@pytest.mark.parametrize(
+    ("steps", "is_attack"), [("Rw", True), ("rW", True), ("WrW", True), ("RwR", True), ("wR", False), ("Wr", False)]
+)
+def test_overwrites_are_judged_by_when_they_happened(steps: str, is_attack: bool, is_other_a_worker: bool) -> None:
+    """Each step reads or writes all objects. A worker that reports last serves the steps in upper case."""
+    detector, late, other = make_detector(), FinishedRequests(), FinishedRequests()
+    for worker in (other, late):
+        worker.set_sampling_secret(b"secret")
+    for step in steps:
+        effect, credential = (Effect.READ, "reader") if step in "rR" else (Effect.WRITE, "writer")
+        finish = late.add if step.isupper() else other.add if is_other_a_worker else detector.observe
+        for number in range(100):
+            finish(make_request(effect, number, credential=credential))
+    for worker in (other, late):
+        for request in decode_finished(worker.pop_batch()):
+            detector.observe(request)
+    (in_order,) = count_uses([make_request(effect, n) for effect in (Effect.READ, Effect.WRITE) for n in range(100)])
+    assert in_order.scrambled
+    counted = {use.credential: use.scrambled for use in detector.activity.drain_report().uses}
+    assert counted == {"reader": 0, "writer": in_order.scrambled * is_attack}

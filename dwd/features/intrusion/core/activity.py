@@ -12,6 +12,7 @@ are tracked.
 
 from __future__ import annotations
 
+import math
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from hashlib import blake2b
@@ -147,33 +148,64 @@ class ActivityCounts:
         return report
 
 
+@frozen
+class Writer:
+    """The credential and address from which an account wrote an object."""
+
+    credential: str
+    address: str
+    presigned: bool
+
+
 class Overwrites:
-    """Tracks recently read objects on one node, to detect overwrites with encrypted data."""
+    """Tracks recently read objects on one node, to detect overwrites with encrypted data.
+
+    Gateway workers report requests late, so calls may come in any order. `at` is the monotonic time of the request.
+    Among equal times, the order of the calls decides.
+    """
 
     def __init__(self, secret: bytes) -> None:
         self._keyed = blake2b(key=secret, digest_size=4)
-        self._counted: OrderedDict[int, bool] = OrderedDict()
+        self._first_reads: OrderedDict[int, float | None] = OrderedDict()
+        """The time of each object's first read, or None once its overwrite has been counted."""
+        self._last_writes: OrderedDict[int, tuple[float, Writer | None]] = OrderedDict()
+        """The encrypted writes without a known earlier read. They have their own limit, so they evict no reads."""
 
-    def read(self, who: str, bucket: str, key: str) -> None:
-        """Remembers that the account has read the object, if the object is in the tracked sample."""
-        if self.is_tracked(key):
-            self._counted.setdefault(hash((who, bucket, key)), False)
-            if len(self._counted) > FOLLOWED_MAX:
-                self._counted.popitem(last=False)
+    def read(self, who: str, bucket: str, key: str, at: float = 0.0) -> Writer | None:
+        """Remembers that the account has read the object, if the object is in the tracked sample.
 
-    def record_write(self, who: str, bucket: str, key: str, sample: bytes) -> int:
+        Returns the writer of a later encrypted overwrite that was recorded first. That overwrite counts now.
+        """
+        mark = hash((who, bucket, key))
+        if not self.is_tracked(key) or (read_at := self._first_reads.get(mark, at)) is None:
+            return None
+        written_at, writer = self._last_writes.get(mark, (at, None))
+        is_overwritten = at < written_at
+        self._first_reads[mark] = None if is_overwritten else min(at, read_at)
+        if len(self._first_reads) > FOLLOWED_MAX:
+            self._first_reads.popitem(last=False)
+        return writer if is_overwritten else None
+
+    def record_write(
+        self, who: str, bucket: str, key: str, sample: bytes, *, at: float = 0.0, writer: Writer | None = None
+    ) -> int:
         """Checks whether the account overwrites an object that it has read, and the new data looks encrypted.
 
         If so, returns ONE_IN, the number of objects that each tracked object stands for. Otherwise returns 0. An object
         that is overwritten repeatedly counts only once.
         """
-        if not self.is_tracked(key):
-            return 0
         mark = hash((who, bucket, key))
-        if self._counted.get(mark, True) or not looks_encrypted(sample):
+        read_at = self._first_reads.get(mark, math.inf)
+        if read_at is None or not self.is_tracked(key) or not looks_encrypted(sample):
             return 0
-        self._counted[mark] = True
-        return ONE_IN
+        if read_at <= at:
+            self._first_reads[mark] = None
+            return ONE_IN
+        known = self._last_writes.pop(mark, None)
+        self._last_writes[mark] = known if known and known[0] > at else (at, writer)
+        if len(self._last_writes) > FOLLOWED_MAX:
+            self._last_writes.popitem(last=False)
+        return 0
 
     def is_tracked(self, key: str) -> bool:
         digest = self._keyed.copy()
