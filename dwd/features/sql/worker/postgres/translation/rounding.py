@@ -8,7 +8,7 @@ still 1. A division by a power of ten has no error to hide, and keeps all its di
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold_case
@@ -114,6 +114,7 @@ def round_operands(context: Context, node: Node) -> None:
     terms = set() if node.get("distinct") else set(map(id, _find_terms(node)))
     values = [value for value in operands(node) if id(value) not in terms]
     if "subquery" in node and "child" in node:
+        _round_alike(context, [node["child"], *(row[0] for row in _list_rows(node["subquery"]["node"]))])
         round_columns(context, node["subquery"]["node"])
     is_comparison = node["class"] == "COMPARISON" or node["type"].startswith("COMPARE_")
     if not any(is_numeric(context, value) for value in values):
@@ -148,12 +149,14 @@ def round_keys(context: Context, query: Node) -> None:
     """Rounds, in place, the values by which a query matches, groups or sorts its rows."""
     if query["type"] != "SELECT_NODE":
         keeps_all = query.get("union_all") or ("UNION" in query.get("setop_type", "") and query.get("setop_all", True))
+        if not keeps_all:
+            for peers in zip(*_list_rows(query), strict=False):
+                _round_alike(context, peers)
         if not keeps_all or sort_keys(query):
             round_columns(context, query)
         return
     _round_untraced_sources(context, query)
-    for key in _find_join_keys(context, query, query["from_table"]):
-        _round_at_source(context, key)
+    _round_join_keys(context, query)
     keys, is_distinct = sort_keys(query), False
     for modifier in query.get("modifiers", ()):
         keys += modifier.get("distinct_on_targets", ())
@@ -232,6 +235,15 @@ def _round_untraced_sources(context: Context, query: Node) -> None:
                 round_columns(context, inner)
 
 
+def _round_join_keys(context: Context, query: Node) -> None:
+    keys = list(_find_join_keys(context, query, query["from_table"]))
+    for name in {key["column_names"][-1] for key in keys}:
+        namesakes = [key for key in keys if key["column_names"][-1] == name]
+        _round_alike(context, list(map(context.scopes.find_definition, namesakes)))
+    for key in keys:
+        _round_at_source(context, key)
+
+
 def _find_join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]:
     """Yields the columns that USING or NATURAL compares."""
     if join["type"] != "JOIN":
@@ -244,6 +256,21 @@ def _find_join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]
         names = left & right
     for table in tables_of(join):
         yield from (column(*filter(None, (alias_of(table), name))) | {"scope": query["scope"]} for name in names)
+
+
+def _list_rows(query: Node) -> list[list[Node]]:
+    """Returns the select list of each branch of a query."""
+    if query["type"] == "SELECT_NODE":
+        return [query["select_list"]]
+    return [row for part in query.get("children") or (query["left"], query["right"]) for row in _list_rows(part)]
+
+
+def _round_alike(context: Context, values: Sequence[Node]) -> None:
+    """Rounds the exact quotients among values that are matched with each other, if another of them is rounded."""
+    exact = [value for value in values if is_exact_quotient(context, value)]
+    if exact and any(function_name(value) == "#round" or _needs_rounding(context, value) for value in values):
+        for value in exact:
+            _replace(value, round_digits(context, value | {"alias": ""}) | {"alias": name_of(value)})
 
 
 def _round_at_source(context: Context, use: Node) -> None:
