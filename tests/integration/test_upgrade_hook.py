@@ -10,7 +10,6 @@ import pytest
 from perf.upgrade.lab import DWD, SHELF
 from perf.upgrade.wheels import CRASHING, THIS
 from tests.support.daemons.upgrading import QUICKLY, SPARSE_RATE, require_no_failure, serving
-from tests.support.sampling import by_form
 
 pytestmark = pytest.mark.campaign
 
@@ -23,7 +22,7 @@ def test_hook_switches_every_node_there_and_back(tmp_path: Path, monkeypatch: py
     hook.chmod(0o700)
     monkeypatch.setenv("DWD_UPGRADE_HOOK", str(hook))
     with serving(tmp_path, THIS, CRASHING, rate=SPARSE_RATE) as (lab, traffic):
-        lab.ask("upgrade", "start", CRASHING, "--soak", by_form(short="5s", long="30s"), *QUICKLY)
+        lab.ask("upgrade", "start", CRASHING, "--soak", "30s", *QUICKLY)
         assert set(lab.releases().values()) == {CRASHING}
         assert "showed no problems" in str(lab.upgrade())
         lab.ask("upgrade", "rollback", "--yes")
