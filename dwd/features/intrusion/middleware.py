@@ -127,8 +127,8 @@ class IntrusionMiddleware:
                 caller = Writer(
                     credential=who and request.credential, address=request.address, presigned=request.presigned
                 )
-                scrambled += self._overwrites.record_write(who, bucket, key, sample, at=at, writer=caller)
-            elif writer := self._overwrites.read(who, bucket, key, at):
+                scrambled += self._overwrites.track_write(who, bucket, key, sample, at=at, writer=caller)
+            elif writer := self._overwrites.track_read(who, bucket, key, at):
                 use = self.activity.get_or_add_row(
                     who, writer.credential, writer.address, bucket, writer.presigned, harmful=True
                 )

@@ -171,13 +171,22 @@ class Overwrites:
         self._last_writes: OrderedDict[int, tuple[float, Writer | None]] = OrderedDict()
         """The encrypted writes without a known earlier read. They have their own limit, so they evict no reads."""
 
-    def read(self, who: str, bucket: str, key: str, at: float = 0.0) -> Writer | None:
-        """Remembers that the account has read the object, if the object is in the tracked sample.
+    def read(self, who: str, bucket: str, key: str) -> None:
+        """Like `track_read`, for any object, when all calls come in the order of the requests."""
+        if self.is_tracked(key):
+            _ = self.track_read(who, bucket, key, 0.0)
+
+    def record_write(self, who: str, bucket: str, key: str, sample: bytes) -> int:
+        """Like `track_write`, for any object, when all calls come in the order of the requests."""
+        return self.track_write(who, bucket, key, sample, at=0.0, writer=None) if self.is_tracked(key) else 0
+
+    def track_read(self, who: str, bucket: str, key: str, at: float) -> Writer | None:
+        """Remembers that the account has read a tracked object.
 
         Returns the writer of a later encrypted overwrite that was recorded first. That overwrite counts now.
         """
         mark = hash((who, bucket, key))
-        if not self.is_tracked(key) or (read_at := self._first_reads.get(mark, at)) is None:
+        if (read_at := self._first_reads.get(mark, at)) is None:
             return None
         written_at, writer = self._last_writes.get(mark, (at, None))
         is_overwritten = at < written_at
@@ -186,17 +195,15 @@ class Overwrites:
             self._first_reads.popitem(last=False)
         return writer if is_overwritten else None
 
-    def record_write(
-        self, who: str, bucket: str, key: str, sample: bytes, *, at: float = 0.0, writer: Writer | None = None
-    ) -> int:
-        """Checks whether the account overwrites an object that it has read, and the new data looks encrypted.
+    def track_write(self, who: str, bucket: str, key: str, sample: bytes, *, at: float, writer: Writer | None) -> int:
+        """Checks whether the account overwrites a tracked object that it has read, and the new data looks encrypted.
 
         If so, returns ONE_IN, the number of objects that each tracked object stands for. Otherwise returns 0. An object
         that is overwritten repeatedly counts only once.
         """
         mark = hash((who, bucket, key))
         read_at = self._first_reads.get(mark, math.inf)
-        if read_at is None or not self.is_tracked(key) or not looks_encrypted(sample):
+        if read_at is None or not looks_encrypted(sample):
             return 0
         if read_at <= at:
             self._first_reads[mark] = None
