@@ -29,7 +29,11 @@ EXPIRY = {"Rules": [{"Status": "Enabled", "Filter": {"Prefix": "old"}, "Expirati
 def world(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv(child_processes.SWITCH, "1")
+        for name, value in child_processes.daemon_environment().items():
+            patch.setenv(name, value)
         with federation(tmp_path_factory.mktemp("undo")) as regions:
+            for cluster in regions.clusters.values():
+                child_processes.require_running(int((cluster.root / "n1/dwd.pid").read_text()))
             yield regions
 
 
@@ -97,6 +101,18 @@ def list_versions(world, region, bucket):
     return [version for page in pages for version in page.get("Versions", [])]
 
 
+def wait_for_alert(world):
+    """Waits for the alert in region us. A failure shows each stage of the detection."""
+    try:
+        until(
+            "the alert fires", lambda: "DataUnderAttack" in world.dwctl("us", "alert", "list").good().out, seconds=120
+        )
+    except AssertionError as error:
+        for command in ("settings history", "worker list", "security status", "security events"):
+            error.add_note(f"{command}: {world.dwctl('us', *command.split(), json_out=False).out}")
+        raise
+
+
 def test_guide_leads_from_the_alert_to_the_verified_bucket(world, tmp_path):
     for name, value in (("learning_time", "0s"), ("ransomware.limit", "2"), ("ransomware.answer", "alert")):
         world.dwctl("us", "settings", "set", f"security.{name}", value).good()
@@ -119,9 +135,7 @@ def test_guide_leads_from_the_alert_to_the_verified_bucket(world, tmp_path):
     assert latest["writer_user"].startswith("operator/")
     world.arrives("eu", "photos", "old", None)
     world.dwctl("eu", "shard", "split", "1", "--at", "photos/3", "--yes").good()
-    until(
-        "the alert fires", lambda: "DataUnderAttack" in str(world.dwctl("us", "alert", "list").good().json), seconds=120
-    )
+    wait_for_alert(world)
 
     for line in re.findall(r"^\$ dwctl (.*)", GUIDE.read_text(), re.MULTILINE):
         words = shlex.split(line.replace("DWAKEXAMPLE234567ABC", key["id"]).replace("2026-11-30T21:40Z", since))
