@@ -182,7 +182,7 @@ release-check: $(READY) $(S3_READY) $(SECURITY_READY) ## run a short form of eve
 
 campaign: $(READY) $(S3_READY) $(SECURITY_READY) ## run the long tests and every sampled case (hours)
 ## continues an interrupted run of the same source
-## PART=2/20 runs one part; RECORD=1 saves the times
+## PART=2/28 runs one part; RECORD=1 saves the times
 	$(CAMPAIGN) -rsfE -m "campaign or sampled" --resume=dist/campaign $(if $(PART),--part $(PART)) $(if $(RECORD),--record-seconds)
 
 upgrade-campaign: $(READY) ## test upgrades between real wheels, with faults

@@ -17,7 +17,7 @@ jobs:
       fail-fast: false
       matrix:
         # tests/unit/testing/test_parts.py fails when these are too few for about half an hour each.
-        part: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20]
+        part: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28]
     steps:
       - uses: actions/checkout@v4
         with:
