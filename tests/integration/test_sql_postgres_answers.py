@@ -28,6 +28,7 @@ from tests.sql_corpus.postgres_answers import (
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import ANY_MACHINE_SQL, COMMAND_SECONDS, Cluster
 from tests.support.daemons.sql import login
+from tests.support.sampling import by_form
 
 PROGRAMS = Path("/usr/lib/postgresql/15/bin")
 CONNECTIONS = 2
@@ -121,7 +122,7 @@ def load_table(postgres: psycopg.Connection, parquet: Path, scratch: Path) -> No
 
 def test_port_gives_the_answer_of_postgresql_or_an_error(cluster: Cluster) -> None:
     with real_postgres() as postgres:
-        compare(cluster, postgres, cases())
+        compare(cluster, postgres, cases()[:: by_form(short=11, long=1)])
 
 
 @pytest.mark.skipif("TPC_DIR" not in os.environ, reason="TPC_DIR is not set; see tests/sql_corpus/tpc.py")
