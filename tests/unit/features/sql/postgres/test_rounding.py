@@ -97,6 +97,8 @@ SHIFTS = {
     "select 1700000000123000000 / 1e9": 1700000000.123,
     "select 1.14::numeric(38, 19) / 100 = 0.0114": True,
     "select round(5::bigint / 1e9, 2)": 0,
+    "select (1700000000123456380 / 1e3)::bigint": 1700000000123456,
+    "select 1700000000123456789::bigint / 1.0 in (1700000000123456781, 5)": False,
     "select null::bigint / 1e6": None,
     ", r(n, v) as (select 1, 3::bigint / 10.0 union all select 2, v from r where n = 1) select max(v) from r": 0.3,
 }

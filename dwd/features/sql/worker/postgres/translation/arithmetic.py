@@ -23,7 +23,7 @@ _QUICK_SCALE_MAX = 3
 
 With more decimals it is converted through text, because a direct cast would add floating-point error.
 """
-_POWER_OF_TEN = re.compile(r"1(0*)(?:\.0*)?")
+_POWER_OF_TEN = re.compile(r"1(0+)(?:\.0*)?")
 _OPERATORS = frozenset("+-*/")
 _BUCKET: LiteralString = """CASE WHEN $4 <= 0 THEN error('the count of buckets must be positive')
     WHEN $1 + $2 + $3 + $4 IS NOT NULL

@@ -35,7 +35,10 @@ _DEFINITIONS: Mapping[str, LiteralString] = {
         WHEN abs("#x" - round("#x", 11 - floor(log10(abs("#x")))::INT)) > abs("#x") * 1e-15 THEN "#x"
         ELSE round("#x", 11 - floor(log10(abs("#x")))::INT) END)[1]""",
     # Divides by a power of ten. Parsing rounds only once, so the result is the DOUBLE nearest to the exact quotient.
-    "#shift": """CREATE OR REPLACE TEMP MACRO "#shift"(x, places) AS (x::VARCHAR || ('e-' || places))::DOUBLE""",
+    # From 1e15 on a DOUBLE holds no decimal place, so there the result is that of any other division.
+    "#shift": """CREATE OR REPLACE TEMP MACRO "#shift"(x, places) AS list_transform([x], lambda "#x": CASE
+        WHEN abs("#x"::DOUBLE) >= pow(10, 15 + places) THEN "#x"::DOUBLE / pow(10, places)
+        ELSE ("#x"::VARCHAR || ('e-' || places))::DOUBLE END)[1]""",
     # Writes a number without an exponent.
     "#text": r"""CREATE OR REPLACE TEMP MACRO "#text"(x) AS list_transform([split(x::VARCHAR, 'e')], lambda "#x": CASE
         WHEN "#x"[2] IS NULL THEN regexp_replace("#x"[1], '\.0$', '')
