@@ -51,6 +51,7 @@ class ReleaseCheck:
         self._selection, self._without = selection, set(config.getoption("without"))
         self._source, self._owner = work_tree.describe(config.rootpath), os.getpid()
         self._subjects, self._tested, self._skipped = set[str](), set[str](), set[str]()
+        self._file_count = 0
         self._verdict: list[str] = []
 
     @pytest.hookimpl(wrapper=True, trylast=True)
@@ -59,6 +60,7 @@ class ReleaseCheck:
         yield
         if unknown := self._without - {item.path.stem for item in items}:
             raise pytest.UsageError(f"no campaign file is called {min(unknown)}: give a name such as test_image")
+        self._file_count = len({item.path for item in items})
         chosen = [item for item in select(items, self._selection) if item.path.stem not in self._without]
         config.hook.pytest_deselected(items=list(set(items) - set(chosen)))
         seconds = Counter[Path]()
@@ -84,7 +86,7 @@ class ReleaseCheck:
         if problems and session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
         outcome = "passed" if session.exitstatus == pytest.ExitCode.OK else "FAILED"
-        scope = f"{len(self._tested)} of {len(self._subjects) + len(self._without)} subjects tested"
+        scope = f"{len(self._tested)} of {self._file_count} subjects tested"
         omitted = f", without {' '.join(sorted(self._without))}" if self._without else ""
         if self._skipped:
             omitted += f", skipped tests: {len(self._skipped)}"
