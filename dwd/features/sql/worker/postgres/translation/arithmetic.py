@@ -6,7 +6,7 @@ import re
 from typing import LiteralString
 
 from dwd.features.sql.guard.checked import Node
-from dwd.features.sql.guard.tree import arguments, function_name
+from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
 from dwd.features.sql.worker.postgres.translation.casts import format_significant, round_to_whole
 from dwd.features.sql.worker.postgres.translation.context import Context, Rules, as_kind, template_rule
 from dwd.features.sql.worker.postgres.translation.literals import coerce_untyped
@@ -84,6 +84,8 @@ def _divide_by_power_of_ten(context: Context, dividend: Node, divisor: Node) -> 
         return None
     places = len(power[1])
     if function_name(dividend) == "#shift":
+        if any(node.get("group_expressions") for node in walk_nodes(context.tree)):  # the dividend may be a key
+            return call_macro(context, "#shift", call_macro(context, "#text", dividend), constant(places))
         dividend, earlier = arguments(dividend)
         return call_macro(context, "#shift", dividend, fill("$1 + $2", earlier, constant(places)))
     name = context.type_of(dividend)

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from dwd.features.sql.guard.checked import Node
 from dwd.features.sql.guard.tokens import fold_case
 from dwd.features.sql.guard.tree import arguments, function_name, walk_nodes
-from dwd.features.sql.worker.postgres.translation.context import KEEPS_KIND, STATISTICS, Context, branches
+from dwd.features.sql.worker.postgres.translation.context import KEEPS_KIND, STATISTICS, Context, branches, table_of
 from dwd.features.sql.worker.postgres.translation.macros import call_macro
 from dwd.features.sql.worker.syntax.expressions import (
     column,
@@ -114,9 +114,11 @@ def round_operands(context: Context, node: Node) -> None:
     terms = set() if node.get("distinct") else set(map(id, _find_terms(node)))
     values = [value for value in operands(node) if id(value) not in terms]
     if "subquery" in node and "child" in node:
-        _round_alike(context, [node["child"], *(row[0] for row in _list_rows(node["subquery"]["node"]))])
+        _round_rows_alike(context, [[node["child"]], *_list_rows(node["subquery"]["node"])])
         round_columns(context, node["subquery"]["node"])
     is_comparison = node["class"] == "COMPARISON" or node["type"].startswith("COMPARE_")
+    if is_comparison and any(function_name(value) == "row" or _list_elements(value) for value in values):
+        _round_rows_alike(context, [[value] for value in values])
     if not any(is_numeric(context, value) for value in values):
         return
     meets_float = is_comparison and any(context.kind(value) in {"float", "real"} for value in values)
@@ -150,8 +152,7 @@ def round_keys(context: Context, query: Node) -> None:
     if query["type"] != "SELECT_NODE":
         keeps_all = query.get("union_all") or ("UNION" in query.get("setop_type", "") and query.get("setop_all", True))
         if not keeps_all:
-            for peers in zip(*_list_rows(query), strict=False):
-                _round_alike(context, peers)
+            _round_rows_alike(context, _list_rows(query))
         if not keeps_all or sort_keys(query):
             round_columns(context, query)
         return
@@ -187,6 +188,7 @@ def _round_group_keys(context: Context, query: Node, sorted_by: list[Node]) -> N
     keys = group_keys(query)
     if not any(is_numeric(context, key) for key in keys):
         return
+    _spell_out_exact_keys(context, query)
     outlines = set(map(fingerprint_node, keys))
     clauses = [*sorted_by, *filter(None, map(query.get, ("having", "qualify")))]
     if not all(map(may_repeat, (*query["select_list"], *clauses))):  # a subquery can use only a plain column as a key
@@ -207,6 +209,15 @@ def _round_group_keys(context: Context, query: Node, sorted_by: list[Node]) -> N
         for use in find_uses(item):
             _round_each(context, [use], keep_names=use is item)
     _round_each(context, [use for clause in (*query["group_expressions"], *clauses) for use in find_uses(clause)])
+
+
+def _spell_out_exact_keys(context: Context, query: Node) -> None:
+    """Replaces each GROUP BY number or alias of an exact quotient, because an outer query may round that column."""
+    for key in query["group_expressions"]:
+        item = with_referenced_items(query, [key])[-1]
+        is_column = "column_names" in key and table_of(context, context.scopes.get_scope(query), key)
+        if item is not key and not is_column and may_repeat(item) and is_exact_quotient(context, item):
+            _replace(key, copy_tree(item) | {"alias": ""})
 
 
 def _round_untraced_sources(context: Context, query: Node) -> None:
@@ -259,10 +270,28 @@ def _find_join_keys(context: Context, query: Node, join: Node) -> Iterator[Node]
 
 
 def _list_rows(query: Node) -> list[list[Node]]:
-    """Returns the select list of each branch of a query."""
+    """Returns the select list, or the rows of VALUES, of each branch of a query."""
     if query["type"] == "SELECT_NODE":
-        return [query["select_list"]]
+        return list(query["from_table"].get("values") or [query["select_list"]])
     return [row for part in query.get("children") or (query["left"], query["right"]) for row in _list_rows(part)]
+
+
+def _list_fields(values: Sequence[Node]) -> list[Node]:
+    """Returns the values, with each row constructor replaced by its fields."""
+    rows = (_list_fields(arguments(value)) if function_name(value) == "row" else [value] for value in values)
+    return [field for row in rows for field in row]
+
+
+def _list_elements(value: Node) -> list[Node]:
+    """Returns the elements of an array constructor, which ANY and ALL wrap in `unnest`. Other values have none."""
+    if value["type"] != "ARRAY_CONSTRUCTOR" and function_name(value) not in {"list_value", "unnest"}:
+        return []
+    return [element for operand in operands(value) for element in _list_elements(operand) or [operand]]
+
+
+def _round_rows_alike(context: Context, rows: Sequence[Sequence[Node]]) -> None:
+    for peers in zip(*map(_list_fields, rows), strict=False):
+        _round_alike(context, [element for peer in peers for element in _list_elements(peer) or [peer]])
 
 
 def _round_alike(context: Context, values: Sequence[Node]) -> None:
