@@ -1,8 +1,8 @@
 """Stores a backup repository under a prefix of an S3 bucket.
 
 An intact file must never be overwritten, so files are created with `If-None-Match: *`. If the server does not support
-that header, the writers of a manifest or configuration agree on its content through lock files. All other files need no
-lock, because every writer stores equivalent data under one name.
+that header, the writers of a manifest or configuration agree on its content through lock files. A repository's other
+files need no lock, because every writer stores equivalent data under one name.
 """
 
 from __future__ import annotations
@@ -268,7 +268,7 @@ class S3Target:
 
     def _lock(self, path: str) -> LockedWrite:
         prefix = f"{self._prefix}partial/lock-{hashlib.sha256(path.encode()).hexdigest()[:32]}-"
-        return LockedWrite(self._bucket, prefix, expires=False)
+        return LockedWrite(self._bucket, prefix, expires=not path.startswith(_NUMBERED))
 
     @asynccontextmanager
     async def _request(self, path: str) -> AsyncIterator[str]:
@@ -343,6 +343,8 @@ class LockedWrite:
         self._bucket = bucket
         self._prefix = prefix
         self._expires = expires
+        self._empty_file = f"empty file {prefix}".encode()
+        """The value that stands for an empty file, since an empty value cancels the write."""
         self._listed: list[RemoteObject] = []
 
     async def create(self, key: str, body: Body) -> bool:
@@ -350,7 +352,7 @@ class LockedWrite:
 
         Raises Busy or SafetyRefused if release 1.3 has locked the file.
         """
-        content = b"".join([bytes(chunk) async for chunk in body.chunks()])
+        content = b"".join([bytes(chunk) async for chunk in body.chunks()]) or self._empty_file
         stored = await self._run_ballots(key, content)
         with suppress(DwError, TimeoutError):  # the lock files no longer matter, and a prune deletes them
             async with asyncio.timeout(CLEANUP_SECONDS):
@@ -393,7 +395,7 @@ class LockedWrite:
             return None
         _ = self._require_highest(value)
         if content:
-            await self._upload(key, content)
+            await self._upload(key, b"" if content == self._empty_file else content)
         return content
 
     async def _list_while_absent(self, key: str) -> bool:

@@ -149,3 +149,15 @@ async def test_lock_of_release_1_3_is_respected_until_it_is_removed(cloud):
     assert list(cloud.current("r/")) == [lock]
     assert await target.remove_stale_locks() == (1, 0)
     assert await target.put(PATH, [b"1"])
+
+
+async def test_stale_lock_on_a_file_of_another_program_expires(cloud):
+    cloud.store(f"r/partial/lock-{hashlib.sha256(b'own/file').hexdigest()[:32]}-{'0' * 16}", b"lock")
+    cloud.unix_ms += 901_000
+    assert await S3Target(cloud.bucket, "r").put("own/file", [b"1"])
+
+
+async def test_empty_file_is_stored_once(cloud):
+    target = S3Target(cloud.bucket, "r")
+    assert [await target.put("own/file", [content]) for content in (b"", b"1")] == [True, False]
+    assert cloud.contents["r/own/file"] == {b""}
