@@ -51,8 +51,12 @@ class ReleaseCheck:
         self._selection, self._without = selection, set(config.getoption("without"))
         self._source, self._owner = work_tree.describe(config.rootpath), os.getpid()
         self._subjects, self._tested, self._skipped = set[str](), set[str](), set[str]()
-        self._file_count = 0
+        self._file_count, self._unread = 0, set[str]()
         self._verdict: list[str] = []
+
+    def pytest_collectreport(self, report: pytest.CollectReport) -> None:
+        if report.skipped:  # its markers are unknown, so it may be a subject
+            self._unread.add(report.nodeid)
 
     @pytest.hookimpl(wrapper=True, trylast=True)
     def pytest_collection_modifyitems(self, config: pytest.Config, items: list[pytest.Item]) -> Generator[None]:
@@ -81,6 +85,7 @@ class ReleaseCheck:
         problems = [f"not tested: {subject}" for subject in sorted(self._subjects - self._tested)]
         if problems:
             problems.append('install what these need (docs/testing.md), or omit them with WITHOUT="test_image ..."')
+        problems += [f"not tested: {file} is skipped on import: skip its tests instead" for file in self._unread]
         if work_tree.describe(session.config.rootpath) != self._source:
             problems.append("the source changed during the run: run the check in a clone of its own")
         if problems and session.exitstatus == pytest.ExitCode.OK:

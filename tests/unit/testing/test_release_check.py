@@ -64,6 +64,11 @@ def test_verdict_counts_skipped_tests(run):
     result.stdout.fnmatch_lines(["*: passed, 2 of 2 subjects tested, skipped tests: 1"])
 
 
+def test_file_that_is_skipped_on_import_fails_the_check(run, pytester):
+    pytester.makepyfile(test_c="import pytest; pytest.importorskip('not_installed')")
+    run("--release-check=chosen.toml").stdout.fnmatch_lines(["not tested: test_c.py *", "*: FAILED, *"])
+
+
 def test_verdict_names_omitted_subjects_and_uncommitted_changes(run, pytester):
     (pytester.path / "new.py").touch()
     result = run("--release-check=chosen.toml", "--without=test_a", a_two="assert 0")
