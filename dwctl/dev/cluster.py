@@ -220,18 +220,27 @@ def has_started(admin: str) -> bool:
 
 
 def fetch_http_status(address: str, path: str) -> int:
-    """Returns the HTTP status of a GET request, or 0 if there is no response."""
+    """Returns the status of a GET request over HTTP or else HTTPS, or 0 if there is no response."""
     import http.client
+    import ssl
 
     host, _, port = address.rpartition(":")
-    connection = http.client.HTTPConnection(host, int(port), timeout=2)
-    try:
-        connection.request("GET", path)
-        return connection.getresponse().status
-    except (OSError, http.client.HTTPException):
-        return 0
-    finally:
-        connection.close()
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - a local probe without secrets
+    for connection in (
+        http.client.HTTPConnection(host, int(port), timeout=2),
+        http.client.HTTPSConnection(host, int(port), timeout=2, context=tls),
+    ):
+        try:
+            connection.request("GET", path)
+            return connection.getresponse().status
+        except (ConnectionResetError, http.client.HTTPException):  # a listener with a certificate hangs up
+            continue
+        except OSError:
+            break
+        finally:
+            connection.close()
+    return 0
 
 
 def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:

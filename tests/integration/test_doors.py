@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import ssl
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -15,6 +16,7 @@ from dwctl.context import read_cluster
 from dwctl.dev.cluster import fetch_http_status
 from dwctl.dev.layout import free_ports
 from tests.support.daemons.harness import Cluster, run, until
+from tests.support.s3.certificate import self_signed
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 
@@ -77,5 +79,16 @@ def test_node_starts_but_is_not_ready_when_it_is_drained(tmp_path: Path) -> None
         until("it has only started", lambda: [fetch_http_status(admin, probe) for probe in probes] == [200, 503])
         cluster.dwctl("node", "undrain", "n2", "--yes").good()
         until("it is ready", lambda: fetch_http_status(admin, "/health/ready") == 200)
+    finally:
+        cluster.down()
+
+
+def test_development_node_starts_with_a_certificate_on_its_admin_port(tmp_path):
+    cluster, (certificate, key) = Cluster(tmp_path / "c", 1), self_signed(tmp_path)
+    cluster.env |= {"DWD_TLS_ADMIN_CERTIFICATE": str(certificate), "DWD_TLS_ADMIN_KEY": str(key)}
+    try:
+        url = f"https://{cluster.up().node('n1')['admin']}/health/ready"
+        with urlopen(url, timeout=30, context=ssl.create_default_context(cafile=certificate)) as answer:
+            assert answer.status == 200
     finally:
         cluster.down()
