@@ -137,10 +137,13 @@ def require_valid_token(word: str, row: ApiTokenRow | None, user: UserRow | None
 
 
 def _require_enabled(row: ApiTokenRow, user: UserRow | None, now_ms: int) -> None:
+    hint = "sign in again, for example with `dwctl login`" if row.created_by.startswith(SINGLE_SIGN_ON) else ""
     if row.standing is not Standing.ENABLED or (user is not None and user.standing is not Standing.ENABLED):
-        raise Unauthenticated("rest.revoked_token", f"token {row.token} was revoked, or its user is disabled")
+        raise Unauthenticated(
+            "rest.revoked_token", f"token {row.token} was revoked, or its user is disabled", hint=hint
+        )
     if row.expires_unix_ms <= now_ms:
-        raise Unauthenticated("rest.expired_token", f"token {row.token} has expired")
+        raise Unauthenticated("rest.expired_token", f"token {row.token} has expired", hint=hint)
 
 
 def bearer_of(row: ApiTokenRow) -> Peer:

@@ -67,6 +67,12 @@ async def test_token_is_refused_with_another_secret_and_when_it_is_out_of_force(
     assert (await api.call("GET", PAGE)).code == "rest.revoked_token"
 
 
+@pytest.mark.parametrize("ended", [{"standing": Standing.DISABLED}, {"expires_unix_ms": 1}])
+async def test_ended_sign_in_says_how_to_sign_in_again(api, ended):
+    token = api.tokens.add(created_by="oidc/corp/ann", **ended)
+    assert b"dwctl login" in (await api.call("GET", PAGE, token=token)).body
+
+
 async def test_nobody_is_known_by_a_copy_of_control_that_is_too_old(api: Rest) -> None:
     api.tokens.trouble = Unavailable("meta.control_stale", "node n2 did not answer")
     answer = await api.call("GET", PAGE)
