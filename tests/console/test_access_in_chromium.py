@@ -83,6 +83,7 @@ def test_claims_decide_the_role_in_the_console(browser: Browser, node: Node) -> 
     stranger = signed_in(browser, node, "guest-c")
     expect(stranger.get_by_role("alert")).to_contain_text("guest-c has no operator role", ignore_case=True)
     assert examine(stranger, "sign-in") == []
+    until("the audit log names who was refused", lambda: "guest-c" in json.dumps(node.dwctl("audit", "query").json))
     submit(admin, "Create user", name="by-sso")
     until(
         "the audit log names the person",

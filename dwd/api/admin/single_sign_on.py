@@ -215,7 +215,7 @@ def require_second_factor(claims: Claims, accepted: tuple[str, ...]) -> None:
         reported = f"amr={'+'.join(methods) or '(none)'} and acr={' '.join(levels) or '(none)'}"[:RULE_CHARACTERS_MAX]
         message = f"a second factor is required ({' or '.join(accepted)}), but the provider reported {reported}"
         hint = "sign out at the provider, and sign in again with your second factor"
-        raise PermissionDenied("sign_on.second_factor", message, hint=hint)
+        raise PermissionDenied("sign_on.second_factor", message, hint=hint, person=choose_display_name(claims))
 
 
 def _choose_role(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
@@ -225,7 +225,8 @@ def _choose_role(claims: Claims, rules: tuple[str, ...]) -> TokenRole:
         return ROLES[best]
     hint = "ask an admin to compare `dwctl oidc list` with the claims in your ID token"
     reasons = "".join(f"; {explain_missing(claims, name)}" for name in list_missing_claims(claims, rules))
-    raise PermissionDenied("sign_on.no_role", f"{choose_display_name(claims)} has no operator role{reasons}", hint=hint)
+    person = choose_display_name(claims)
+    raise PermissionDenied("sign_on.no_role", f"{person} has no operator role{reasons}", hint=hint, person=person)
 
 
 def choose_display_name(claims: Claims) -> str:

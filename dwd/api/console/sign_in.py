@@ -82,7 +82,9 @@ class SignIn:
             return bearer_of(row), row.name
         if self._users is None:
             hint = "an administrator can let in other users with [console] users"
-            raise PermissionDenied("sign_on.no_role", f"{person.login} has no operator role", hint=hint)
+            raise PermissionDenied(
+                "sign_on.no_role", f"{person.login} has no operator role", hint=hint, person=person.login
+            )
         issued = await directory.issue_session(person, SessionRequest(seconds=SIGNED_IN_SECONDS))
         return Login(name=person.login, keys=get_keys(issued))
 
@@ -116,7 +118,7 @@ class SignIn:
         name = choose_display_name(claims)
         if (login := await self._users.assume_roles(selected.name, id_token, claims, name)) is None:
             hint = "ask an administrator to compare `dwctl role list` and `dwctl oidc list` with your ID token"
-            raise PermissionDenied("sign_on.no_role", f"{name} has no role", hint=hint)
+            raise PermissionDenied("sign_on.no_role", f"{name} has no role", hint=hint, person=name)
         return login
 
     async def begin_device_flow(self, provider: str, address: str) -> dict[str, Any]:

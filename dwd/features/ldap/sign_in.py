@@ -53,16 +53,18 @@ class LdapSignIn:
             raise Unavailable("ldap.unavailable", "the directory is unavailable", hint=_HINT) from None
         mapper = RightsMapper(self._context.meta.view, config)
         if refusal := mapper.find_refusal(account):
-            raise PermissionDenied("ldap.no_access", refusal, hint=_HINT)
+            raise PermissionDenied("ldap.no_access", refusal, hint=_HINT, person=account.login)
         role, no_access = mapper.choose_role(groups), mapper.explain_no_access(account.user, groups)
         if no_access and role is None:
-            raise PermissionDenied("ldap.no_access", no_access, hint=_HINT)
+            raise PermissionDenied("ldap.no_access", no_access, hint=_HINT, person=account.login)
         await self._save_user(account.user, mapper.plan_update(account, groups))
         return Person(user=account.user, login=account.login, has_s3_access=not no_access, operator_role=role)
 
     async def issue_operator_token(self, person: Person) -> tuple[ApiTokenRow, str]:
         if person.operator_role is None:
-            raise PermissionDenied("sign_on.no_role", f"the account {person.login} has no operator role", hint=_HINT)
+            raise PermissionDenied(
+                "sign_on.no_role", f"the account {person.login} has no operator role", hint=_HINT, person=person.login
+            )
         return await SingleSignOn(self._context).issue_token(
             person.operator,
             person.login[:NAME_CHARACTERS_MAX],

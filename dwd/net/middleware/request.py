@@ -162,6 +162,8 @@ class Request:
         self.code = error.code
         self.unproven = isinstance(error, Unauthenticated)
         self.refused = self.refused or self.unproven or isinstance(error, PermissionDenied)
+        if self.effect is Effect.SIGN_IN:  # the audit log names somebody who was identified, but not let in
+            self.target = str(error.fields.get("person", self.target))
 
     def create_subrequest(self, effect: Effect, bucket: str, key: str, version: str = "") -> Request:
         """Returns a subrequest for another object, with the same caller."""
