@@ -76,14 +76,16 @@ def cause_outage(cluster: Cluster, number: signal.Signals, names: list[str], cur
 
 
 def await_outage(cluster: Cluster, count: int, longest: float) -> None:
-    def find_outages() -> Any:
+    """Waits for the length too: a node that has just returned may yet remove an outage in which it served."""
+
+    def check_outages() -> bool:
         outages = cluster.dwctl("slo", "status").good().json["outages"]
         assert len(outages) == count, outages
-        return outages
+        seconds = (int(outages[-1]["to_unix_ms"]) - int(outages[-1]["from_unix_ms"])) / 1000
+        assert OUTAGE_SECONDS - LATE_SECONDS <= seconds <= longest + EARLY_SECONDS, outages
+        return True
 
-    last = until("the outage is reported", find_outages)[-1]
-    seconds = (int(last["to_unix_ms"]) - int(last["from_unix_ms"])) / 1000
-    assert OUTAGE_SECONDS - LATE_SECONDS <= seconds <= longest + EARLY_SECONDS
+    until("the outage is reported", check_outages)
 
 
 def check_availability(cluster: Cluster) -> Any:
