@@ -38,7 +38,6 @@ from dwd.objects.s3client.core.answers import ListedVersion, read_history
 from dwd.objects.s3client.core.features import Feature
 from dwd.objects.s3client.core.requests import Request
 from dwd.objects.s3client.ports import RemoteObject
-from dwd.objects.s3client.reader import HttpReader
 from dwd.objects.s3client.versions import HttpVersions
 from dwd.objects.upload_port import Body
 from dwd.objects.values import Precondition
@@ -346,6 +345,7 @@ class LockedWrite:
         self._empty_file = f"empty file {prefix}".encode()
         """The value that stands for an empty file, since an empty value cancels the write."""
         self._listed: list[RemoteObject] = []
+        self._has_sent_value = False
 
     async def create(self, key: str, body: Body) -> bool:
         """Creates the file. Returns False if it exists, or if an earlier writer's content was stored instead.
@@ -354,6 +354,8 @@ class LockedWrite:
         """
         content = b"".join([bytes(chunk) async for chunk in body.chunks()]) or self._empty_file
         stored = await self._run_ballots(key, content)
+        if stored is None and self._has_sent_value:  # another writer may have completed this very write
+            stored = await self._read(key) or self._empty_file
         with suppress(DwError, TimeoutError):  # the lock files no longer matter, and a prune deletes them
             async with asyncio.timeout(CLEANUP_SECONDS):
                 await _delete_locks(self._bucket, self._listed)
@@ -388,8 +390,8 @@ class LockedWrite:
             return None
         await self._require_no_old_lock(self._require_highest(claim))
         if values := [match.string for match in self._parse_ballots() if match["kind"] == "value"]:
-            reader = await self._open_value(max(values))
-            content = b"".join([bytes(chunk) async for chunk in reader.chunks()]) or content
+            content = await self._read(max(values)) or content
+        self._has_sent_value = True
         await self._upload(value := f"{self._prefix}{ballot}-value-{name}", content)
         if not await self._list_while_absent(key):
             return None
@@ -431,13 +433,14 @@ class LockedWrite:
             hint="first make sure that no node of that release is paused",
         )
 
-    async def _open_value(self, key: str) -> HttpReader:
+    async def _read(self, key: str) -> bytes:
         try:
-            return await self._bucket.open(key)
+            reader = await self._bucket.open(key)
         except NotFound as error:
             if error.code != "remote.no_such_key":
                 raise
             raise _make_contended_error("try again") from error  # another writer has just finished
+        return b"".join([bytes(chunk) async for chunk in reader.chunks()])
 
     async def _upload(self, key: str, content: bytes) -> None:
         _ = await self._bucket.insist(lambda: self._bucket.put(key, GivenBody(content)))

@@ -161,3 +161,18 @@ async def test_empty_file_is_stored_once(cloud):
     target = S3Target(cloud.bucket, "r")
     assert [await target.put("own/file", [content]) for content in (b"", b"1")] == [True, False]
     assert cloud.contents["r/own/file"] == {b""}
+
+
+@pytest.mark.parametrize("content", [b"1", b""])
+async def test_writer_learns_that_another_has_stored_its_content(cloud, monkeypatch, content):
+    target, put = S3Target(cloud.bucket, "r"), cloud.bucket.put
+
+    async def put_before_the_other_writer(key, body):
+        await put(key, body)
+        if "-value-" in key:
+            monkeypatch.setattr(cloud.bucket, "put", put)
+            assert not await target.put(PATH, [b"2"])
+
+    monkeypatch.setattr(cloud.bucket, "put", put_before_the_other_writer)
+    assert await target.put(PATH, [content])
+    assert cloud.contents[f"r/{PATH}"] == {content}
