@@ -43,6 +43,21 @@ def says_full(log: str) -> bool:
     return "disk is full" in log or "temporarily unable to apply" in log
 
 
+def stall_by_a_full_disk(cluster: Faulty, name: str) -> None:
+    """Makes changes for which the database must grow. Small ones still fit after a checkpoint has freed the WAL."""
+    cluster.obey(full=[cluster.node(name)["id"]])
+    resources = [f"arn:aws:s3:::bucket/{number:0100}" for number in range(120)]
+    statement = {"Effect": "Allow", "Action": "s3:GetObject", "Resource": resources}
+    (path := cluster.root / "large.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    names = count()
+
+    def add_policy() -> Any:
+        return cluster.dwctl("policy", "set", f"p{next(names)}", str(path)).good()
+
+    until("the disk is full", lambda: add_policy() and says_full(cluster.log(name)))
+    add_policy()
+
+
 def keep_dwctl_from(cluster: Faulty, name: str) -> None:
     """It asks the first node that answers, and one whose copy of control is stale rightly refuses operators too."""
     document = json.loads((cluster.root / "cluster.json").read_text())
@@ -63,12 +78,7 @@ def test_deleted_key_is_refused_within_the_limit_when_the_disk_is_full_or_the_pr
     keep_dwctl_from(three, ill)
     s3 = three.s3(ill, key)
     until("the key works there", lambda: answer(s3) == "")
-    three.obey(full=[three.node(ill)["id"]])
-    names = count()
-    until(
-        "the node applies nothing",
-        lambda: three.dwctl("user", "create", f"u{next(names)}").good() and says_full(three.log(ill)),
-    )
+    stall_by_a_full_disk(three, ill)
     three.dwctl("key", "delete", key["id"], "--yes").good()
     deleted = honoured = clock.monotonic()
 
@@ -91,5 +101,4 @@ def test_deleted_key_is_refused_within_the_limit_when_the_disk_is_full_or_the_pr
     paused = clock.monotonic()
     until("the pause is longer than the limit", lambda: clock.monotonic() - paused > FRESHNESS_SECONDS)
     three.act("resume", ill)
-    refused = until("it answers", lambda: answer(s3))
-    assert refused in {"ServiceUnavailable", "InvalidAccessKeyId"}
+    assert answer(s3) in {"ServiceUnavailable", "InvalidAccessKeyId"}
