@@ -46,10 +46,10 @@ def test_users_keep_their_keys_after_a_failover_and_a_restore(tmp_path):
         assert Visitor(find_console(eu)).post("/ui/sign-in", **parent).status == 401
         origin, standby = open_to_users(eu), open_to_users(us)
         visitor = Visitor(origin).sign_in(**parent)
-        child = create_own_key(visitor)
+        world.bucket("notes")
+        child = until("eu reaches the restarted region, as the first such key needs", lambda: create_own_key(visitor))
         exported = eu.dwctl("export", json_out=False).good().out
         assert (parent["user"] in exported, child["user"] in exported) == (True, False)
-        world.bucket("notes")
         eu.dwctl("geo", "bucket", "notes", "--regions=eu,us").good()
         assert visitor.send("PUT", "/ui/buckets/notes/upload?key=a", b"kept").status == 204
         world.arrives("us", "notes", "a", b"kept")
