@@ -215,6 +215,8 @@ class S3Target:
 
     async def delete(self, path: str) -> None:
         async with self._request(path) as key:
+            if path.partition("/")[0] not in _UNCONTESTED and not path.startswith(_NUMBERED):  # a program's own file
+                await self._lock(path).delete_leftovers(key)
             if refusals := await self._bucket.delete([RemoteObject(key=key, size=0, etag="", modified_unix_ms=0)]):
                 message = f"the target refused to delete {path}: {refusals[0].why}"
                 raise PermissionDenied(
@@ -350,6 +352,7 @@ class LockedWrite:
     async def create(self, key: str, body: Body) -> bool:
         """Creates the file. Returns False if it exists, or if an earlier writer's content was stored instead.
 
+        Concurrent writers of the same content may all get True.
         Raises Busy or SafetyRefused if release 1.3 has locked the file.
         """
         content = b"".join([bytes(chunk) async for chunk in body.chunks()]) or self._empty_file
@@ -366,6 +369,11 @@ class LockedWrite:
         if await self._run_ballots(key, b"") != b"":
             with suppress(PermissionDenied):
                 await _delete_locks(self._bucket, self._listed)
+
+    async def delete_leftovers(self, key: str) -> None:
+        """Deletes the lock files of a finished write. They would bring the content back after the file's deletion."""
+        if not await self._list_while_absent(key):
+            await _delete_locks(self._bucket, self._listed)
 
     async def _run_ballots(self, key: str, content: bytes) -> bytes | None:
         """Starts a new ballot, after a random pause, whenever another writer interrupts this one."""

@@ -157,6 +157,16 @@ async def test_stale_lock_on_a_file_of_another_program_expires(cloud):
     assert await S3Target(cloud.bucket, "r").put("own/file", [b"1"])
 
 
+async def test_deleted_file_does_not_return_when_its_lock_files_were_left(cloud):
+    target = S3Target(cloud.bucket, "r")
+    cloud.fault = lambda method, _: BEFORE if method == "DELETE" else None
+    assert await target.put("own/file", [b"old"])
+    end_outage(cloud)
+    await target.delete("own/file")
+    assert await target.put("own/file", [b"new"])
+    assert await target.get("own/file") == b"new"
+
+
 async def test_empty_file_is_stored_once(cloud):
     target = S3Target(cloud.bucket, "r")
     assert [await target.put("own/file", [content]) for content in (b"", b"1")] == [True, False]
