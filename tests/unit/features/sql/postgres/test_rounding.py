@@ -114,6 +114,13 @@ SHIFTS = {
     "select round(5::bigint / 1e9, 2)": 0,
     "select (1700000000123456380 / 1e3)::bigint": 1700000000123456,
     "select 1700000000123456789::bigint / 1.0 in (1700000000123456781, 5)": False,
+    "select 1700000000999901123 / 1e3 = 1700000000.999901123 * 1000000": True,
+    "select count(*) from t where (micros * 1000 + 123) / 1e3 = (micros * 1000 + 123)::numeric(38, 3) * 0.001": 100,
+    "select (100000000000000000000000::numeric(38, 0) / 100)::text": "1000000000000000000000",
+    "select round(25000000000000000000000000::numeric(38, 0) / 100, 2)": 25 * 10**22,
+    "select concat(-(0::bigint / 100.0), ' ', to_json(-(0::bigint / 100.0)), ' ', -(5::bigint / 100.0))": "0 0 -0.05",
+    "select count(*) from (select -s, -s + 1 from u group by -s) z": 100,
+    "select count(*) from u where -s = -s * 1": 100,
     "select null::bigint / 1e6": None,
     ", r(n, v) as (select 1, 3::bigint / 10.0 union all select 2, v from r where n = 1) select max(v) from r": 0.3,
 }

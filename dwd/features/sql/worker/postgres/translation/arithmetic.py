@@ -93,6 +93,11 @@ def _divide_by_power_of_ten(context: Context, dividend: Node, divisor: Node) -> 
     return call_macro(context, "#shift", dividend, constant(places)) if is_long else None
 
 
+def _negate(context: Context, value: Node) -> Node | None:
+    """Keeps an exact quotient from becoming a negative zero. Rounding does that for other values."""
+    return call_macro(context, "#negate", value) if is_exact_quotient(context, value) else None
+
+
 def _as_double(context: Context, value: Node) -> Node:
     return value if context.kind(value) == "numeric" else cast(value, "DOUBLE")
 
@@ -135,12 +140,20 @@ def _round_to_digits(context: Context, value: Node, digits: Node) -> Node:
     if context.kind(value) == "numeric" and digits["class"] not in {"CONSTANT", "PARAMETER"}:
         unit = fill("pow(10, $1)", digits)
         return as_numeric(fill("$1 / $2", round_to_whole(context, name, fill("$1 * $2", value, unit)), unit))
-    if context.kind(value) == "numeric" and 0 <= scale <= _QUICK_SCALE_MAX and not is_exact_quotient(context, value):
+    if context.kind(value) != "numeric" or not 0 <= scale <= _QUICK_SCALE_MAX:
+        return _round_as_decimal(context, value, digits, scale)
+    target = f"DECIMAL(38,{scale})"
+    if is_exact_quotient(context, value):
+        limit, small = 9 * 10**15, _round_as_decimal(context, value, digits, scale)
+    else:
         units = round_to_whole(context, name, fill("$1 * $2", value, constant(10**scale)))
-        target = f"DECIMAL(38,{scale})"
-        quick = cast(fill("$1 / $2", units, constant(10**scale)), target)
-        large = cast(cast(round_digits(context, value), "VARCHAR"), target)
-        return fill("CASE WHEN abs($1) < $2 THEN $3 ELSE $4 END", value, constant(9 * 10 ** (15 - scale)), quick, large)
+        limit, small = 9 * 10 ** (15 - scale), cast(fill("$1 / $2", units, constant(10**scale)), target)
+    large = cast(cast(round_digits(context, value), "VARCHAR"), target)
+    return fill("CASE WHEN abs($1) < $2 THEN $3 ELSE $4 END", value, constant(limit), small, large)
+
+
+def _round_as_decimal(context: Context, value: Node, digits: Node, scale: int) -> Node:
+    name = function_name(context.node)
     if context.kind(value) == "numeric":
         known = given if isinstance(given := context.value(digits), int) else int(literal_of(digits, "INTEGER") or 0)
         places = min(max(known, 0) + 15, max(known, 22), 37)  # room for the digits that decide the rounding
@@ -161,6 +174,7 @@ RULES: Rules = {
     "-(time, time)": template_rule("(DATE '2000-01-01' + $1) - (DATE '2000-01-01' + $2)"),
     "*(int, interval)": template_rule("$1::DOUBLE * $2"),  # DuckDB would cast the factor to 32 bits
     "+ - * / % mod(_, _)": _translate_operator,
+    "-(numeric)": _negate,
     "log(int|decimal|numeric, int|decimal|numeric)": lambda context, *_: as_numeric(context.node),
     "div(_, _)": _translate_div,
     "round(float|real)": template_rule("if(abs($1 - trunc($1)) = 0.5, round($1::DOUBLE / 2) * 2, round($1::DOUBLE))"),

@@ -34,11 +34,15 @@ _DEFINITIONS: Mapping[str, LiteralString] = {
         WHEN abs("#x") NOT BETWEEN 1e-9 AND 1e9 THEN "#x" + 0
         WHEN abs("#x" - round("#x", 11 - floor(log10(abs("#x")))::INT)) > abs("#x") * 1e-15 THEN "#x"
         ELSE round("#x", 11 - floor(log10(abs("#x")))::INT) END)[1]""",
-    # Divides by a power of ten. Parsing rounds only once, so the result is the DOUBLE nearest to the exact quotient.
-    # From 1e15 on a DOUBLE holds no decimal place, so there the result is that of any other division.
+    # Divides by a power of ten, and gives the DOUBLE nearest to the exact quotient. Parsing rounds only once, and so
+    # does the faster division if DOUBLEs hold both operands exactly.
+    # From 1e15 on a DOUBLE holds no decimal place, so there the result is rounded like that of any other division.
     "#shift": """CREATE OR REPLACE TEMP MACRO "#shift"(x, places) AS list_transform([x], lambda "#x": CASE
-        WHEN abs("#x"::DOUBLE) >= pow(10, 15 + places) THEN "#x"::DOUBLE / pow(10, places)
+        WHEN typeof("#x") LIKE '%INT' AND places <= 22 AND abs("#x"::DOUBLE) < 9e15 THEN "#x"::DOUBLE / pow(10, places)
+        WHEN abs("#x"::DOUBLE) >= pow(10, 15 + places) THEN "#round"("#x"::DOUBLE / pow(10, places))
         ELSE ("#x"::VARCHAR || ('e-' || places))::DOUBLE END)[1]""",
+    # A `numeric` has no negative zero.
+    "#negate": """CREATE OR REPLACE TEMP MACRO "#negate"(x) AS 0 - x""",
     # Writes a number without an exponent.
     "#text": r"""CREATE OR REPLACE TEMP MACRO "#text"(x) AS list_transform([split(x::VARCHAR, 'e')], lambda "#x": CASE
         WHEN "#x"[2] IS NULL THEN regexp_replace("#x"[1], '\.0$', '')
@@ -49,13 +53,15 @@ _DEFINITIONS: Mapping[str, LiteralString] = {
         lambda "#x": ("#x"[1] + "#x"[2], abs("#x"[1]))), {_CORRECT_SUM})[1]""",
     "#total": f"""CREATE OR REPLACE TEMP MACRO "#total"(x, size) AS list_transform([(x, size)], {_CORRECT_SUM})[1]""",
 }
+_DEPENDENCIES: Mapping[str, tuple[str, ...]] = {"#shift": ("#round",)}
 
 
 def call_macro(context: Context, name: str, *given: Node) -> Node:
     """Returns a call of the macro, and defines the macro on first use."""
-    if name not in context.macros:
-        context.connection.execute(_DEFINITIONS[name])
-        context.macros.add(name)
+    for needed in (*_DEPENDENCIES.get(name, ()), name):
+        if needed not in context.macros:
+            context.connection.execute(_DEFINITIONS[needed])
+            context.macros.add(needed)
     return as_numeric(call(name, *given))
 
 

@@ -37,7 +37,7 @@ from dwd.features.sql.worker.syntax.scopes import (
 )
 
 DIGITS = 14
-_KEEPS_DIGITS = re.compile(r"abs|min|max|greatest|least|lag|lead|(first|last)_value")
+_KEEPS_DIGITS = re.compile(r"#negate|abs|min|max|greatest|least|lag|lead|(first|last)_value")
 _TAKES_FLOATS = re.compile(
     r"to_(timestamp|seconds)|make_\w+|quantile_cont|corr|(regr|covar)_\w+|a?(sin|cos|tan|cot)[h2]?|radians|degrees|cbrt"
 )
@@ -82,7 +82,7 @@ def is_exact_quotient(context: Context, node: Node, visited: frozenset[int] = fr
         return False
     if (origin := context.scopes.find_definition(node)) is not node:
         sources = [origin, *context.scopes.find_union_peers(node)]
-    elif _KEEPS_DIGITS.fullmatch(name) or (name == "-" and len(arguments(node)) == 1):
+    elif _KEEPS_DIGITS.fullmatch(name):
         sources = arguments(node)
     else:
         sources = branches(node)
