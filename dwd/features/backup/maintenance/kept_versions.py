@@ -32,7 +32,8 @@ async def describe_repository_versions(dr: DrContext, location: str) -> str:
     remote, bucket, prefix = parse_location(location)
     folder = f"{prefix.strip('/')}/".lstrip("/")
     if remote and await keeps_versions_forever(await dr.remotes.bucket(remote, bucket), folder):
-        return f"pruning frees no space at {location}, because the bucket keeps old versions; {_RULE}"
+        rule = f"{_RULE}, plus the repository's --lock-days"
+        return f"pruning frees no space at {location}, because the bucket keeps old versions; {rule}"
     return ""
 
 

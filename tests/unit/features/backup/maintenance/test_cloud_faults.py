@@ -197,6 +197,7 @@ async def test_prune_keeps_old_versions_and_operators_are_told(keep, cloud):
     assert cloud.stored_bytes() > before
     (finding,) = await kept_versions.gather_findings(context)
     assert "keeps old versions" in finding.evidence
+    assert "--lock-days" in finding.evidence
     assert (await keep.call("ShowRepository")).warnings == [finding.evidence]
     cloud.versioned = False
     assert not await kept_versions.gather_findings(context)
