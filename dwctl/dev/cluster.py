@@ -20,6 +20,8 @@ from dwd.base.frozen import frozen
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
+    from http.client import HTTPConnection
+
     from dwd.pb.admin.v1 import admin_pb2, layout_pb2
 
 READY_SECONDS = 60.0
@@ -222,15 +224,10 @@ def has_started(admin: str) -> bool:
 def fetch_http_status(address: str, path: str) -> int:
     """Returns the status of a GET request over HTTP or else HTTPS, or 0 if there is no response."""
     import http.client
-    import ssl
 
     host, _, port = address.rpartition(":")
-    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - a local probe without secrets
-    for connection in (
-        http.client.HTTPConnection(host, int(port), timeout=2),
-        http.client.HTTPSConnection(host, int(port), timeout=2, context=tls),
-    ):
+    for connect in (http.client.HTTPConnection, _connect_without_verification):
+        connection = connect(host, int(port), timeout=2)
         try:
             connection.request("GET", path)
             return connection.getresponse().status
@@ -241,6 +238,17 @@ def fetch_http_status(address: str, path: str) -> int:
         finally:
             connection.close()
     return 0
+
+
+def _connect_without_verification(host: str, port: int, timeout: float) -> HTTPConnection:
+    import http.client
+    import ssl
+
+    from dwd.net.http.tls import new_client_context
+
+    tls = new_client_context()
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE  # nosemgrep: tls-off - a local probe without secrets
+    return http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)
 
 
 def wait_settled(folder: DevFolder, plan: Plan, report: Report) -> None:
