@@ -9,12 +9,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from dwctl.session import Client
+from dwd.base import gates
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1.bucket_configuration_pb2 import CheckDocumentReply
 
-MINIO_COMPATIBLE_VERSION = 20
+MINIO_COMPATIBLE_VERSION = gates.MINIO_COMPATIBILITY
 VERSION_SECONDS = 300.0
 
 

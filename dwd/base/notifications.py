@@ -15,12 +15,13 @@ from dataclasses import asdict
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
 
+from dwd.base import gates
 from dwd.base.errors import Corrupt
 from dwd.base.frozen import frozen
 
 KIND = "notification"
 """The name under which a bucket's notification rules are stored among its other configurations."""
-OUTBOX_VERSION = 19
+OUTBOX_VERSION = gates.NOTIFICATION_OUTBOX
 """The first cluster-wide format version (active version) at which metadata shards record every notification event.
 
 At earlier versions, notifications are derived from the change feed, which is a shard's log of changed objects.
@@ -30,7 +31,7 @@ MINIO_WEBHOOK = "webhook:minio"
 
 A rule cannot select this format, or any bucket owner could have an S3 remote's secret sent as a token.
 """
-MINIO_WEBHOOK_VERSION = 21
+MINIO_WEBHOOK_VERSION = gates.MINIO_WEBHOOKS
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
 """A suffix that marks rules written since OUTBOX_VERSION.

@@ -12,9 +12,10 @@ import json
 from functools import lru_cache
 from typing import NamedTuple
 
+from dwd.base import gates
 from dwd.base.header_format import FORMAT, decode_header_parts, encode_header_parts
 
-VERSION = 21
+VERSION = gates.WRITERS
 """The first active version that records writers."""
 CACHED_MAX = 1_024
 _START = b'"by":['

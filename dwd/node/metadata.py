@@ -8,6 +8,7 @@ from contextlib import AsyncExitStack, ExitStack, asynccontextmanager
 from functools import partial
 
 from dwd.api.admin.recoveries import explain_unchecked_map
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import AUDIT_GROUP, NodeId
 from dwd.features.audit.recording import metrics
@@ -47,7 +48,7 @@ MACHINE_THREADS = 8
 """The number of threads that the state machines of all Raft groups share."""
 SNAPSHOT_THREADS = 8
 """The threads that send and receive snapshots, more than there can be transfers. They start on first use."""
-RELAY_VERSION = 15
+RELAY_VERSION = gates.RAFT_RELAYS
 """The state machine version that enables Raft relays, which are members that forward the log to learners.
 
 A Raft group reaches this version only once every node supports relays.

@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import nullcontext
 from hashlib import sha256
 
+from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.formats.audit.events import TEXT_BYTES_MAX
 from dwd.base.formats.classification import CLASSIFICATION
@@ -38,10 +39,10 @@ from dwd.objects.values import Caller
 
 MIGRATION = "migration"
 """The document kind that records the progress of `dwctl migrate` on a bucket. Only the admin API exposes it."""
-WEBSITE_VERSION = 19
+WEBSITE_VERSION = gates.WEBSITES
 _SINCE = {RULES: RULES_VERSION, CLASSIFICATION: CLASSIFICATION_VERSION, "website": WEBSITE_VERSION}
 """The version that the control group must have before each of these kinds is stored. Older nodes would ignore them."""
-_REPLACES_VERSION = 17
+_REPLACES_VERSION = gates.CONDITIONAL_DOCUMENTS
 FENCED = frozenset({VERSIONING, OBJECT_LOCK, RULES, CLASSIFICATION, NOTIFICATION})
 """The document kinds that affect object writes.
 

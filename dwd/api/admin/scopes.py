@@ -14,6 +14,7 @@ from collections.abc import Sequence
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.version_wait import await_version
+from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -26,7 +27,7 @@ from dwd.net.middleware.request import Effect, Request
 from dwd.net.pki.peers import Peer, PeerKind
 
 KIND = "operator.scope"
-VERSION = 17
+VERSION = gates.SCOPES
 """Every node enforces scopes once the control Raft group has reached this command version."""
 BUCKETS_MAX = 64
 _PATTERN = re.compile(r"[a-z0-9][a-z0-9.-]{0,62}\*?")

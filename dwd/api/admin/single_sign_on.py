@@ -17,6 +17,7 @@ from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.tokens import ROLES, get_token_state, list_tokens, revoke_token
 from dwd.api.admin.version_wait import propose
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -33,8 +34,9 @@ from dwd.objects.iam.directory import SIGN_ON_NAME, has_directory
 from dwd.objects.iam.issuer import matches_claims
 from dwd.objects.iam.oidc import Claims, Provider
 
-SECRET_VERSION, SECRET_CHARACTERS_MAX = 20, 4_096
-SECOND_FACTOR_VERSION = 21
+SECRET_CHARACTERS_MAX = 4_096
+SECRET_VERSION = gates.SIGN_ON_SECRET
+SECOND_FACTOR_VERSION = gates.SIGN_ON_SECOND_FACTOR
 _SECOND_FACTOR = re.compile(r"acr=[^\s*]+|amr=[^\s*+,]+(\+[^\s*+,]+)*")
 _PASSWORD_ONLY = frozenset({"amr=pwd", "acr=0"})
 SIGNED_IN_SECONDS = 8 * 3_600

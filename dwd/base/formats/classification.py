@@ -17,15 +17,16 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
+from dwd.base import gates
 from dwd.base.choices import parse_choice
 from dwd.base.frozen import frozen
 from dwd.base.json_form import from_json, to_json
 
 CLASSIFICATION = "classification"
 """The name under which a bucket's classification is stored among its other configurations."""
-VERSION = 17
+VERSION = gates.CLASSIFICATION
 """The first cluster-wide format version (active version) at which every node enforces classifications."""
-RECORDS_VERSION = 19
+RECORDS_VERSION = gates.CLASSIFICATION_RECORDS
 """The first active version at which a bucket's classification and compliance frameworks are kept after its deletion.
 
 From this version on, regions also merge their changes to these settings entry by entry.

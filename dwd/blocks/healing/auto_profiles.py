@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from dwd.base import gates
 from dwd.base.blocks import StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId
@@ -29,7 +30,7 @@ from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.view import ControlView
 
-CONVERSION_VERSION = 20
+CONVERSION_VERSION = gates.AUTO_CONVERSION
 """The first cluster version that converts a block even if the cluster still has enough devices for its scheme.
 
 Until the cluster is upgraded to this version, such blocks are left alone. A rolling upgrade waits at every node for

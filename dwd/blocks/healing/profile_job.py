@@ -20,6 +20,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
+from dwd.base import gates
 from dwd.base.blocks import StoredBlock, compute_scanned_share
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, NotFound, Unavailable
@@ -66,7 +67,7 @@ AT_ONCE = 2
 """How many blocks are re-encoded at once. Each keeps the block and its fragments in memory."""
 SCANS = 3
 """A conversion usually scans the rows three times: to convert, to find nothing left, and to verify."""
-TIME_LEFT_VERSION = 21
+TIME_LEFT_VERSION = gates.CONVERSION_TIME_LEFT
 """The first control group version at which every node can decode a cursor that includes the time left."""
 PASSES_MAX = 16
 UNREADABLE_SHOWN = 5

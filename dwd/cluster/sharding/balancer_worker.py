@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from dwd.base import subjects
+from dwd.base import gates, subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import DwError
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, NodeId, job_name
@@ -38,7 +38,7 @@ from dwd.meta.events import record
 from dwd.meta.jobs.store import JobStore
 from dwd.runtime.worker import Progress
 
-VERSION = 15
+VERSION = gates.RESHARDING
 """The first control group version in which all nodes support shard reports and jobs."""
 NOTABLE_SHARE = 0.1
 """The load at which a shard starts to affect leader balancing.

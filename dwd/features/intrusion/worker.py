@@ -17,6 +17,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Protocol
 
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, DwError, OutcomeUnknown, Unavailable, VersionRefused
 from dwd.base.ids import CONTROL_GROUP, NodeId
@@ -45,7 +46,7 @@ REPORTS_PER_SECOND = 20
 """The cluster-wide rate limit for non-urgent reports. Nodes of a larger cluster report less often."""
 INBOX_ROWS_MAX = 5_000
 FAILING_SHOWN = 10
-SHORT_LOCKOUT_VERSION = 21
+SHORT_LOCKOUT_VERSION = gates.SHORT_LOCKOUTS
 """Earlier nodes do not renew lockouts, so each short one would end with seconds of unlimited guessing there."""
 
 _MISSED = counter(

@@ -23,6 +23,7 @@ from typing import TypeVar
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.errors import Conflict, DeadlineExceeded, DwError, NotFound, OutcomeUnknown
 from dwd.base.ids import CONTROL_GROUP, JobId, job_name, stamp_ms
 from dwd.base.job_arguments import normalize_arguments
@@ -42,7 +43,7 @@ from dwd.meta.jobs.fencing import fence_shards
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.notifications.webhook import HttpPoster
 
-VERSION = 19
+VERSION = gates.RUNBOOK_FENCING
 """The lowest cluster-wide protocol version at which a runner's calls carry a fencing token.
 
 Below this version, calls from the previous runner may have none.

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 
+from dwd.base import gates
 from dwd.base.errors import NotFound
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.runbooks.context import RunbookContext
@@ -15,7 +16,7 @@ from dwd.features.runbooks.thread_pool import run_in_pool
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.runtime.pinned_package import read_folder
 
-SPELLINGS_VERSION = 19
+SPELLINGS_VERSION = gates.RUNBOOK_SPELLINGS
 
 
 @cache

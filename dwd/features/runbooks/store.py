@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -14,7 +15,7 @@ from dwd.features.runbooks.library import get_built_in_source, load, shipped
 from dwd.meta.core.command_versions import version_needed_error
 
 KIND = "runbook.source"
-VERSION = 20
+VERSION = gates.STORED_RUNBOOKS
 RUNBOOKS_MAX, TOTAL_BYTES_MAX = 100, 384 * KIB
 """The limits on the number and total size of stored runbooks.
 

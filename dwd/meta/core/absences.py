@@ -15,6 +15,7 @@ import json
 from dataclasses import asdict
 from enum import StrEnum
 
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
@@ -24,7 +25,7 @@ from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import SettingRow
 
 PREFIX = "absence."
-VERSION = 15
+VERSION = gates.SURVIVAL_GOALS
 """The first control group version in which every node honors absences and survival goals."""
 FAILOVER_JOBS = "failover."
 """The name prefix of the job kinds that perform a failover within a region."""

@@ -14,6 +14,7 @@ if some run an older release without this feature.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, DwError
 from dwd.base.frozen import frozen
 from dwd.base.ids import stamp_ms
@@ -22,7 +23,7 @@ from dwd.meta.core.outcome import Outcome, decode_outcome, encode_outcome
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Tx
 
-VERSION = 6
+VERSION = gates.IDEMPOTENCY_KEYS
 """The first group version that stores outcomes."""
 KEPT_MS = DAY_MS
 KEPT_MAX = 1_000_000

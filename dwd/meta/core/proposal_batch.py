@@ -13,10 +13,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from dwd.base import gates
 from dwd.base.byte_lists import pack_list, unpack_list
 from dwd.base.errors import Corrupt, InvalidArgument
 
-VERSION = 20
+VERSION = gates.PROPOSAL_BATCHES
 """The cluster version, as activated in the control Raft group, from which every node accepts batches."""
 COMMANDS_MAX = 256
 

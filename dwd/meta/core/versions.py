@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from dataclasses import field
 
+from dwd.base import gates
 from dwd.base.errors import InvariantViolation
 from dwd.base.frozen import frozen
 from dwd.base.migrations import checksum_of, require_ordered
@@ -123,14 +124,14 @@ def _enable_audit_group(_tx: Tx) -> None:
 
 
 UPGRADES: Mapping[int, Upgrade] = {
-    2: authorities.add_table,
-    3: holdings.upgrade,
-    4: operators.upgrade,
-    5: _add_documents_and_versions,
-    6: _add_tokens_and_idempotency,
-    7: remotes.upgrade,
-    8: _add_quotas_and_classes,
-    9: part_checksums.upgrade,
+    gates.CA_ROTATION: authorities.add_table,
+    gates.BLOCK_HOLDINGS: holdings.upgrade,
+    gates.OPERATORS: operators.upgrade,
+    gates.BUCKET_DOCUMENTS: _add_documents_and_versions,
+    gates.API_TOKENS: _add_tokens_and_idempotency,
+    gates.REMOTES: remotes.upgrade,
+    gates.QUOTAS: _add_quotas_and_classes,
+    gates.PART_CHECKSUMS: part_checksums.upgrade,
     documents.RULES_VERSION: documents.upgrade_for_rules,
     classes.DEPOTS_VERSION: classes.create_restores_table,
     shared_shard.VERSION: _add_regions,

@@ -9,6 +9,7 @@ apply time could make them diverge.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import NoSpace, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import GroupId, NodeId, hex_id
@@ -21,7 +22,7 @@ from dwd.meta.core.shard.restore.commands import PlaceVersions, StageSaved
 from dwd.meta.view import ControlView
 
 KIND = "node.disk_shortage"
-REPORTING_VERSION = 20
+REPORTING_VERSION = gates.DISK_SHORTAGES
 """The first version in which nodes report disk shortages.
 
 Reports from older nodes are ignored, because a node rolled back to an earlier release never removes its report.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import cached_property
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.conditions import Condition
@@ -11,7 +12,7 @@ from dwd.objects.access.context import Context
 from dwd.objects.access.principals import Named, Principal
 from dwd.objects.access.texts import Match
 
-EXTENDED_VERSION = 20
+EXTENDED_VERSION = gates.EXTENDED_POLICIES
 
 
 @frozen

@@ -19,6 +19,7 @@ import binascii
 import hashlib
 from collections.abc import Sequence
 
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument
 from dwd.base.work import Work
 from dwd.objects.core.hashers import new_hasher
@@ -27,7 +28,7 @@ from dwd.objects.values import Checksum, ChecksumKind
 NEWER_KINDS = frozenset(
     {ChecksumKind.SHA512, ChecksumKind.MD5, ChecksumKind.XXHASH64, ChecksumKind.XXHASH3, ChecksumKind.XXHASH128}
 )
-NEWER_KINDS_VERSION = 19
+NEWER_KINDS_VERSION = gates.NEWER_CHECKSUMS
 _POLYNOMIALS: dict[ChecksumKind, tuple[int, int]] = {
     ChecksumKind.CRC32: (32, 0xEDB88320),
     ChecksumKind.CRC32C: (32, 0x82F63B78),

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.meta.core.control.state import Part
 from dwd.meta.view import ControlView
 from dwd.objects.access.conditions import GROUPS, GROUPS_KEPT_FOR, Condition
@@ -20,7 +21,7 @@ from dwd.objects.iam.sessions import Session
 from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.runtime.turns import run_in_steps
 
-VERSION = 20
+VERSION = gates.SESSION_GROUPS
 
 
 class GroupSelector:

@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.crdt.clock import covers
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
@@ -43,7 +44,7 @@ from dwd.runtime.worker import Progress
 
 COMPARE, DROP = STEPS = ("compare", "drop")
 FORCED = b'{"forced":true}'
-TIMED_CURSOR_VERSION = 21
+TIMED_CURSOR_VERSION = gates.TIMED_DROP_CURSOR
 """From this version on, all nodes read a cursor that also says until when no deletion was missed."""
 LOOK_SECONDS = 5.0
 AGAIN_SECONDS = 3_600.0

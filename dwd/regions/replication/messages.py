@@ -9,6 +9,7 @@ from dataclasses import field
 from enum import IntEnum
 from typing import ClassVar
 
+from dwd.base import gates
 from dwd.base.crdt.register import Register
 from dwd.base.errors import DwError
 from dwd.base.frozen import frozen
@@ -20,7 +21,7 @@ from dwd.regions.membership.ports import Ask
 OFFERED_MAX = 100
 """The maximum number of versions in one offer."""
 REASON_CHARACTERS_MAX = 300
-PIPELINING_VERSION = 20
+PIPELINING_VERSION = gates.PIPELINED_BLOCKS
 """The first cluster version whose nodes accept pipelined blocks and support `SendBlock`."""
 
 

@@ -13,7 +13,7 @@ from dwd.api.admin.context import OPERATOR, TRANSFER_SECONDS, AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.users import read_user
 from dwd.api.admin.version_wait import await_version
-from dwd.base import subjects
+from dwd.base import gates, subjects
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -50,7 +50,7 @@ that are added concurrently also fit in that page.
 """
 REVOKED_MS = (LINK_SECONDS_MAX + 3_600) * 1_000
 """How long a revocation is kept. This exceeds the lifetime of any link, even with clock skew."""
-REVOCATIONS_VERSION = 19
+REVOCATIONS_VERSION = gates.LINK_REVOCATION
 
 
 @frozen

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable
 from contextlib import suppress
 
 from dwd.api.admin.operators import get_operator_expiry_alarm
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, job_name, stamp_ms
@@ -22,7 +23,7 @@ from dwd.meta.records import Records
 from dwd.net.pki.renewal import WARN, Alarm
 from dwd.objects.transfer.core.progress import decode_status
 
-STALLS_VERSION = 19
+STALLS_VERSION = gates.SAVED_STALLS
 SAVED_AFTER_MS = 60_000
 """How long a job must make no progress before the stall is saved. Shorter stalls are not worth a write."""
 _GRACE_STEP = 2

@@ -21,6 +21,7 @@ from dataclasses import replace
 from ipaddress import ip_network
 from urllib.parse import urlsplit
 
+from dwd.base import gates
 from dwd.base.errors import DwError, PermissionDenied
 from dwd.base.formats.audit.records import Record
 from dwd.base.units import KIB
@@ -46,7 +47,7 @@ from dwd.net.http.tls import load_chain_and_key, new_client_context
 SEND_SECONDS = 15.0
 ANSWER_BYTES_MAX = 256 * KIB
 READ_BYTES = 16_384
-MESSAGE_SIZE_VERSION = 19
+MESSAGE_SIZE_VERSION = gates.SIEM_MESSAGE_SIZE
 PROBE_SECONDS = DIAL_SECONDS + 1
 """The timeout for testing whether a sink's port is open. It is long enough to try a second address of the host."""
 

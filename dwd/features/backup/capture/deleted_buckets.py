@@ -9,6 +9,7 @@ bucket deletion guarantee this order, so it does not depend on clocks.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import Unavailable
 from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.features.backup.capture.holds import parse_hold_name
@@ -20,7 +21,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.changelog.commands import GetHolds, HoldRow
 from dwd.objects.deleted_keys import KIND, DeletedKeys
 
-VERSION = 19
+VERSION = gates.DELETED_BUCKET_KEYS
 """The first cluster version that retains deleted buckets' keys. Earlier releases would never remove them."""
 KEYS_MAX = PAGE_MAX
 """The most keys retained at once, because readers load only one page of records."""

@@ -15,6 +15,7 @@ from dataclasses import field, replace
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp
 from dwd.features.backup.capture.holds import Hold, parse_hold_name
@@ -37,7 +38,7 @@ ANY_MAP = -1
 
 The archive then has one stream of changes for all shards, instead of one for each shard.
 """
-CHECKPOINTS_VERSION = 21
+CHECKPOINTS_VERSION = gates.BACKUP_CHECKPOINTS
 """The first cluster version with checkpoints that outlive their job, scans on several nodes, and adaptive holds."""
 ALL_SHARDS = 0
 """The number of the stream that all shards share. In release 1.1, each shard had a stream under its own number."""

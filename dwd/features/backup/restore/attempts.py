@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.errors import SafetyRefused
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId, Stamp, job_name, stamp_ms
@@ -29,7 +30,7 @@ from dwd.meta.records import Records, zero_padded_name
 from dwd.runtime.worker import Progress
 
 KIND = ATTEMPT_KIND
-VERSION = 19
+VERSION = gates.RESTORE_ATTEMPTS
 KEPT_DAYS = 7
 SETTLE_MS = 60_000
 """How long to keep a completed attempt after its job ends. After this time, nothing can reopen its tracker."""

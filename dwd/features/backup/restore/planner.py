@@ -13,6 +13,7 @@ import asyncio
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from dwd.base import gates
 from dwd.base.errors import Corrupt, NotFound, SafetyRefused
 from dwd.base.ids import CONTROL_GROUP, Stamp, job_name
 from dwd.base.units import counted, format_bytes, format_duration
@@ -39,7 +40,7 @@ STEPS = BEGIN, SETTINGS, OBJECTS, PROVE = ("choose the instant", "restore settin
 SURVEY_SECONDS = 15.0
 SURVEY_VERSIONS = 500
 """How many versions a plan checks if the manifest has its totals, and the restore can meet no existing object."""
-SAMPLES_VERSION = 21
+SAMPLES_VERSION = gates.RESTORE_SAMPLES
 SAMPLE_BLOCKS = 4
 NOTES_MAX = 40
 

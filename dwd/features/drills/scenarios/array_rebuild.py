@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.errors import Conflict
 from dwd.base.ids import CONTROL_GROUP, NodeId
 from dwd.base.units import counted, format_bytes, format_duration
@@ -22,7 +23,7 @@ from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.rows import NodeRow
 from dwd.runtime.clock import SystemRng
 
-VERSION = 21
+VERSION = gates.ARRAY_REBUILD_DRILL
 """The first cluster version in which every node can run this scenario."""
 SLOWDOWN_MIN = 0.5
 """The fastest that a sample counts as, because the caches of the disks may have served it."""

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.units import format_duration
 from dwd.features.slo.core.spans import Span, subtract
@@ -19,7 +20,7 @@ from dwd.features.slo.core.uptime import JUMP_SECONDS, SAMPLE_SECONDS, Uptime
 from dwd.meta.core.control.slo_counters.commands import QUARTER
 from dwd.meta.core.control.slo_counters.table import QUARTERS_MAX
 
-VERSION = 21
+VERSION = gates.SLO_OUTAGES
 """The active version from which every node keeps its history. Before it, a gap proves nothing."""
 CONFIRM_SECONDS = 10
 OUTAGES_MAX = 500

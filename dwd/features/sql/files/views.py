@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import lru_cache
 
-from dwd.base import subjects
+from dwd.base import gates, subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.frozen import frozen
@@ -43,7 +43,7 @@ from dwd.objects.authorisation import load_bucket_access
 from dwd.objects.context import Context
 
 KIND = "sql.view"
-OPTIONS_VERSION = 19
+OPTIONS_VERSION = gates.SQL_VIEW_OPTIONS
 _WITH_OPTIONS = " with options"
 VIEWS_MAX = 200
 VIEWS_BYTES_MAX = 384 * KIB

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from dwd.base import gates
 from dwd.base.ids import NodeId
 from dwd.base.settings.declaration import AnySetting, Level, Setting, Stored
 from dwd.base.settings.keys import Scope
@@ -139,7 +140,7 @@ POSTGRES_DIALECT: Setting[Dialect | None] = Setting(
     name="sql.postgres_dialect",
     kind=OrWord(OneOf({dialect.value: dialect for dialect in Dialect}), "auto"),
     default=None,
-    former_default=(19, Dialect.DUCKDB),
+    former_default=(gates.POSTGRES_DIALECT, Dialect.DUCKDB),
     affects=(
         "Dialect of new sessions on the PostgreSQL port. postgres: 7 / 2 is 3. duckdb: it is 3.5, columns have "
         "DuckDB's names, and untyped parameters are text, as in dwd 1.1. auto: postgres, but duckdb if the cluster "

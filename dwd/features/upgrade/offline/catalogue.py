@@ -5,6 +5,7 @@ An offline migration changes a node's local files, rather than data that Raft re
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.features.upgrade.offline.definitions import Catalogue, Renaming
 
 OFFLINE = Catalogue(
@@ -13,7 +14,7 @@ OFFLINE = Catalogue(
         Renaming(
             number=1001,
             name="postgres-section",
-            version=18,
+            version=gates.POSTGRES_SECTION,
             names=(
                 ("sql", "postgres"),
                 ("tls.sql_certificate", "tls.postgres_certificate"),

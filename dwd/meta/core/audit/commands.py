@@ -5,14 +5,15 @@ Names on the wire call the audit log a "trail", and an audit event an "act".
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.formats.audit.roots import Root
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex, NodeId, Stamp
 from dwd.meta.core.query import StaleQuery
 
-VERSION = 17
+VERSION = gates.AUDIT_LOG
 """The version that the control Raft group must have reached before the audit group can be created."""
-RENEWAL_VERSION = 19
+RENEWAL_VERSION = gates.AUDIT_RENEWAL
 """The version that the control group must have reached before these features can be used:
 
 * rotating the key that signs the audit log;

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from typing import assert_never
 
+from dwd.base import gates
 from dwd.base.errors import AlreadyExists, Busy, InvalidArgument, NotFound
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.base.limits import KEY_BYTES_MAX
@@ -19,7 +20,7 @@ from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_version, is_control
 
-VERSION = 6
+VERSION = gates.API_TOKENS
 """The first schema version of the control Raft group that has API tokens."""
 TOKENS_MAX = 10_000
 SINGLE_SIGN_ON = "oidc/"

@@ -13,6 +13,7 @@ from __future__ import annotations
 from dataclasses import field
 from enum import IntEnum
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import ClusterId, DeviceId, GroupId, JobId, LayoutEpoch, NodeId, ShardEpoch
 from dwd.base.policy import Criticality, Tier
@@ -154,7 +155,7 @@ class SetDeviceDraining:
     draining: bool
 
 
-RETURN_DEVICE_VERSION = 20
+RETURN_DEVICE_VERSION = gates.RETURN_DEVICE
 
 
 @frozen
@@ -316,7 +317,7 @@ class DeleteUser:
     name: str
 
 
-KEY_OPTIONS_VERSION = 21
+KEY_OPTIONS_VERSION = gates.KEY_OPTIONS
 """The group version from which every node applies `disabled` and `replace` of CreateAccessKey."""
 
 
@@ -431,7 +432,7 @@ DocumentCommand = SetBucketDocument
 
 # Commands about how much buckets and users may store.
 
-REPLACES_VERSION = 19
+REPLACES_VERSION = gates.CONDITIONAL_QUOTAS
 
 
 class Holder(IntEnum):
@@ -531,7 +532,7 @@ KeyCommand = CreateNamedKey | SetNamedKeyState | RotateKeyring | RewrapBoxes | R
 
 # Commands about the cluster's certificate authorities. They need control group version AUTHORITIES_VERSION.
 
-AUTHORITIES_VERSION = 2
+AUTHORITIES_VERSION = gates.CA_ROTATION
 """The first control group version with the CA rotation commands. An older binary must never receive them."""
 
 

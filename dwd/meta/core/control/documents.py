@@ -10,6 +10,7 @@ an exception: `dwd.meta.core.control.protections` also keeps it elsewhere.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import Stamp
 from dwd.meta.core.control.commands import DocumentCommand
@@ -19,7 +20,7 @@ from dwd.meta.core.control.state import Control, Part, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
-VERSION = 5
+VERSION = gates.BUCKET_DOCUMENTS
 """The first version of the control group that has bucket documents."""
 VERSIONING = "versioning"
 OBJECT_LOCK = "object-lock"
@@ -27,7 +28,7 @@ ENABLED, SUSPENDED = b"enabled", b"suspended"
 """The possible contents of a VERSIONING document."""
 RULES = "rules"
 """The kind of document that holds a bucket's content rules. `BucketRow` reports when they last changed."""
-RULES_VERSION = 10
+RULES_VERSION = gates.CONTENT_RULES
 """The first version in which every node enforces content rules."""
 DOCUMENT_BYTES_MAX = 256 * 1024
 KINDS_MAX = 64

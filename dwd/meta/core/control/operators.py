@@ -15,6 +15,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from dwd.base import gates
 from dwd.base.errors import AlreadyExists, Busy, Conflict, InvalidArgument, NotFound, PermissionDenied, SafetyRefused
 from dwd.base.ids import Stamp, stamp_ms
 from dwd.meta.core.control.commands import AddOperator, OperatorCommand, RenewOperator, RevokeOperator
@@ -24,7 +25,7 @@ from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
-VERSION = 4
+VERSION = gates.OPERATORS
 """The first version of the control group that has operators."""
 OPERATORS_MAX = 1_000
 KEY_BYTES = 32

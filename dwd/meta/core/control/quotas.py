@@ -9,6 +9,7 @@ bucket or user (`dwd.meta.core.control.replication.accounts`).
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.meta.core.control.commands import NO_QUOTA, Holder, Quota, SetQuota
 from dwd.meta.core.control.replication import accounts
@@ -17,7 +18,7 @@ from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version, is_control
 
-VERSION = 8
+VERSION = gates.QUOTAS
 """The first version of the control group that has quotas."""
 _TABLES = {Holder.BUCKET: "buckets", Holder.USER: "users"}
 

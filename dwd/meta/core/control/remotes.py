@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from typing import assert_never
 
+from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.meta.core.control.commands import RemoteCommand, RemoveRemote, SetRemote
@@ -20,7 +21,7 @@ from dwd.meta.core.control.state import Control, Part, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_version, is_control
 
-VERSION = 7
+VERSION = gates.REMOTES
 """The first version of the control group that has remotes."""
 REMOTES_MAX = 100
 AUTHORITY_BYTES_MAX = 32 * 1024

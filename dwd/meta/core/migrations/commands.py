@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from enum import IntEnum
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 from dwd.meta.core.query import Query
 
-VERSION = 18
+VERSION = gates.MIGRATIONS
 """The first version in which groups keep a migration history. From then on, only migrations change their schema."""
 BY_FOUNDING = "dwd init"
 """The requester recorded for migrations that were applied when the cluster was created."""

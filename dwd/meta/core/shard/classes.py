@@ -12,13 +12,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from dwd.base import gates
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.ids import BlockId
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 8
+VERSION = gates.STORAGE_CLASSES
 """The first shard version that has storage classes."""
-DEPOTS_VERSION = 11
+DEPOTS_VERSION = gates.REMOTE_TIERS
 """The first version that allows blocks in remote tiers, because every node can read them there."""
 CLASS_CHARACTERS_MAX = 32
 

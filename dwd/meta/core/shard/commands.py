@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
+from dwd.base import gates
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import BlockId, JobId, LayoutEpoch, LogIndex, Stamp
@@ -36,8 +37,8 @@ PART_BYTES_MIN = 5 * 1024 * 1024
 """The minimum size of every part but the last."""
 UNSEEN = LogIndex(0)
 """Stands for an unknown log index of a row's last change. Commands from earlier releases did not carry that index."""
-IMPORT_VERSION = 19
-DELETE_SEEN_VERSION = 9
+IMPORT_VERSION = gates.VERSION_IMPORT
+DELETE_SEEN_VERSION = gates.DELETE_SEEN
 """The first shard version that supports DeleteSeen."""
 
 
@@ -417,7 +418,7 @@ class SweepFences:
 
 # Commands to one version of an object: delete it, lock it, change its metadata.
 
-REPLACES_VERSION = 19
+REPLACES_VERSION = gates.CONDITIONAL_LOCKS
 
 
 @frozen
@@ -487,7 +488,7 @@ VersionCommand = DeleteVersion | LockVersion | DescribeObject
 
 # The command that deletes many versions at once.
 
-DELETE_VERSIONS_VERSION = 15
+DELETE_VERSIONS_VERSION = gates.DELETE_VERSIONS
 BATCH_MAX = 250
 """The most versions, or blocks, that one command deletes. That takes the shard's thread about ten milliseconds."""
 
@@ -516,7 +517,7 @@ class DeleteVersions:
     marker_headers: bytes = b""
 
 
-REVERT_VERSION = 21
+REVERT_VERSION = gates.REVERT_KEYS
 
 
 @fast_dataclass
@@ -578,7 +579,7 @@ class SharePart:
 # Commands by which repair tells a shard where the fragments of its blocks are.
 
 NEVER = Stamp(0)
-UPDATE_BLOCKS_VERSION = 14
+UPDATE_BLOCKS_VERSION = gates.UPDATE_BLOCKS
 """The first shard version that supports UpdateBlocks."""
 
 

@@ -8,6 +8,7 @@ the values. A bucket's cursors are deleted with the bucket.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.numbers import parse_number
@@ -16,7 +17,7 @@ from dwd.meta.core.shard.commands import CursorAnswer, GetCursor, SetCursor
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
-VERSION = 8
+VERSION = gates.SCAN_CURSORS
 """The first shard version that has cursors, and the features that need them."""
 NAME_CHARACTERS_MAX = 64
 VALUE_BYTES_MAX = 8 * 1024

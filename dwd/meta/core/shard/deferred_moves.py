@@ -12,10 +12,11 @@ Releases that do not support shard version 19 treat the row as an expired restor
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.shard.drain import DrainKind
 from dwd.meta.core.tx import INTEGER_MAX, At, Reader, Tx, has_version
 
-VERSION = 19
+VERSION = gates.DEFERRED_MOVES
 _OLDEST = "SELECT min((SELECT min(stamp) FROM history WHERE hold = holds.hold)) FROM holds"
 
 

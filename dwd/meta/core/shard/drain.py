@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import assert_never
 
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, InvariantViolation
 from dwd.base.ids import BlockId
 from dwd.base.limits import BLOCKS_PER_ROW_MAX
@@ -23,7 +24,7 @@ from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Value, has_version
 
 DRAIN_LIMIT_MAX = BLOCKS_PER_ROW_MAX
-SHARED_RESTORE_VERSION = 20
+SHARED_RESTORE_VERSION = gates.SHARED_BLOCK_MOVES
 """From this version on, moving a large object to STANDARD also moves the blocks that it shares with other objects."""
 PART = struct.Struct(">HQQ")
 """One entry of `manifests.parts`: the part number, list ID and size."""

@@ -17,11 +17,12 @@ import struct
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from dwd.base import gates
 from dwd.base.blocks import StoredBlock
 from dwd.base.errors import Corrupt, VersionRefused
 from dwd.base.ids import BLOCK_ID_BYTES, BlockId
 
-VERSION = 12
+VERSION = gates.PARTIAL_EXTENTS
 """The first shard version in which an extent may cover only part of a block."""
 FORMAT = 2
 _EXTENT = struct.Struct(f">{BLOCK_ID_BYTES}sII")

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 9
+VERSION = gates.PART_CHECKSUMS
 """The first shard version that stores part checksums."""
 
 

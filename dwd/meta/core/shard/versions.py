@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from typing import LiteralString
 
-from dwd.base import writers
+from dwd.base import gates, writers
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.notifications import Event
@@ -44,7 +44,7 @@ from dwd.meta.core.shard.replication import local_writes, version_notes
 from dwd.meta.core.shard.state import Shard
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
 
-VERSION = 5
+VERSION = gates.OBJECT_VERSIONING
 """The first shard version that supports object versioning."""
 CONTENT = "size, etag, headers, checksum, part_count, inline_id, blocks, manifest, inline_bytes, sealing"
 _TABLE = """

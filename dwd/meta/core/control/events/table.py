@@ -25,7 +25,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import LiteralString
 
-from dwd.base import subjects
+from dwd.base import gates, subjects
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.base.units import DAY_MS
@@ -35,12 +35,12 @@ from dwd.meta.core.fencing import Fence
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, Value, has_version
 
-VERSION = 15
+VERSION = gates.EVENTS
 KEPT_MS = 30 * DAY_MS
 GAP_MS_MAX = DAY_MS
 ROWS_MAX = 300_000
 """The maximum number of rows in both tables together."""
-BUCKET_WINDOW_VERSION = 19
+BUCKET_WINDOW_VERSION = gates.BUCKET_EVENT_WINDOW
 BUCKET_WINDOW_EVENTS = 50_000
 """A `bucket.*` event is deleted once this many newer events exist.
 

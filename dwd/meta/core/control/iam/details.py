@@ -15,9 +15,10 @@ from __future__ import annotations
 import hashlib
 import json
 
+from dwd.base import gates
 from dwd.meta.core.control.iam.entities import Attributes, Entity
 
-DETAILS_VERSION = 21
+DETAILS_VERSION = gates.IAM_DETAILS
 IAM_API, PATH, DESCRIPTION, TRUST, ANY_USER = "iam-api", "path", "description", "trust", "any-user"
 DEFAULT_VERSION, LAST_VERSION = "default-version", "last-version"
 TAG, INLINE, POLICY_VERSION, VERSION_CREATED = "tag:", "inline:", "version:", "version-created:"

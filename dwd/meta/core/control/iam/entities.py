@@ -19,13 +19,15 @@ import re
 from collections.abc import Mapping
 from enum import IntEnum
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 
-VERSION = 19
+VERSION = gates.IAM
 CREATED, DOCUMENT, EXPIRES, NO_NEW_BUCKETS = "created", "document", "expires", "no-new-buckets"
 ISSUER, AUDIENCES, AUTHORITY, KEYS = "issuer", "audiences", "authority", "keys"
 CLAIMS, SECONDS_MAX, DISABLED, GENERATION = "claims", "seconds-max", "disabled", "generation"
-MINIO_USER, MINIO_USER_VERSION = "minio-compatible", 20
+MINIO_USER_VERSION = gates.MINIO_COMPATIBILITY
+MINIO_USER = "minio-compatible"
 YES = "yes"
 DIGEST_KEY_PREFIX = "deleted/key/"
 """Starts the IDs of the access keys that carry HMAC keys for revoked secrets. They are no credentials."""
@@ -34,7 +36,7 @@ STS_USER = "_sts"
 BUILT_IN_POLICIES = ("readonly", "readwrite", "writeonly")
 Attributes = Mapping[str, str]
 
-LDAP_VERSION = 21
+LDAP_VERSION = gates.LDAP
 LDAP_USER, LDAP_KEY, LDAP_SETTINGS = "_ldap", "ldap/lookup", "ldap-settings"
 """The internal user, its key whose secret is the lookup account's password, and that key's attribute."""
 INTERNAL_USERS = frozenset({STS_USER, LDAP_USER})

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.table import record_event
@@ -19,8 +20,8 @@ from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
-VERSION = 13
-TOGETHER_VERSION = 16
+VERSION = gates.RECORDS
+TOGETHER_VERSION = gates.RECORD_TRANSACTIONS
 """The first version of the control group in which one command can change several records."""
 RECORDS_MAX = 200_000
 PAGE_MAX = 1_000

@@ -9,12 +9,13 @@ from __future__ import annotations
 from dataclasses import field
 from enum import IntEnum
 
+from dwd.base import gates
 from dwd.base.crdt.notes import Notes
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.meta.core.query import Query
 
-MERGE_BUCKETS_VERSION = 19
+MERGE_BUCKETS_VERSION = gates.MERGE_BUCKETS
 
 
 @frozen

@@ -18,6 +18,7 @@ Invariants:
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.control.replication import accounts
 from dwd.meta.core.control.replication.accounts import DISABLED
 from dwd.meta.core.control.replication.commands import Account, AccountKind
@@ -26,7 +27,7 @@ from dwd.meta.core.control.state import Control, Part
 from dwd.meta.core.tx import At, Reader, has_version
 from dwd.net.keys.boxes import LOCAL_BOX_BYTES_MAX
 
-VERSION = 20
+VERSION = gates.SHARED_NAMED_KEYS
 PREFIX = "named-key/"
 _CREATED, _REPLICATED, _VAULT = "created", "replicated", "vault"
 _DISABLED_IN = f"{DISABLED}:"

@@ -5,9 +5,10 @@ The control Raft group has these tables from its schema version 12 on.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 12
+VERSION = gates.REGIONS
 _STATEMENTS = (
     "CREATE TABLE outlook (only INTEGER PRIMARY KEY CHECK (only = 1), outlook BLOB NOT NULL) STRICT",
     """

@@ -9,6 +9,7 @@ newest version.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.formats.classification import RECORDS_VERSION
 from dwd.base.ids import Stamp, hex_id
@@ -24,7 +25,7 @@ from dwd.meta.core.control.state import Control, Part, check_name, check_text
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
-VERSION = 15
+VERSION = gates.SETTINGS_HISTORY
 SETTINGS_MAX = 10_000
 CHANGES_KEPT = 1_000
 """The number of history rows retained. This many rows fit in one response, even with the longest values."""

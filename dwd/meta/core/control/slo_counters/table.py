@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.slo_counters.commands import (
@@ -38,7 +39,7 @@ from dwd.meta.core.control.state import check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
 
-VERSION = 16
+VERSION = gates.SLO_COUNTERS
 MINUTES_KEPT_SECONDS = 7 * 3_600
 QUARTERS_MAX = 65 * 96
 CAUSES_MAX = 2_000

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.blocks import UNNAMED, BundleMember, StoredBlock
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId
@@ -9,7 +10,7 @@ from dwd.meta.core.query import ShardQuery
 from dwd.meta.core.shard.rows import OwnedBlock
 
 MEMBERS_MAX = 64
-ERASURE_VERSION = 19
+ERASURE_VERSION = gates.BUNDLE_ERASURE
 """The first shard version that supports `MoveMembers.source`, `NextDueBundle.bucket` and `FindNames`."""
 BUNDLE_CLOSED = "meta.bundle_closed"
 """The error code for a put that cannot join its bundle.

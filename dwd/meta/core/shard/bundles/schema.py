@@ -7,9 +7,10 @@ bundle by the original ID of its block.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 14
+VERSION = gates.BUNDLES
 SPARSE = "2 * live - length < 0"
 """The SQL condition for bundles that are less than half live, and so worth compacting.
 

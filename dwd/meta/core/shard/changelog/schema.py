@@ -6,10 +6,11 @@ bucket and prefix.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 13
-INHERITED_VERSION = 19
+VERSION = gates.CHANGELOG
+INHERITED_VERSION = gates.INHERITED_CHANGELOG
 """The first version in which the shards made by a split or merge inherit their parents' changelog and holds."""
 _CONTENT = "size, etag, headers, checksum, part_count, sealing, inline_id, blocks, manifest"
 IMAGE = f"versioned, modified, marker, lock_mode, lock_until, held, {_CONTENT}"

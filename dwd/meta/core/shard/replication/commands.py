@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
+from dwd.base import gates
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.crdt.register import NO_DOT, Register
 from dwd.base.frozen import frozen
@@ -23,7 +24,7 @@ from dwd.meta.core.shard.rows import Room
 
 STEP_ROWS = 400
 """The most entries that one command processes."""
-DROP_COPIES_VERSION = 19
+DROP_COPIES_VERSION = gates.DROP_COPIES
 
 
 @frozen

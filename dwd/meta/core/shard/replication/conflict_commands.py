@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import field
 from enum import IntEnum
 
+from dwd.base import gates
 from dwd.base.blocks import StoredBlock
 from dwd.base.crdt.register import NO_DOT, Register
 from dwd.base.frozen import frozen
@@ -20,14 +21,14 @@ from dwd.meta.core.shard.rows import ObjectRow, Room
 RECORDS_PAGE_MAX = 100
 DECISIONS_MAX = 500
 """The most resolved conflicts that a shard keeps in each bucket's history."""
-LOSER_DELETED_VERSION = 19
-REPLACEMENTS_VERSION = 19
+LOSER_DELETED_VERSION = gates.CONFLICT_DELETIONS
+REPLACEMENTS_VERSION = gates.CONFLICT_REPLACEMENTS
 """The first shard version in which a closed conflict record names the write that preserves its content.
 
 Resolving a conflict may store the losing content as a new write. Another region keeps its own copy of the conflict
 record until that new write has arrived there.
 """
-KEEP_EDITS_VERSION = 19
+KEEP_EDITS_VERSION = gates.CONFLICT_EDITS
 """From this shard version on, tag and ACL edits survive a concurrent automatic conflict resolution."""
 
 

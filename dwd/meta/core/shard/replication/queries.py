@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from enum import IntEnum
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
 from dwd.meta.core.query import ShardQuery
@@ -19,7 +20,7 @@ from dwd.meta.core.shard.replication.rows import Backlog, Debt, Parcel, Share, S
 PARCEL_BLOCKS_MAX = 16
 KEY_PAGE_MAX = 64
 COUNTED_ROWS_MAX = 50_000
-BATCHES_VERSION = 21
+BATCHES_VERSION = gates.REPLICATION_BATCHES
 """The first cluster version whose nodes support `CountBacklog`, `GetParcels` and `MergeRemote.member`."""
 CLOSED = -1
 """The offset reported for a part that accepts no more blocks, because an object owns it or it is being deleted."""

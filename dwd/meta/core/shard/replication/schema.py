@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 12
+VERSION = gates.REGIONS
 _STATEMENTS = (
     """
 CREATE TABLE write_gate (

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import assert_never
 
+from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import references
@@ -13,7 +14,7 @@ from dwd.meta.core.tx import At, has_version
 from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.types import Configuration, Member, MemberRole
 
-MIRROR_VERSION = 21
+MIRROR_VERSION = gates.RESHARDED_MIRRORS
 """From this version on, the learners of a sole voter are initial members of the shards that replace its shard."""
 
 

@@ -6,6 +6,7 @@ resharding's ID is the Raft group ID of its first child.
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, NodeId, Stamp
 from dwd.meta.core.query import ShardQuery
@@ -15,9 +16,9 @@ NAMES_MAX = 1_000
 """The most block IDs in one command or query."""
 KEY_ELSEWHERE = "meta.key_elsewhere"
 """The Conflict code for a command with two keys, if a split has since moved one to another shard."""
-RESTORE_BLOCKS_VERSION = 20
+RESTORE_BLOCKS_VERSION = gates.RESTORE_BLOCKS
 """The first version that has RestoreBlocks and ListForeignBlocks."""
-REPAIR_VERSION = 21
+REPAIR_VERSION = gates.SHARD_MAP_REPAIR
 """The first version that has ReopenShard and RepairShardMap."""
 
 

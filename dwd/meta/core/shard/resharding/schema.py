@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.tx import Reader, Tx, has_table, has_version
 
-VERSION = 15
+VERSION = gates.RESHARDING
 
 _STATEMENTS = (
     """

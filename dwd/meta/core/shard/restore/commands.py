@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
+from dwd.base import gates
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import JobId, Stamp
@@ -18,8 +19,8 @@ from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.rows import PlacedBlock
 
 NO_TRACKER = "meta.no_vigil"
-REPAIR_VERSION = 19
-BUNDLES_VERSION = 21
+REPAIR_VERSION = gates.RESTORE_REPAIRS
+BUNDLES_VERSION = gates.RESTORE_BUNDLES
 PLACEMENTS_MAX = 256
 """The most versions that one command restores. It must never change, because inline data IDs derive from it."""
 

@@ -12,10 +12,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from dwd.base import gates
 from dwd.base.versions import LATEST
 from dwd.meta.core.tx import INTEGER_MAX, Reader, Row, Tx, has_table, has_version
 
-VERSION = 13
+VERSION = gates.RESTORE_TRACKERS
 FORGOTTEN_AT_ONCE = 1_000
 DELETIONS_ONLY = 1 << 40
 """The lowest ID of the special trackers that record only deletions. They outlive jobs, and need shard version 19."""

@@ -6,6 +6,7 @@ undecided write. A request with an `era` that the shard lacks fails with Unavail
 
 from __future__ import annotations
 
+from dwd.base import gates
 from dwd.base.crdt.register import NO_DOT
 from dwd.base.frozen import frozen
 from dwd.base.ids import RegionId, Stamp
@@ -15,7 +16,7 @@ from dwd.meta.core.shard.strong.rows import Decree, KeyNews, KeyVote, NamedVote,
 NEWS_MAX = 200
 VOTES_MAX = 200
 COUNTED_VOTES_MAX = 10_000
-COUNT_VOTES_VERSION = 19
+COUNT_VOTES_VERSION = gates.COUNT_VOTES
 
 
 @frozen
