@@ -6,6 +6,7 @@ import re
 import shlex
 from collections.abc import Iterable
 from dataclasses import replace
+from itertools import dropwhile
 from pathlib import Path
 
 import pytest
@@ -23,11 +24,13 @@ ADDED = {"plan": ORDER, "start": (*ORDER, "--yes"), "finalize": ("--yes",), "rol
 """What the reader of a page adds to each verb of `dwctl upgrade`, who has no backups and no patience."""
 
 
-def parts_of_page() -> tuple[list[Step], list[Step]]:
-    """Returns the steps of an upgrade to this tree, and those of the last section, which begins at 1.0."""
-    page = steps("upgrade-a-cluster")
-    last = next(number for number, step in enumerate(page) if "dwctl wait" in step.command)
-    return [replace(step, command=re.sub(r"\d+\.\d+\.\d+", THIS, step.command)) for step in page[:last]], page[last:]
+def read_steps_to_this_tree(section: str) -> list[Step]:
+    return [replace(step, command=re.sub(r"\d+\.\d+\.\d+", THIS, step.command)) for step in steps(section)]
+
+
+def read_steps_from_first_release() -> list[Step]:
+    """Omits the steps that set up a supervisor, which the lab's nodes already have."""
+    return list(dropwhile(lambda step: "dwctl wait" not in step.command, steps("upgrade-from-10")))
 
 
 def type_steps(lab: Lab, typed: Iterable[Step]) -> None:
@@ -54,7 +57,7 @@ def require_unknown_key_blocks(lab: Lab) -> None:
 
 def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:
     with serving(tmp_path, TAGGED, THIS, rate=by_form(short=SPARSE_RATE, long=RATE)) as (lab, traffic):
-        page, _ = parts_of_page()
+        page = read_steps_to_this_tree("upgrade-a-cluster")
         plan = next(number for number, step in enumerate(page) if "upgrade plan" in step.command)
         type_steps(lab, page[:plan])
         require_unknown_key_blocks(lab)
@@ -72,7 +75,7 @@ def test_pages_about_upgrades_work_as_they_are_written(tmp_path: Path) -> None:
 def test_section_about_the_first_release_works_and_can_be_rolled_back(tmp_path: Path) -> None:
     """The daemons are past releases. The supervisors, `dwd slot` and dwctl are of this tree."""
     with serving(tmp_path, FIRST, SECOND) as (lab, traffic):
-        type_steps(lab, parts_of_page()[1])
+        type_steps(lab, read_steps_from_first_release())
         assert {series_for_active_version(version).name for version in versions(lab)} == {"1.1"}
         assert lab.ask("upgrade", "status")["way_back"].startswith("open: a rollback undoes")
         type_steps(lab, steps("roll-back-an-upgrade"))
