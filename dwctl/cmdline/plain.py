@@ -44,7 +44,7 @@ def _parse_simple(value: Any, parameter: Any) -> Any:
     """Parses a simple value as typer would. Returns _NOT_PLAIN if typer itself must parse it."""
     kind = parameter.type_descriptor.annotation
     if value is None:
-        return () if parameter.multiple or parameter.nargs == -1 else None
+        return None
     if kind == list[str] and isinstance(value, list | tuple) and all(map(_is_text, value)):
         return list(value)
     if kind is str and _is_text(value):

@@ -70,7 +70,9 @@ def test_plain_values_are_read_as_typer_reads_them() -> None:
             shared = {name for one in ours.command.params if one.name.startswith(PREFIX) for name in one.opts}
             if not shared & set(words):
                 found = ours.command.make_context(verb, list(ours.rest)).params
-                wanted = own.make_context(verb, list(ours.rest)).params
+                parsed = own.make_context(verb, list(ours.rest)).params
+                # typer 0.29 parses an omitted list as (), and turns it into None only when it calls the command.
+                wanted = {name: None if value == () else value for name, value in parsed.items()}
                 assert {name: repr(found[name]) for name in wanted} == {k: repr(v) for k, v in wanted.items()}, words
 
 
