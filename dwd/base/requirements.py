@@ -3,6 +3,9 @@
 Version bounds come from dwd's metadata. Versions are read from the names of `.dist-info` directories, because
 `importlib.metadata` would take longer than many commands of dwctl do.
 
+A file `dwd-allow-NAME-VERSION` beside a package overrides its bounds. Unlike an environment variable, the file reaches
+every process of one installation, and no other release: after a rollback, an unknown `DWD_` variable would be refused.
+
 Hazard: this module runs on interpreters that dwd does not support, so it imports nothing of dwd and uses no new syntax.
 """
 
@@ -10,13 +13,14 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from importlib.util import find_spec
 from operator import ge, lt
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 PYTHON_MIN = (3, 11)
 OPTIONAL_MODULES = {"_ctypes": "ctypes", "_hashlib": "OpenSSL", "_ssl": "ssl", "pyexpat": "expat", "zlib": "zlib"}
@@ -24,11 +28,29 @@ OPTIONAL_MODULES = {"_ctypes": "ctypes", "_hashlib": "OpenSSL", "_ssl": "ssl", "
 
 A Python build omits such a module if its C library is missing.
 """
+SLOWER_ABOVE_BOUND = frozenset({"grpcio"})
+"""The dependencies whose upper bound only saves processor time. A newer version causes a warning."""
 EXIT_USAGE = 2
 
 _REQUIREMENT = re.compile(r"^Requires-Dist: ([\w.-]+) ?([<>=][^;\n]*)?$", re.MULTILINE)
 _BOUND = re.compile(r"(>=|<)([\d.]+)")
 _COMPARISONS = {">=": ge, "<": lt}
+
+
+class _Mismatch(NamedTuple):
+    """A dependency that is outside its bounds. If it is missing, `version` is empty."""
+
+    name: str
+    version: str
+    bounds: str
+    override: Path
+    warning: str
+    """What to tell the operator if dwd runs with this version anyway. It is empty if dwd refuses to start."""
+
+    def describe(self) -> str:
+        if not self.version:
+            return f"{self.name} is not installed"
+        return f"{self.name} {self.version} is installed, but dwd needs {self.name}{self.bounds}"
 
 
 def exit_if_unsupported() -> None:
@@ -39,14 +61,18 @@ def exit_if_unsupported() -> None:
     if faults := list(find_interpreter_faults()):
         code, hint = "install.interpreter", "install dwd on a standard build of CPython 3.11 or later"
     elif faults := list(find_dependency_faults(sys.path)):
-        code, hint = (
-            "install.dependency",
-            f"reinstall dwd with `{sys.executable} -m pip`, which selects compatible versions",
-        )
+        code, hint = "install.dependency", _build_dependency_hint(sys.path)
     else:
         return
     sys.stderr.write(f"error: {'; '.join(faults)} ({code})\n  next: {hint}\n")
     sys.exit(EXIT_USAGE)
+
+
+def print_dependency_warnings() -> None:
+    """Warns of each dependency that is outside its bounds, but does not stop dwd from starting."""
+    for mismatch in _find_mismatches(sys.path):
+        if mismatch.warning:
+            sys.stderr.write(f"warning: {mismatch.warning}\n")
 
 
 def find_interpreter_faults() -> Iterator[str]:
@@ -62,7 +88,12 @@ def find_interpreter_faults() -> Iterator[str]:
 
 
 def find_dependency_faults(directories: Sequence[str]) -> Iterator[str]:
-    """Yields a message for each missing or incompatible dependency in `directories`.
+    """Yields a message for each missing or incompatible dependency in `directories` that stops dwd from starting."""
+    return (mismatch.describe() for mismatch in _find_mismatches(directories) if not mismatch.warning)
+
+
+def _find_mismatches(directories: Sequence[str]) -> Iterator[_Mismatch]:
+    """Yields each dependency that is missing or outside its bounds.
 
     A source tree that was never installed has no metadata, so nothing is checked.
     """
@@ -73,13 +104,29 @@ def find_dependency_faults(directories: Sequence[str]) -> Iterator[str]:
     for name, bounds in _REQUIREMENT.findall(text):
         dist_info = installed.get(_normalize_name(name))
         version = Path(dist_info).stem.partition("-")[2] if dist_info else _find_egg_info_version(name, directories)
-        if not version:
-            yield f"{name} is not installed"
-        elif not all(
-            _COMPARISONS[operator](_parse_version(version), _parse_version(bound))
+        failed_operators = [
+            operator
             for operator, bound in _BOUND.findall(bounds)
-        ):
-            yield f"{name} {version} is installed, but dwd needs {name}{bounds}"
+            if not _COMPARISONS[operator](_parse_version(version), _parse_version(bound))
+        ]
+        if version and not failed_operators:
+            continue
+        override = Path(dist_info or installed["dwd"]).absolute().with_name(f"dwd-allow-{name}-{version}")
+        warning = ""
+        if name in SLOWER_ABOVE_BOUND and failed_operators == ["<"]:
+            warning = f"{name} {version} uses more processor time than {name}{bounds}"
+        elif version and override.exists():
+            warning = f"{name} {version} is unsupported, but {override} allows it"
+        yield _Mismatch(name, version, bounds, override, warning)
+
+
+def _build_dependency_hint(directories: Sequence[str]) -> str:
+    hint = f"reinstall dwd with `{sys.executable} -m pip`, which selects compatible versions"
+    refused = [mismatch for mismatch in _find_mismatches(directories) if not mismatch.warning]
+    if all(mismatch.version for mismatch in refused):
+        command = shlex.join(["touch", *(str(mismatch.override) for mismatch in refused)])
+        hint += f"; to override this check, as for a security fix, run `{command}`"
+    return hint
 
 
 def _find_distributions(directories: Sequence[str]) -> dict[str, str]:

@@ -5,7 +5,7 @@ Modules that are slow to import are imported inside the command that needs them.
 
 from __future__ import annotations
 
-from dwd.base.requirements import exit_if_unsupported
+from dwd.base.requirements import exit_if_unsupported, print_dependency_warnings
 
 exit_if_unsupported()  # before the imports that would fail less clearly
 
@@ -343,6 +343,7 @@ def main(command: typer.Typer = app) -> None:
     os.environ.setdefault("GRPC_EXPERIMENTS", "-event_engine_client,-event_engine_listener")
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")  # the search reads every installed package's metadata
     escape_unencodable(sys.stdout)
+    print_dependency_warnings()
     try:
         with translate_argument_errors():
             _show_help_and_exit_if_needed(command, sys.argv[1:])

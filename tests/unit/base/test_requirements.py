@@ -93,6 +93,47 @@ def test_command_touches_nothing_when_a_dependency_is_too_old(tmp_path: Path, co
     assert (done.returncode, list(home.iterdir())) == (2, [])
 
 
+def print_version(module: str, site: Path) -> subprocess.CompletedProcess[str]:
+    words, variables = [sys.executable, "-m", module, "--version"], {"PYTHONPATH": f"{site}{os.pathsep}{ROOT}"}
+    return subprocess.run(words, env=variables, capture_output=True, text=True, check=False, timeout=60)
+
+
+def test_newer_grpcio_makes_dwd_warn_and_leaves_dwctl_silent(tmp_path: Path) -> None:
+    install(tmp_path, "dwd", "1.5.0", "grpcio<1.86,>=1.85.1")
+    install(tmp_path, "grpcio", "1.86.1")
+    daemon, client = print_version("dwd.node.cli", tmp_path), print_version("dwctl.main", tmp_path)
+    assert daemon.stderr == "warning: grpcio 1.86.1 uses more processor time than grpcio<1.86,>=1.85.1\n"
+    assert (daemon.returncode, client.returncode, client.stderr) == (0, 0, "")
+
+
+def test_older_grpcio_is_refused(tmp_path: Path) -> None:
+    install(tmp_path, "dwd", "1.5.0", "grpcio<1.86,>=1.85.1")
+    install(tmp_path, "grpcio", "1.84.0")
+    (fault,) = find_dependency_faults([str(tmp_path)])
+    assert fault.startswith("grpcio 1.84.0 is installed")
+
+
+def test_command_in_the_refusal_allows_only_the_installed_versions(tmp_path: Path) -> None:
+    install(site := tmp_path / "site packages", "dwd", "1.5.0", "aiohttp<3.15,>=3.14.1", "rich>=13.9")
+    install(site, "aiohttp", "3.15.1")
+    install(site, "rich", "13.8")
+    (command,) = re.findall(r"`(touch .*)`", print_version("dwd.node.cli", site).stderr)
+    subprocess.run(["/bin/sh", "-c", command], cwd=tmp_path, check=True)
+    allowed = print_version("dwd.node.cli", site)
+    assert allowed.returncode == 0
+    assert re.findall(r"warning: (.*) is unsupported", allowed.stderr) == ["aiohttp 3.15.1", "rich 13.8"]
+    (site / "aiohttp-3.15.1.dist-info").rename(site / "aiohttp-3.15.2.dist-info")
+    (fault,) = find_dependency_faults([str(site)])
+    assert fault.startswith("aiohttp 3.15.2 is installed")
+
+
+def test_missing_dependency_has_no_override(tmp_path: Path) -> None:
+    install(tmp_path, "dwd", "1.5.0", "absent>=1")
+    refused = print_version("dwd.node.cli", tmp_path)
+    assert refused.returncode == 2
+    assert "`touch" not in refused.stderr
+
+
 @pytest.mark.parametrize("module", ["dwd/base/requirements.py", "dwd/node/cli.py", "dwctl/main.py"])
 def test_old_python_can_parse_what_runs_before_the_refusal(module: str) -> None:
     assert ast.parse((ROOT / module).read_text(), feature_version=(3, 8)).body
