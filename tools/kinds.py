@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import groupby
+
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.meta.core.control.backup_rules import LeftOut, Resumed, Saved
 
@@ -29,7 +31,8 @@ def reference() -> str:
 
 
 def _format_row(kind: Kind, storage: Kind) -> str:
-    checks = "; ".join(f"{check.when} ({check.version})" for check in kind.rollback_checks if not check.only_warns)
+    blocking = groupby((check for check in kind.rollback_checks if not check.only_warns), lambda check: check.when)
+    checks = "; ".join(f"{when} ({', '.join(str(check.version) for check in group)})" for when, group in blocking)
     section = f"`{kind.name}`" if kind.handler else ""
     return f"| {kind.title} | {section} | {_describe_restore(storage)} | {kind.replication.value} | {checks} |"
 

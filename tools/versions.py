@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from textwrap import fill
 
+from dwd.api.plugins.registry import CATALOGUE
+from dwd.base.gates import DESCRIPTIONS
 from dwd.base.releases import PREVIOUS_SERIES, SERIES, THIS, THIS_SERIES, series_for_active_version
 from dwd.features.upgrade.offline.catalogue import OFFLINE
 from dwd.meta.core.command_versions import SINCE
@@ -103,11 +105,14 @@ def _gates() -> Iterator[str]:
     yield "## Gates\n"
     yield "A feature exists once its active version is reached. Before that it fails with `meta.version_needed`."
     yield f"Versions up to {SERIES[0].version} become active automatically. Later ones need `dwctl upgrade finalize`.\n"
-    gates = (
-        f"* **{version}**: " + ", ".join(sorted(kind.__name__ for kind, since in SINCE.items() if since == version))
-        for version in sorted(set(SINCE.values()), reverse=True)
-    )
-    yield "".join(fill(gate, COLUMNS, subsequent_indent="  ") + "\n" for gate in gates)
+    for version, descriptions in sorted(DESCRIPTIONS.items(), reverse=True):
+        yield f"### Version {version} (dwd {series_for_active_version(version).name})\n"
+        names = {
+            "Settings": [f"`{name}`" for name, setting in CATALOGUE.items() if setting.since == version],
+            "Raft commands": sorted(kind.__name__ for kind, since in SINCE.items() if since == version),
+        }
+        items = [*descriptions, *(f"{title}: {', '.join(listed)}." for title, listed in names.items() if listed)]
+        yield "".join(fill(f"* {item}", COLUMNS, subsequent_indent="  ") + "\n" for item in items)
 
 
 def _table(head: tuple[str, ...], rows: Iterable[tuple[object, ...]]) -> str:

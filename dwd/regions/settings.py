@@ -2,6 +2,7 @@
 
 from enum import StrEnum
 
+from dwd.base import gates
 from dwd.base.replication import RETURN_MS
 from dwd.base.settings.declaration import Setting
 from dwd.base.settings.kinds import Duration, OneOf, Whole
@@ -27,6 +28,8 @@ WHEN_CUT_OFF = Setting(
     name="regions.when_cut_off",
     kind=OneOf({mode.value: mode for mode in WhenCutOff}),
     default=WhenCutOff.DIVERT,
+    since=gates.REGION_LEASES,
+    earlier_behavior=(WhenCutOff.SERVE,),
     affects=(
         "What this region does when it cannot reach a majority of three or more regions for 15 s. serve: keep "
         "serving. divert: fail /health/region, so that load balancers send clients elsewhere. refuse-writes: also "
@@ -39,6 +42,8 @@ LEAVE_GRACE = Setting(
     name="regions.leave_grace",
     kind=Duration(least=0, most=RETURN_MS // 1_000),
     default=DAY_SECONDS,
+    since=gates.LEAVE_GRACE,
+    earlier_behavior=(0,),
     affects=(
         "How long this region keeps its copies of a bucket after it was removed from that bucket. Adding it back "
         "meanwhile keeps them. Locked versions stay until their locks end."
@@ -49,6 +54,7 @@ DELETED_KEYS_MAX = Setting(
     name="regions.strong_deleted_keys_max",
     kind=Whole(least=0, most=10**10, unit="keys"),
     default=0,
+    since=gates.COUNT_VOTES,
     affects=(
         "Maximum number of deleted keys that a strong bucket tracks before this region rejects new keys in it. "
         "Each uses a row in every voter until strong consistency is turned off. dwctl status warns at half the "

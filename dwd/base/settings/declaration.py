@@ -87,6 +87,16 @@ class Setting(Generic[T]):
     The old value remains the default until the cluster finalizes an upgrade to that version. Finalizing the upgrade
     stores the old value explicitly, so existing clusters keep it.
     """
+    since: int = 0
+    """The gate (`dwd.base.gates`) of the release that added the setting, or 0 if every release has it.
+
+    Earlier releases would ignore a value. So it is refused below this active version, and blocks a rollback below it.
+    """
+    earlier_behavior: tuple[T, ...] = ()
+    """The values that ask for what earlier releases do anyway. `since` does not apply to them.
+
+    They let an operator opt out of new behavior before finalizing turns it on.
+    """
 
     def __post_init__(self) -> None:
         for value in (self.default, *self.tiers.values()):
@@ -109,6 +119,10 @@ class Setting(Generic[T]):
             return None
         changed_at, value = self.former_default
         return value if active_version < changed_at else None
+
+    def needed_version(self, text: str) -> int:
+        """Returns the lowest active version at which this text may be stored. Unsetting is always allowed."""
+        return self.since if any(value not in self.earlier_behavior for value in self._read(text)) else 0
 
     def resolve(self, stored: Stored, scope: Scope = CLUSTER) -> Layer[T]:
         """Returns the effective value and the level that it comes from."""

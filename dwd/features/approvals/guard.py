@@ -19,7 +19,6 @@ import structlog
 from dwd.base import errors
 from dwd.base.errors import DwError, InvalidArgument, SafetyRefused, VersionRefused
 from dwd.base.escaping import escape_invisible
-from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import to_json
 from dwd.base.limits import CALL_SECONDS
 from dwd.base.settings.proposal import Proposal
@@ -32,7 +31,6 @@ from dwd.features.approvals.notices import DirectNotice
 from dwd.features.approvals.sharing import Sharing
 from dwd.features.approvals.store import LOCAL, RECORDS_MAX, OperationStore, fit_text
 from dwd.features.context import FeatureContext
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.net.middleware.guard import APPROVAL_REQUIRED, ReplicationChange
 from dwd.net.middleware.request import Request
 from dwd.regions.approval_delay import APPROVALS_VERSION, DELAY, read_delay_seconds
@@ -213,8 +211,6 @@ class ApprovalGuard:
 
     async def _require_support(self) -> None:
         context, federation = self._context, self._view.federation()
-        if context.meta.version(CONTROL_GROUP) < APPROVALS_VERSION:
-            raise version_needed_error(DELAY.name, APPROVALS_VERSION)
         if federation is None:
             return
         if federation.own.witness:

@@ -23,6 +23,7 @@ KINDS = (
         title="Cluster settings",
         tables={"settings": Saved("setting")},
         note="Values that fit only one cluster are not restored.",
+        rollback_checks=rollback_checks.NEW_SETTINGS,
         handler="dwd.api.admin.kinds.settings:SettingHandler",
         after=("remotes",),
     ),

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from dwd.api.admin.kinds.declaration import RollbackCheck, StoredState
+from dwd.api.admin.settings.needed_versions import find_needed_version
 from dwd.api.admin.single_sign_on import SECOND_FACTOR_VERSION, SECRET_VERSION, SignOn
 from dwd.base.json_form import from_json
+from dwd.base.releases import SERIES
+from dwd.base.settings.keys import split_key
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION
@@ -68,6 +73,22 @@ async def _list_keys_of_revoked_sessions(state: StoredState) -> list[str]:
     return revoked_sessions.list_keys_of_revoked_sessions(state.meta.view, state.clock.unix_ms())
 
 
+async def _list_settings_added_in(version: int, state: StoredState) -> list[str]:
+    rows = state.meta.view.topology().settings
+    return sorted({split_key(row.name)[0] for row in rows if find_needed_version(row.name, row.value) == version})
+
+
+NEW_SETTINGS = tuple(
+    RollbackCheck(
+        version=series.version,
+        when="a value for a newer setting",
+        find=partial(_list_settings_added_in, series.version),
+        message=f"releases before {series.name} would ignore the settings {{}}",
+        hint="remove their values with `dwctl settings unset`, also for single nodes, buckets and regions",
+    )
+    for series in SERIES
+    if series.follows
+)
 IAM_IN_USE = RollbackCheck(
     version=IAM_VERSION,
     when="any use",

@@ -14,6 +14,7 @@ from dwd.api.admin.points import NOT_ROLLED_BACK, SETTINGS_CHECKS
 from dwd.api.admin.settings.checks import CHECKED_WHEN_UNSET, CHECKS
 from dwd.api.admin.settings.minio_switch import check_minio_mode_change
 from dwd.api.admin.settings.names import format_setting_key, format_stored_value
+from dwd.api.admin.settings.needed_versions import require_supported
 from dwd.api.admin.settings.snapshot import Snapshot, read_snapshot
 from dwd.api.admin.version_wait import await_version
 from dwd.api.plugins.registry import CATALOGUE
@@ -94,9 +95,10 @@ def plan_edits(context: AdminContext, requested: Collection[SettingEdit], snapsh
 def check_edits(context: AdminContext, edits: Mapping[str, str], snapshot: Snapshot) -> Proposal:
     """Checks the edits against other settings, the features' rules and the cluster's state.
 
-    Raises InvalidArgument settings.contradiction, or the error of the check that fails.
+    Raises Conflict meta.version_needed, InvalidArgument settings.contradiction, or the error of the check that fails.
     """
     proposal = Proposal(CATALOGUE, snapshot.texts(), edits)
+    require_supported(proposal.edits, context.meta.version(CONTROL_GROUP))
     proposal.require_consistent()
     for feature_check in SETTINGS_CHECKS.load_all():
         feature_check(context, proposal)

@@ -15,7 +15,7 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import AUTO, Goal, Policy
 from dwd.base.settings.declaration import TIER, AnySetting, Values
 from dwd.base.settings.proposal import no_effect_error
-from dwd.blocks.devices.core.scrub_schedule import LIMITS_VERSION, PERIOD_DAYS, WINDOW, YEARLY_BUDGET
+from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET
 from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.placement.core.choice import validate
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
@@ -23,7 +23,6 @@ from dwd.blocks.placement.goals import GOAL, policy_of
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal
-from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.lookup import node_name
 from dwd.meta.settings import VERSION_MAX
 from dwd.regions.replication.schedule import BANDWIDTH
@@ -73,12 +72,6 @@ def _require_devices(setting: AnySetting, context: AdminContext, values: Values)
         raise no_effect_error(setting, f"{node_name(topology, node)} has no devices", hint="see `dwctl device list`")
 
 
-def _require_scrub_limits(setting: AnySetting, context: AdminContext, values: Values) -> None:
-    if context.meta.version(CONTROL_GROUP) < LIMITS_VERSION:
-        raise version_needed_error(setting.name, LIMITS_VERSION)
-    _require_devices(setting, context, values)
-
-
 def _require_peer_region(context: AdminContext, values: Values) -> None:
     federation = context.meta.view.federation()
     if federation is None:
@@ -108,8 +101,6 @@ CHECKS: Mapping[AnySetting, Check] = {
     BANDWIDTH: _require_peer_region,
     DEFAULT_PROFILE: partial(_require_usable_profile, DEFAULT_PROFILE),
     GOAL: _require_achievable_goal,
-    PACE: partial(_require_devices, PACE),
-    PERIOD_DAYS: partial(_require_devices, PERIOD_DAYS),
-    **{setting: partial(_require_scrub_limits, setting) for setting in (WINDOW, YEARLY_BUDGET)},
+    **{setting: partial(_require_devices, setting) for setting in (PACE, PERIOD_DAYS, WINDOW, YEARLY_BUDGET)},
     VERSION_MAX: _require_no_downgrade,
 }

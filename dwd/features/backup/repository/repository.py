@@ -22,6 +22,7 @@ from pathlib import Path
 
 import apsw
 
+from dwd.base import gates
 from dwd.base.errors import (
     AlreadyExists,
     Conflict,
@@ -77,7 +78,7 @@ FIRST_READ_BYTES = 16384
 PACKS_AT_ONCE = 1000
 READS_AT_ONCE, READS_AT_ONCE_MAX = 4, 32
 INDEXES_KEPT_MAX = 4
-FORMAT_2_VERSION = 21
+FORMAT_2_VERSION = gates.BACKUP_FORMAT_2
 """The active version from which a cluster writes format 2, because it can no longer roll back to release 1.3."""
 CHECKS_BEFORE_LISTING = 2_000
 IndexEntry = tuple[bytes, str, int, int]

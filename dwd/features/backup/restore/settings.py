@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
+from dwd.api.admin.settings.needed_versions import find_needed_version
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
 from dwd.base.ids import CONTROL_GROUP
@@ -255,16 +256,21 @@ class Settings:
     def _restore_bucket_settings(self, name: str, settings: Iterable[tuple[str, str]]) -> Iterator[ControlCommand]:
         suffix = Scope(bucket=name).suffix(Level.BUCKET)
         yield from self._plan_settings_change(
-            [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings)]
+            [SettingEdit(key=key + suffix, value=value) for key, value in self._filter_restorable(settings, name)]
         )
 
-    def _filter_restorable(self, settings: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-        """Yields the settings, except those that would disable a compliance framework.
+    def _filter_restorable(self, settings: Iterable[tuple[str, str]], bucket: str = "") -> Iterator[tuple[str, str]]:
+        """Yields the settings, except those that need a later active version or would disable a compliance framework.
 
         A recovery drill enables no framework either, because the framework would reject the drill's own requests.
         """
         for name, value in settings:
-            if name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
+            if self._dr.meta.version(CONTROL_GROUP) < find_needed_version(name, value):
+                self.notes.append(
+                    f"the setting {name}={value}{f' of bucket {bucket}' if bucket else ''} is not restored: "
+                    "run `dwctl upgrade finalize`, then set it"
+                )
+            elif name not in FRAMEWORKS or (SWITCH.parse(value) and not self._spec.drill):
                 yield name, value
 
     def _plan_settings_change(self, edits: list[SettingEdit]) -> Iterator[ControlCommand]:

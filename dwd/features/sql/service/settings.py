@@ -141,6 +141,8 @@ POSTGRES_DIALECT: Setting[Dialect | None] = Setting(
     kind=OrWord(OneOf({dialect.value: dialect for dialect in Dialect}), "auto"),
     default=None,
     former_default=(gates.POSTGRES_DIALECT, Dialect.DUCKDB),
+    since=gates.DIALECT_CHOICE,
+    earlier_behavior=(Dialect.DUCKDB, Dialect.POSTGRES),
     affects=(
         "Dialect of new sessions on the PostgreSQL port. postgres: 7 / 2 is 3. duckdb: it is 3.5, columns have "
         "DuckDB's names, and untyped parameters are text, as in dwd 1.1. auto: postgres, but duckdb if the cluster "

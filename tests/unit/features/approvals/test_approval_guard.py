@@ -167,7 +167,7 @@ async def test_records_are_bounded_and_failures_displace_nothing_else(node: Node
     assert codes == ["approval.too_long", "approval.required", "approval.too_many"]
 
 
-async def test_delay_is_refused_while_older_nodes_or_regions_would_ignore_it(node: Node, monkeypatch) -> None:
+async def test_delay_is_refused_while_older_regions_would_ignore_it(node: Node, monkeypatch) -> None:
     async def ask(*_, **__) -> None:
         raise SafetyRefused(UNKNOWN_METHOD, "")
 
@@ -176,10 +176,6 @@ async def test_delay_is_refused_while_older_nodes_or_regions_would_ignore_it(nod
     monkeypatch.setattr(node.meta.view, "federation", lambda: federation)
     node.context.regions = SimpleNamespace(links=SimpleNamespace(ask=ask))
     with pytest.raises(DwError, match="not finalized in us"):
-        await node.set_delay()
-    monkeypatch.setattr(node.meta.view, "federation", lambda: None)
-    monkeypatch.setattr(node.meta, "version", lambda _: 20)
-    with pytest.raises(DwError, match=r"approvals\.delay"):
         await node.set_delay()
 
 
