@@ -30,7 +30,7 @@ from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.queries import AccessKeyAnswer, BucketDocument, ListBuckets, OperatorsAnswer, Topology
 from dwd.meta.core.control.records import table as records
 from dwd.meta.core.control.records.commands import ListRecords, RecordRow
-from dwd.meta.core.control.replication import accounts, federation_config, named_keys
+from dwd.meta.core.control.replication import accounts, federation_config, named_keys, record_accounts
 from dwd.meta.core.control.replication.commands import Account, AccountKind
 from dwd.meta.core.control.rows import (
     AccessKeyRow,
@@ -76,6 +76,7 @@ class ControlView:
         self._outlook = VersionedCache[bytes]()
         self._record_kinds = VersionedCache[bool]()
         self._records = VersionedCache[tuple[RecordRow, ...]]()
+        self._single_records = VersionedCache[RecordRow | None]()
         self._identities = VersionedCache[int]()
         self._buckets = VersionedCache[BucketRow | None]()
         self._holders = VersionedCache[tuple[str, ...]]()
@@ -283,6 +284,18 @@ class ControlView:
         """Returns the first page of records under `prefix`. The result is cached until any record changes."""
         load = partial(records.list_records, query=ListRecords(prefix=prefix))
         return self._records.get(prefix, self._versions[Part.RECORDS], lambda: self._read(load).records)
+
+    def find_record(self, path: str) -> RecordRow | None:
+        load = partial(records.find_record, path=path)
+        return self._single_records.get(path, self._versions[Part.RECORDS], lambda: self._read(load))
+
+    def list_record_paths(self, prefix: str) -> list[str]:
+        return self._read(partial(records.list_paths, prefix=prefix))
+
+    def iter_unapplied_records(self) -> Iterator[Account | None]:
+        """Yields for each replicated record its account if the local row lags behind, and otherwise None."""
+        for path in self._read(record_accounts.list_paths):
+            yield self._read(partial(record_accounts.find_unapplied, path=path))
 
     def user(self, name: str) -> UserRow | None:
         return self._users.get(

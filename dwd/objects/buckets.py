@@ -21,6 +21,7 @@ from dwd.meta.core.control.commands import CreateBucket, CreateUser, SetUserStat
 from dwd.meta.core.control.iam.entities import MINIO_USER, NO_NEW_BUCKETS, STS_USER, Entity
 from dwd.meta.core.control.rows import AtRest, BucketRow, Standing
 from dwd.meta.core.receipt import Receipt
+from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.net.middleware.current import record_audit_change
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
@@ -76,6 +77,7 @@ async def create_bucket(
         Action.CREATE_BUCKET, decide_cluster_access(build_access_request(caller, Action.CREATE_BUCKET, bucket))
     )
     owner = _choose_owner(context, caller)
+    require_ordinary(Entity.USER, owner)
     if acl is not None and not CLASSIC_BUCKETS.effective_value(context.meta.view.topology()):
         acl = None if is_ignored_acl(context, bucket, ownership or Ownership.ENFORCED, acl) else acl
     _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)

@@ -15,6 +15,7 @@ from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateUse
 from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION, compute_digest
 from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, build_edit
 from dwd.meta.core.control.iam.table import not_found_error
+from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.runtime.turns import run_in_steps
@@ -71,6 +72,8 @@ async def commit_iam_edits(
 ) -> None:
     """Commits IAM edits and waits until the local replica shows them. Raises the errors of ChangeIam."""
     require_iam_support(context)
+    for edit in edits:
+        require_ordinary(edit.kind, edit.name)
     await context.meta.control(ChangeIam(edits=edits, key=key, user=user), deadline=context.deadline())
     await context.meta.refresh_view(deadline=context.deadline())
 

@@ -11,8 +11,10 @@ from dwd.base.errors import InvalidArgument, NotFound, PermissionDenied
 from dwd.base.units import DAY_MS
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS
 from dwd.meta.core.control.commands import CreateApiToken, RevokeApiToken
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import GetApiToken, ListApiTokens
 from dwd.meta.core.control.rows import ApiTokenRow, Role, ScopeAccess, Standing, TokenRole, TokenScope
+from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.meta.view import ControlView
 from dwd.net.keys.api_tokens import new_api_token
 from dwd.net.pki.peers import Peer
@@ -53,6 +55,7 @@ async def create_token(
         raise InvalidArgument("token.too_long", f"a token can be valid for at most {DAYS_MAX} days")
     token_role = ROLES[role]
     if token_role in ACT_AS_USERS:
+        require_ordinary(Entity.USER, user)
         user = user or await find_first_admin(context)
     elif user or scopes:
         raise InvalidArgument(

@@ -9,6 +9,7 @@ from dataclasses import field
 from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.deleted_keys import DeletedKeys, is_revoked, require_ordinary_key
+from dwd.base import gates
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
@@ -40,6 +41,7 @@ from dwd.meta.core.control.iam.entities import (
 )
 from dwd.meta.core.control.queries import GetAccessKey, GetUser, ListAccessKeys, ListUsers
 from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
+from dwd.meta.replicated.release_1_4 import is_hidden_user, require_ordinary
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
 from dwd.objects.iam import child_keys
@@ -78,7 +80,7 @@ _KEY_ID = register_field(
     )
 )
 SECRET_CHARACTERS_MIN, SECRET_CHARACTERS_MAX = 8, 128
-KEY_REUSE_VERSION = 21
+KEY_REUSE_VERSION = gates.KEY_REUSE
 """From this active version on, all other regions are recent enough to let the later of two keys with one ID win."""
 
 
@@ -107,6 +109,7 @@ async def set_user(
     iam_api: bool | None = None,
 ) -> UserView:
     """Updates the user's attributes that are not None. Raises NotFound or InvalidArgument."""
+    require_ordinary(Entity.USER, name)
     if minio_compatible is not None and context.meta.version(CONTROL_GROUP) < MINIO_USER_VERSION:
         raise version_needed_error("MinIO compatibility", MINIO_USER_VERSION)
     if iam_api:
@@ -142,6 +145,7 @@ def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:
 
 async def delete_user(context: AdminContext, name: str) -> None:
     """Deletes a user who owns no buckets. Raises NotFound or Conflict meta.user_owns_buckets."""
+    require_ordinary(Entity.USER, name)
     await context.meta.refresh_view(deadline=context.deadline())
     if not context.meta.view.buckets(name):
         for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
@@ -152,6 +156,7 @@ async def delete_user(context: AdminContext, name: str) -> None:
 
 async def read_user(context: AdminContext, name: str) -> UserView:
     """Reads a user and their access keys. Raises NotFound."""
+    require_ordinary(Entity.USER, name)
     answer = await context.meta.read(GetUser(name=name), deadline=context.deadline())
     if answer.user is None:
         raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint="run `dwctl user list` to list users")
@@ -173,7 +178,7 @@ async def list_users(
         found: list[UserView] = []
         while (not only or start < only) and (rows := view.summarize_users(start, PAGE)):
             for user, login, key_ids in rows:
-                is_wanted = only in {"", user.name} and (key_ids or not with_keys)
+                is_wanted = only in {"", user.name} and (key_ids or not with_keys) and not is_hidden_user(user.name)
                 if is_wanted and word in f"{key_ids} {user.name} {login}".lower():
                     found.append(UserView(user=user, keys=view.user_keys(user.name) if key_ids else ()))
                     if len(found) == limit:
@@ -280,8 +285,7 @@ async def require_unused_key_id(context: AdminContext, access_key: str) -> None:
 
 async def set_access_key(context: AdminContext, access_key: str, *, enabled: bool | None) -> AccessKeyRow:
     """Enables or disables a key, and returns its record. If `enabled` is None, it changes nothing. Raises NotFound."""
-    if enabled:
-        require_ordinary_key(access_key)
+    require_ordinary_key(access_key)
     if enabled is not None:
         status = Standing.ENABLED if enabled else Standing.DISABLED
         command = SetAccessKeyState(access_key=access_key, standing=status)
@@ -312,7 +316,6 @@ async def matches_key_secret(context: AdminContext, access_key: str, secret: str
 
 async def delete_access_key(context: AdminContext, access_key: str, *, revoke: bool = True) -> None:
     """Deletes an access key. With `revoke`, no cluster file can create it with that secret again. Raises NotFound."""
-    require_ordinary_key(access_key)
     row = await set_access_key(context, access_key, enabled=None)
     if not child_keys.find_parent(context.meta.view, access_key):  # no cluster file has child keys
         await DeletedKeys(context).add(row, revoke=revoke)

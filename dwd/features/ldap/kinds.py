@@ -15,7 +15,7 @@ KINDS = (
     Kind(
         name="ldap",
         title="LDAP directory",
-        stored_with="keys",
+        stored_with="replicated_records",
         replication=Replication.ALL_REGIONS,
         rollback_checks=(
             RollbackCheck(

@@ -1,7 +1,6 @@
 """Stores the directory's settings.
 
-The lookup password is the secret of a disabled access key, and the settings are an attribute of that key. So both
-change atomically, and replication, backups and keyring rotation cover them.
+The settings and the lookup password are one replicated record, so both change atomically.
 
 Operator roles are not replicated. They are bound to a fingerprint of the settings, so that the admin of another region
 cannot become an operator here by naming another server.
@@ -11,24 +10,20 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import field
 from functools import lru_cache
 
-from dwd.api.admin import iam
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import require_version
 from dwd.api.admin.single_sign_on import SignOn, SingleSignOn
-from dwd.base.errors import AlreadyExists, NotFound
+from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, split_rule
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
-from dwd.meta.core.control.commands import CreateAccessKey, CreateUser, DeleteUser, SetUserState
-from dwd.meta.core.control.iam.entities import LDAP_KEY, LDAP_SETTINGS, LDAP_USER, LDAP_VERSION, Entity, build_edit
-from dwd.meta.core.control.rows import Standing
+from dwd.meta.core.control.iam.entities import LDAP_VERSION
 from dwd.meta.records import Records
-from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret
-from dwd.objects.iam.directory import SIGN_ON_NAME
+from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
+from dwd.objects.iam.directory import DIRECTORY, SIGN_ON_NAME, StoredDirectory
 
 
 @frozen
@@ -57,13 +52,13 @@ class LdapStore:
         self._failures = Records("ldap.status", SyncFailure, meta=context.meta, clock=context.clock)
 
     def find(self) -> LdapConfig | None:
-        answer, attributes, _ = self._meta.view.read_key_with_attributes(LDAP_KEY)
-        if answer.key is None or LDAP_SETTINGS not in attributes:
+        stored, password = DIRECTORY.find_with_secret(self._meta.view, self._context.keyring(), DEFAULT)
+        if stored is None:
             return None
-        settings, sign_on = _decode_settings(attributes[LDAP_SETTINGS]), self.find_sign_on()
+        settings, sign_on = _decode_settings(stored.settings), self.find_sign_on()
         return LdapConfig(
             settings=settings,
-            password=decrypt_secret(self._context.keyring().for_purpose(PURPOSE), LDAP_KEY, answer.key.sealed_secret),
+            password=password.decode(),
             role_rules=sign_on.rules if sign_on and sign_on.issuer == settings.compute_fingerprint() else (),
         )
 
@@ -85,20 +80,14 @@ class LdapStore:
         """Stores validated settings. This region's operator roles stay in force."""
         context, old = self._context, self.find()
         require_version(context, "LDAP", LDAP_VERSION)
-        with suppress(AlreadyExists):
-            await self._meta.control(CreateUser(name=LDAP_USER), deadline=context.deadline())
-        await self._meta.control(SetUserState(name=LDAP_USER, standing=Standing.DISABLED), deadline=context.deadline())
-        sealed = encrypt_secret(context.keyring(), AccessKey(id=LDAP_KEY, secret=password))
-        key = CreateAccessKey(access_key=LDAP_KEY, user=LDAP_USER, sealed_secret=sealed, disabled=True, replace=True)
-        edit = build_edit(Entity.KEY, LDAP_KEY, {LDAP_SETTINGS: settings.model_dump_json(exclude_defaults=True)})
-        await iam.commit_iam_edits(context, edit, key=key)
+        stored = StoredDirectory(settings=settings.model_dump_json(exclude_defaults=True))
+        await self._open_directory().put(DEFAULT, stored, secret=password.encode())
         if old and old.role_rules:
             await self._put_sign_on(settings, old.role_rules)
 
     async def delete(self, *, by: str) -> None:
         await self.set_role_rules((), by=by)
-        await self._meta.control(DeleteUser(name=LDAP_USER), deadline=self._context.deadline())
-        await self.refresh()
+        await self._open_directory().remove(DEFAULT)
 
     async def set_role_rules(self, rules: Sequence[str], *, by: str) -> None:
         """Replaces the operator roles. Removing a rule signs out all operators from the directory."""
@@ -117,6 +106,9 @@ class LdapStore:
             await self._failures.put("failure", SyncFailure(message=message, since_unix_ms=since))
         elif old and not message:
             await self._failures.remove("failure")
+
+    def _open_directory(self) -> ReplicatedRecords[StoredDirectory]:
+        return ReplicatedRecords(DIRECTORY, meta=self._meta, clock=self._context.clock, ring=self._context.keyring())
 
     async def _put_sign_on(self, settings: LdapSettings, rules: Sequence[str]) -> None:
         sign_on = SignOn(issuer=settings.compute_fingerprint(), client_id="", rules=tuple(sorted(set(rules))))

@@ -4,16 +4,30 @@ from __future__ import annotations
 
 from typing import Protocol
 
+from dwd.base import gates
 from dwd.base.frozen import frozen
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
-from dwd.meta.core.control.iam.entities import LDAP_KEY, LDAP_LOGIN, LDAP_SUSPENDED, Entity
+from dwd.meta.core.control.iam.entities import LDAP_LOGIN, LDAP_SUSPENDED, Entity
 from dwd.meta.core.control.rows import ApiTokenRow, TokenRole
+from dwd.meta.replicated.records import RecordKind
+from dwd.meta.replicated.release_1_4 import DirectoryKey
 from dwd.meta.view import ControlView
 from dwd.objects.iam.sessions import Issued, SessionRequest
 
 SIGN_ON_NAME = "_ldap"
 SIGN_ON_PREFIX = f"{SINGLE_SIGN_ON}{SIGN_ON_NAME}/"
 """Starts `created_by` in the tokens of operators from the directory. No OIDC provider can have this name."""
+
+
+@frozen
+class StoredDirectory:
+    """The connection to the directory. The record's secret is the lookup account's password."""
+
+    settings: str
+    """The JSON of `dwd.features.ldap.settings.LdapSettings`."""
+
+
+DIRECTORY = RecordKind(name="ldap.directory", shape=StoredDirectory, since=gates.LDAP, former=DirectoryKey())
 
 
 @frozen
@@ -52,7 +66,7 @@ class Directory(Protocol):
 
 
 def has_directory(view: ControlView) -> bool:
-    return view.access_key(LDAP_KEY).key is not None
+    return bool(DIRECTORY.list_names(view))
 
 
 def explain_suspension(view: ControlView, user: str) -> str:

@@ -10,12 +10,14 @@ from dwd.base.ids import Stamp
 from dwd.meta.core.control.replication.commands import Account
 from dwd.regions.membership.ports import Ask, Audience
 
+RECORD_SECRET_ENCODING = "latin-1"  # noqa: S105 - it turns any bytes into text and back
+
 
 @frozen
 class OfferedAccount:
     """A user, access key or bucket that is sent to another region.
 
-    An access key comes with its secret, which the receiver encrypts with its own keyring.
+    An access key or a replicated record comes with its secret, which the receiver encrypts with its own keyring.
     """
 
     account: Account

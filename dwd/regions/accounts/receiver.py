@@ -6,10 +6,11 @@ It also creates and deletes local buckets to match the merged state.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import structlog
 
+from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, Corrupt, DwError, InvalidArgument, PermissionDenied
 from dwd.base.formats.classification import ALL_BUCKETS, RECORDS_VERSION
@@ -30,12 +31,16 @@ from dwd.meta.core.control.replication.commands import (
     ReviveBucket,
     SumAccounts,
 )
+from dwd.meta.core.control.replication.record_accounts import is_record
+from dwd.meta.core.control.state import Part
+from dwd.meta.replicated.records import seal_record_secret
 from dwd.net.keys.access_keys import AccessKey, encrypt_secret
 from dwd.net.keys.data_keys import new_named_key
 from dwd.net.keys.keyring import Keyring
 from dwd.objects.at_rest import ObjectKeys
 from dwd.regions.accounts import clashes
 from dwd.regions.accounts.messages import (
+    RECORD_SECRET_ENCODING,
     AccountsDigest,
     AskAccounts,
     AskKeyStates,
@@ -50,6 +55,7 @@ from dwd.runtime.worker import Progress
 
 SERVE_SECONDS = 20.0
 MERGES_AT_ONCE = 32
+RECORD_CHECK_SECONDS = 30.0
 ACCOUNT_BYTES_MAX = COMMAND_BYTES_MAX - 4 * KIB
 
 _log = structlog.get_logger("dwd.accounts")
@@ -88,6 +94,7 @@ class AccountReceiver:
         self._clock = clock
         self._protections_applied = False
         self._keys_shared = False
+        self._checked_revision, self._record_check_due = -1, 0.0
         links.serve(AskKeyStates, self._describe_keys)
         links.serve(OfferAccounts, self._handle_offer)
 
@@ -108,6 +115,7 @@ class AccountReceiver:
                 await self._reconcile_bucket(federation, bucket)
             except DwError as error:  # the other buckets need not wait for this one
                 failure = error
+        await self._apply_pending_records(federation)
         if failure is not None:
             raise failure
         return Progress.IDLE
@@ -115,15 +123,19 @@ class AccountReceiver:
     async def pull_accounts(self, region: Region) -> None:
         """Merges all accounts of the region, revocations first. Raises as `Links.ask` does."""
         for revoked in (True, False):
-            after, more = Stamp(0), True
-            while more:
-                page = await self._links.ask(
-                    region, AskAccounts(after=after, revoked=revoked), deadline=self._new_deadline()
-                )
-                if page.more and page.until <= after:
-                    raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
-                await self._merge_page(page.accounts)
-                after, more = page.until, page.more
+            async for page in self._fetch_pages(region, revoked=revoked):
+                await self._merge_page(page)
+
+    async def _fetch_pages(self, region: Region, *, revoked: bool) -> AsyncIterator[Sequence[OfferedAccount]]:
+        after, more = Stamp(0), True
+        while more:
+            page = await self._links.ask(
+                region, AskAccounts(after=after, revoked=revoked), deadline=self._new_deadline()
+            )
+            if page.more and page.until <= after:
+                raise Corrupt("geo.malformed", f"region {region.name} sent a page that does not advance the cursor")
+            yield page.accounts
+            after, more = page.until, page.more
 
     async def find_name_clashes(self) -> set[str]:
         """Returns the names for which this region and another have different live buckets."""
@@ -156,6 +168,36 @@ class AccountReceiver:
             for account in self._meta.view.list_pending_key_accounts():
                 await self._merge(OfferedAccount(account=account))
             self._keys_shared = True
+
+    async def _apply_pending_records(self, federation: Federation) -> None:
+        """Applies the replicated records that arrived before the upgrade, and fetches the secrets that they lack."""
+        revision, now = self._meta.view.revision({Part.ACCOUNTS}), self._clock.monotonic()
+        if self._meta.version(CONTROL_GROUP) < gates.REPLICATED_RECORDS:
+            self._checked_revision, self._record_check_due = -1, 0.0
+        elif revision != self._checked_revision and now >= self._record_check_due:
+            self._record_check_due = now + RECORD_CHECK_SECONDS
+            if pending := await self._find_pending_records():
+                await self._merge_page([OfferedAccount(account=account) for account in pending.values()])
+                for region in federation.peers():
+                    await self._fetch_record_secrets(region)
+            else:
+                self._checked_revision = revision
+
+    async def _find_pending_records(self) -> dict[str, Account]:
+        pending = {}
+        for account in self._meta.view.iter_unapplied_records():
+            if account:
+                pending[account.name] = account
+            await asyncio.sleep(0)
+        return pending
+
+    async def _fetch_record_secrets(self, region: Region) -> None:
+        if pending := await self._find_pending_records():
+            try:
+                async for page in self._fetch_pages(region, revoked=True):
+                    await self._merge_page([offered for offered in page if offered.account.name in pending])
+            except DwError as error:  # another region may have them
+                _log.warning("cannot fetch the secrets of records", region=region.name, error=str(error))
 
     async def _describe_keys(self, sender: Region, _request: AskKeyStates) -> KeyStates:
         if sender.witness:
@@ -221,6 +263,8 @@ class AccountReceiver:
             sealed = self._keys.new_bucket_key(account.name)
         elif account.kind is AccountKind.USER and account.name.startswith(named_keys.PREFIX):
             sealed = new_named_key(self._ring, account.name.removeprefix(named_keys.PREFIX))
+        elif offered.secret and is_record(account):
+            sealed = seal_record_secret(self._ring, account.name, offered.secret.encode(RECORD_SECRET_ENCODING))
         elif offered.secret:
             sealed = encrypt_secret(self._ring, AccessKey(id=account.name, secret=offered.secret))
         profile = DEFAULT_PROFILE.effective_value(self._meta.view.topology())

@@ -18,9 +18,17 @@ from dwd.base.ids import CONTROL_GROUP, RegionId, Stamp
 from dwd.base.regions import Region, RegionState
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.replication.commands import Account, ListAccounts, SumAccounts
+from dwd.meta.core.control.replication.record_accounts import is_record
 from dwd.net.keys.access_keys import PURPOSE, decrypt_secret
 from dwd.net.keys.keyring import Keyring
-from dwd.regions.accounts.messages import AccountsPage, AskAccounts, OfferAccounts, OfferedAccount
+from dwd.net.pki.rewrap import RECORD_PURPOSE
+from dwd.regions.accounts.messages import (
+    RECORD_SECRET_ENCODING,
+    AccountsPage,
+    AskAccounts,
+    OfferAccounts,
+    OfferedAccount,
+)
 from dwd.regions.membership.ports import Links
 from dwd.runtime.delivery import Destination, start_rounds
 from dwd.runtime.tasks import Tasks
@@ -59,6 +67,7 @@ class AccountSender:
         self._meta = meta
         self._links = links
         self._secrets = ring.for_purpose(PURPOSE)
+        self._record_secrets = ring.for_purpose(RECORD_PURPOSE)
         self._clock = clock
         self._tasks = tasks
         self._wake = wake
@@ -137,4 +146,7 @@ class AccountSender:
             follower.cursors, follower.due = {}, 0.0
 
     def _build_offer(self, account: Account, box: bytes) -> OfferedAccount:
+        if box and is_record(account):
+            secret = self._record_secrets.open(box, context=account.name.encode())
+            return OfferedAccount(account=account, secret=secret.decode(RECORD_SECRET_ENCODING))
         return OfferedAccount(account=account, secret=decrypt_secret(self._secrets, account.name, box) if box else "")

@@ -98,6 +98,11 @@ KINDS = (
         after=("users",),
     ),
     Kind(
+        name="replicated_records",
+        records={"replicated": Saved("replicated record", in_drills=False)},
+        replication=Replication.ALL_REGIONS,
+    ),
+    Kind(
         name="deleted_keys",
         title="Digests of deleted access keys",
         records={"key.deleted": Saved("deleted key list")},
@@ -135,7 +140,7 @@ KINDS = (
     Kind(
         name="revoked_sessions",
         title="Revoked sessions",
-        stored_with="users",
+        stored_with="replicated_records",
         replication=Replication.ALL_REGIONS,
         rollback_checks=(rollback_checks.REVOKED_SESSION,),
     ),

@@ -17,8 +17,10 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.meta.core.control.commands import NO_QUOTA, REPLACES_VERSION, Holder, Quota, SetQuota
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.queries import GetBucket, GetUser
 from dwd.meta.core.control.rows import BucketRow, UserRow
+from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.meta.usage import conflict_bytes_in, group_buckets_by_shard, iter_bucket_usage, list_user_buckets
 from dwd.net.middleware.current import record_audit_change
 from dwd.net.rpc.guard import peer_of
@@ -147,6 +149,8 @@ async def set_quota(
     context: AdminContext, holder: Holder, name: str, quota: Quota, *, all_regions: bool = False
 ) -> QuotaView:
     """Sets a quota. Other nodes enforce it a moment later. Raises NotFound or InvalidArgument."""
+    if holder is Holder.USER:
+        require_ordinary(Entity.USER, name)
     if all_regions:  # only in a region do all nodes know that field of the command
         await context.regions.paxos.read_federation(deadline=context.deadline())
     meta, deadline = context.meta, context.deadline()

@@ -31,6 +31,7 @@ from dwd.meta.core.control.iam.entities import (
 )
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
+from dwd.meta.replicated.release_1_4 import is_hidden_user
 from dwd.meta.view import ControlView
 from dwd.objects.access.acl import PUBLIC, Group
 from dwd.objects.access.decide import BucketRules
@@ -142,7 +143,8 @@ class Holders:
             more = page.more
             for row in page.users:
                 after = row.name
-                yield row
+                if not is_hidden_user(row.name):
+                    yield row
 
     async def _list_tokens(self) -> AsyncIterator[ApiTokenRow]:
         after, more = "", True

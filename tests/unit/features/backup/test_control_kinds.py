@@ -28,6 +28,8 @@ INDIRECT = {
     "dwd.features.backup.context": set(),
     "dwd.features.backup.restore.records": set(),
     "dwd.meta.records": set(),
+    "dwd.meta.replicated.records": {"replicated"},
+    "dwd.meta.replicated.release_1_4": {"key.deleted"},
 }
 """The modules that compute their paths, each with the kinds that only it knows."""
 HOW = "declare these in the kinds.py of their feature, or in dwd/api/admin/kinds/built_in.py"

@@ -16,6 +16,7 @@ from dwd.meta.core.control.events import table as events
 from dwd.meta.core.control.events.table import record_event
 from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.records.commands import ABSENT, ListRecords, RecordRow, RecordsAnswer, SetRecord, SetRecords
+from dwd.meta.core.control.replication.record_accounts import replicate_record
 from dwd.meta.core.control.state import Control, Part, check_blob, check_name
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader, Tx, has_table, has_version
@@ -81,6 +82,17 @@ def list_records(reader: Reader, query: ListRecords) -> RecordsAnswer:
     return RecordsAnswer(records=tuple(records), more=False)
 
 
+def find_record(reader: Reader, path: str) -> RecordRow | None:
+    statement = "SELECT revision, body, sealed FROM records WHERE path = ?"
+    row = reader.row(statement, (path,)) if is_supported(reader) else None
+    return None if row is None else RecordRow(path=path, revision=row[0], body=row[1], sealed=row[2])
+
+
+def list_paths(reader: Reader, prefix: str) -> list[str]:
+    statement = "SELECT path FROM records WHERE path >= ? AND path < ? ORDER BY path"
+    return [path for (path,) in reader.rows(statement, (prefix, prefix + "\U0010ffff"))] if is_supported(reader) else []
+
+
 def _apply_record_changes(control: Control, changes: Sequence[SetRecord], at: At) -> list[bool]:
     """Validates all changes, then applies them. Returns for each whether its record existed."""
     tx, before = control.tx, [_validate_change(control, change) for change in changes]
@@ -93,6 +105,7 @@ def _apply_record_changes(control: Control, changes: Sequence[SetRecord], at: At
             tx.run("INSERT OR REPLACE INTO records VALUES (?, ?, ?, ?)", row)
         else:
             tx.run("DELETE FROM records WHERE path = ?", (change.path,))
+        replicate_record(control, change.path, at)
     control.touched.add(Part.RECORDS)
     return [sealed is not None for sealed in before]
 

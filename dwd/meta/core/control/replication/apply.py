@@ -6,7 +6,14 @@ from typing import assert_never
 
 from dwd.base.errors import Conflict
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.replication import accounts, commands, federation_config, local_changes, merge
+from dwd.meta.core.control.replication import (
+    accounts,
+    commands,
+    federation_config,
+    local_changes,
+    merge,
+    record_accounts,
+)
 from dwd.meta.core.control.state import Control, Part, check_blob
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.tx import At, Reader
@@ -48,7 +55,7 @@ def run_query(reader: Reader, query: commands.FederationQuery) -> object:
         case commands.GetOutlook():
             return commands.OutlookRow(outlook=federation_config.read_region_health(reader))
         case commands.ListAccounts():
-            return accounts.list_accounts(reader, query)
+            return record_accounts.add_secrets(reader, accounts.list_accounts(reader, query))
         case commands.SumAccounts():
             return accounts.summarize_accounts(reader)
         case _:

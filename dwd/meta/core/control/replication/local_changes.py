@@ -15,7 +15,7 @@ from dwd.meta.core.control.iam import table as iam_table
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.protections import regions as protections
 from dwd.meta.core.control.protections.stored import try_decode
-from dwd.meta.core.control.replication import accounts, named_keys
+from dwd.meta.core.control.replication import accounts, named_keys, record_accounts
 from dwd.meta.core.control.replication.accounts import ADMIN, AT_REST, BORN, DOCUMENT, LIVE, OWNER, USER
 from dwd.meta.core.control.replication.commands import AccountKind
 from dwd.meta.core.control.rows import BoxKind, Standing
@@ -43,6 +43,7 @@ def start_replication(control: Control, own: RegionId, at: At) -> None:
             record_creation(control, name, at)
     iam.start_replication(control, at)
     named_keys.start_replication(control, at)
+    record_accounts.start_replication(control, at)
 
 
 def list_implied_commands(control: Control, command: commands.ControlCommand) -> list[commands.ControlCommand]:

@@ -26,7 +26,7 @@ from dwd.meta.core.control.iam import table as iam_table
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.keyring_version import require_current_key
 from dwd.meta.core.control.protections import regions as protections
-from dwd.meta.core.control.replication import accounts, named_keys
+from dwd.meta.core.control.replication import accounts, named_keys, record_accounts
 from dwd.meta.core.control.replication.accounts import (
     ADMIN,
     AT_REST,
@@ -75,6 +75,8 @@ def merge_account(control: Control, command: MergeAccount, at: At) -> None:
             named_keys.reconcile(control, new.name.removeprefix(named_keys.PREFIX), at, new_box=command.box)
         case AccountKind.USER:
             _update_user_row(control, old, new, at)
+        case AccountKind.KEY if record_accounts.is_record(new) and record_accounts.is_replicated(control.tx):
+            record_accounts.update_row(control, new, command, at)
         case AccountKind.KEY:
             _update_key_row(control, new, _resolve_key_conflict(control, old, new, command), at)
         case AccountKind.BUCKET:

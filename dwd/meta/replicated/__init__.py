@@ -1,0 +1,1 @@
+"""Implements typed records that replicate between regions."""

@@ -1,0 +1,210 @@
+"""Stores named values of one type, each with an optional secret, in all regions.
+
+Replication, backups and keyring rotation cover every kind without knowing it. A deleted record leaves a small
+tombstone in a federation, so a kind should draw its names from a bounded set.
+
+Hazard: another release may read a record. A stored type may therefore only gain fields, each with a default.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable
+from dataclasses import field
+from functools import partial, reduce
+from typing import Generic, Protocol, TypeVar
+
+from dwd.base import gates
+from dwd.base.clock import Clock
+from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.json_form import from_json, to_json
+from dwd.base.limits import CALL_SECONDS
+from dwd.base.units import KIB
+from dwd.meta.client import MetaClient
+from dwd.meta.core.command_versions import version_needed_error
+from dwd.meta.core.control.records.commands import ABSENT, RecordRow, SetRecord
+from dwd.meta.core.control.replication.record_accounts import PREFIX, SECRET_LINE
+from dwd.meta.records import retry_on_conflict
+from dwd.meta.view import ControlView
+from dwd.net.keys.keyring import Keyring
+from dwd.net.pki.rewrap import RECORD_PURPOSE
+
+V = TypeVar("V")
+
+DEFAULT = "default"
+"""The name of the record, for kinds that have only one."""
+VALUE_BYTES_MAX = 256 * KIB
+"""The concurrent values of several regions must fit into one command."""
+_SECRET_ID_BYTES = 8
+
+
+@frozen
+class Stored:
+    """What the local replica has of one record: its concurrent values as JSON, oldest first."""
+
+    values: tuple[bytes, ...] = ()
+    revision: int = ABSENT
+    open_secret: Callable[[Keyring], bytes] | None = None
+
+
+@frozen
+class Write:
+    """A change of one record. An empty value deletes it."""
+
+    name: str
+    value: bytes
+    secret: bytes = field(repr=False)
+
+
+class FormerFormat(Protocol):
+    """The form in which an earlier release stores a kind. It is written first, and is merged into every read."""
+
+    @property
+    def is_required(self) -> bool:
+        """Whether a record counts as deleted without this form, because the earlier release can delete it."""
+        ...
+
+    def list_names(self, view: ControlView, prefix: str, /) -> list[str]: ...
+    def read(self, view: ControlView, name: str, /) -> Stored: ...
+    async def write(
+        self, meta: MetaClient, ring: Keyring | None, old: Stored, new: Write, deadline: float, /
+    ) -> None: ...
+
+
+def keep_latest(_earlier: V, later: V) -> V:
+    return later
+
+
+@frozen
+class RecordKind(Generic[V]):
+    """Declares a kind of replicated record, and reads it from the local replica, which may be stale."""
+
+    name: str
+    shape: type[V]
+    merge: Callable[[V, V], V] = keep_latest
+    """Combines an earlier and a later value that regions wrote concurrently. The later secret always wins."""
+    since: int = gates.REPLICATED_RECORDS
+    """The active version from which this kind can be written."""
+    former: FormerFormat | None = None
+
+    def find(self, view: ControlView, name: str) -> V | None:
+        """Returns the merged value, or None if the record does not exist. Raises Corrupt."""
+        return self.decode(self.combine(*self.read_stored(view, name)))
+
+    def find_with_secret(self, view: ControlView, ring: Keyring, name: str) -> tuple[V | None, bytes]:
+        """Returns the merged value and its secret, which is empty if there is none. Raises Corrupt."""
+        stored = self.combine(*self.read_stored(view, name))
+        return self.decode(stored), stored.open_secret(ring) if stored.open_secret else b""
+
+    def list_names(self, view: ControlView, prefix: str = "") -> list[str]:
+        names = set(self.former.list_names(view, prefix) if self.former else ())
+        if not (self.former and self.former.is_required):
+            paths = view.list_record_paths(self.build_path(prefix))
+            names.update(path.removeprefix(self.build_path("")) for path in paths)
+        return sorted(names)
+
+    def build_path(self, name: str) -> str:
+        return f"{PREFIX}{self.name}/{name}"
+
+    def read_stored(self, view: ControlView, name: str) -> tuple[Stored, Stored]:
+        """Returns the record itself, and its copy in the former format."""
+        former = self.former.read(view, name) if self.former else Stored()
+        if (row := view.find_record(self.build_path(name))) is None:
+            return Stored(), former
+        values = tuple(line for line in row.body.splitlines() if not line.startswith(SECRET_LINE))
+        open_secret = partial(open_record_secret, row) if row.sealed else None
+        return Stored(values=values, revision=row.revision, open_secret=open_secret), former
+
+    def combine(self, record: Stored, former: Stored) -> Stored:
+        if self.former and self.former.is_required and not former.values:
+            return Stored()
+        return Stored(values=record.values + former.values, open_secret=former.open_secret or record.open_secret)
+
+    def decode(self, stored: Stored) -> V | None:
+        values = [from_json(self.shape, value) for value in stored.values]
+        return reduce(lambda old, new: new if old == new else self.merge(old, new), values) if values else None
+
+
+class ReplicatedRecords(Generic[V]):
+    """Writes the records of one kind. Only kinds with secrets need `ring`.
+
+    A write returns once the local replica shows it. Other regions follow in the background. It raises Conflict before
+    the kind's version is active, InvalidArgument for a value that is too large, and the errors of a proposal.
+    """
+
+    def __init__(self, kind: RecordKind[V], *, meta: MetaClient, clock: Clock, ring: Keyring | None = None) -> None:
+        self._kind, self._meta, self._clock, self._ring = kind, meta, clock, ring
+
+    async def put(self, name: str, value: V, *, secret: bytes | None = None) -> None:
+        await self.update(name, lambda _: value, secret=secret)
+
+    async def remove(self, name: str) -> None:
+        await self.update(name, lambda _: None, secret=b"")
+
+    async def update(self, name: str, change: Callable[[V | None], V | None], *, secret: bytes | None = None) -> None:
+        """Stores what `change` makes of the current value, where None stands for no record.
+
+        After a concurrent write, `change` is called again. Without `secret`, the existing secret stays.
+        """
+        if self._meta.version(CONTROL_GROUP) < self._kind.since:
+            raise version_needed_error(f"storing {self._kind.name}", self._kind.since)
+        await retry_on_conflict(self._kind.build_path(name), partial(self._try_update, name, change, secret))
+        await self._meta.refresh_view(deadline=self._deadline())
+
+    async def _try_update(self, name: str, change: Callable[[V | None], V | None], secret: bytes | None) -> None:
+        record, former, write = await self._plan_write(name, change, secret)
+        if self._kind.former is None:
+            await self._write_record(record, write)
+            return
+        await self._kind.former.write(self._meta, self._ring, former, write, self._deadline())
+        if self._meta.version(CONTROL_GROUP) >= gates.REPLICATED_RECORDS:
+            try:
+                await self._write_record(record, write)
+            except Conflict:  # the former format has the change, which must not be made twice
+                await retry_on_conflict(self._kind.build_path(name), partial(self._copy_to_record, name))
+
+    async def _copy_to_record(self, name: str) -> None:
+        record, _, write = await self._plan_write(name, lambda value: value, None)
+        await self._write_record(record, write)
+
+    async def _plan_write(
+        self, name: str, change: Callable[[V | None], V | None], secret: bytes | None
+    ) -> tuple[Stored, Stored, Write]:
+        await self._meta.refresh_view(deadline=self._deadline())
+        record, former = self._kind.read_stored(self._meta.view, name)
+        old = self._kind.combine(record, former)
+        value = change(self._kind.decode(old))
+        encoded = b"" if value is None else to_json(value)
+        if len(encoded) > VALUE_BYTES_MAX:
+            message = f"{self._kind.name} would exceed {VALUE_BYTES_MAX} bytes"
+            raise InvalidArgument("meta.blob_length", message, hint="remove entries that are no longer needed")
+        if secret is None:
+            secret = old.open_secret(require_keyring(self._ring)) if old.open_secret else b""
+        return record, former, Write(name=name, value=encoded, secret=secret if encoded else b"")
+
+    async def _write_record(self, old: Stored, write: Write) -> None:
+        path, body, sealed = self._kind.build_path(write.name), write.value and write.value + b"\n", b""
+        if write.secret:
+            body = SECRET_LINE + secrets.token_hex(_SECRET_ID_BYTES).encode() + b"\n" + body
+            sealed = seal_record_secret(require_keyring(self._ring), path, write.secret)
+        command = SetRecord(path=path, body=body, expected=old.revision, sealed=sealed)
+        await self._meta.control(command, deadline=self._deadline())
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+def seal_record_secret(ring: Keyring, path: str, secret: bytes) -> bytes:
+    return ring.for_purpose(RECORD_PURPOSE).seal(secret, context=path.encode())
+
+
+def open_record_secret(row: RecordRow, ring: Keyring) -> bytes:
+    return ring.for_purpose(RECORD_PURPOSE).open(row.sealed, context=row.path.encode())
+
+
+def require_keyring(ring: Keyring | None) -> Keyring:
+    if ring is None:
+        raise InvariantViolation("records with secrets were opened without a keyring")
+    return ring
