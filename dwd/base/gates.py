@@ -70,7 +70,7 @@ VAULT_AUTH_MOUNT = _gate(20, "The login to Vault can use any AppRole mount.")
 
 # Series 1.2
 AUDIT_QUOTA = _gate(19, "The audit log's quota can be set.")
-AUDIT_RENEWAL = _gate(19, "The audit log can change its signing key, or start anew.")
+AUDIT_RENEWAL = _gate(19, "The audit log can change its signing key, or start again.")
 BUCKET_EVENT_WINDOW = _gate(19, "Events about buckets have their own retention limit.")
 BUNDLE_ERASURE = _gate(19, "Deleted objects can be erased from their bundles on request.")
 CLASSIFICATION_RECORDS = _gate(19, "A deleted bucket's classification and frameworks are kept.")
