@@ -167,7 +167,11 @@ class ReplicatedRecords(Generic[V]):
 
     async def _copy_to_record(self, name: str) -> None:
         record, _, write = await self._plan_write(name, lambda value: value, None)
-        await self._write_record(record, write)
+        if (record.values, self._open_secret(record)) != ((write.value,), write.secret):  # another writer may copy it
+            await self._write_record(record, write)
+
+    def _open_secret(self, stored: Stored) -> bytes:
+        return stored.open_secret(require_keyring(self._ring)) if stored.open_secret else b""
 
     async def _plan_write(
         self, name: str, change: Callable[[V | None], V | None], secret: bytes | None
@@ -181,7 +185,7 @@ class ReplicatedRecords(Generic[V]):
             message = f"{self._kind.name} would exceed {VALUE_BYTES_MAX} bytes"
             raise InvalidArgument("meta.blob_length", message, hint="remove entries that are no longer needed")
         if secret is None:
-            secret = old.open_secret(require_keyring(self._ring)) if old.open_secret else b""
+            secret = self._open_secret(old)
         return record, former, Write(name=name, value=encoded, secret=secret if encoded else b"")
 
     async def _write_record(self, old: Stored, write: Write) -> None:

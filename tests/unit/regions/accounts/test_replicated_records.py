@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -12,8 +13,11 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.features.backup.control import snapshot_records
 from dwd.meta.core.control.iam.entities import LDAP_KEY, LDAP_USER
+from dwd.meta.records import UPDATE_ATTEMPTS
 from dwd.meta.replicated.records import DEFAULT, VALUE_BYTES_MAX, RecordKind, ReplicatedRecords
+from dwd.objects.iam import revoked_sessions
 from dwd.objects.iam.directory import DIRECTORY, StoredDirectory, has_directory
+from dwd.objects.iam.issuer import ensure_sealing_key
 from dwd.regions.accounts import receiver, sender
 from tests.support.fakes.dr_node import dr_node
 from tests.support.fakes.iam import serving
@@ -162,3 +166,13 @@ async def test_backup_has_a_kind_that_nobody_declared_to_it(tmp_path):
             await writer(LATEST, node.parts).put("b", Letters("b" * VALUE_BYTES_MAX))
         saved = (await snapshot_records(node.parts)).records
         assert [(record.path, record.secret) for record in saved] == [(LATEST.build_path("a"), b"secret")]
+
+
+async def test_many_people_revoke_their_sessions_at_once(tmp_path):
+    people = [SimpleNamespace(web_identity=str(number), issued_unix_ms=1) for number in range(3 * UPDATE_ATTEMPTS)]
+    async with object_node(tmp_path) as node:
+        await ensure_sealing_key(node.meta, node.ring, soon())
+        calls = (revoked_sessions.revoke_sessions(node.meta, CLOCK, session) for session in people)
+        assert [error for error in await asyncio.gather(*calls, return_exceptions=True) if error] == []
+        record, _ = await read(replace(revoked_sessions.REVOCATIONS, former=None), node)
+        assert len(record.entries) == len(people)
