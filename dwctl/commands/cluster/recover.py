@@ -192,7 +192,7 @@ def print_recovery_plan(found: consensus_pb2.RecoveryPlan, sink: Output) -> None
     if any(group.chosen and group.losses_possible and group.kind == "shard" for group in found.groups):
         print_line("")
         if all(len(group.voters) == 1 and not group.set_aside for group in found.groups):
-            print_line("a mirror that was in sync until its voter stopped has every acknowledged write")
+            print_line("a metadata mirror that was in sync until its voter stopped has every acknowledged write")
         print_line("if writes are lost, objects that they deleted or replaced reappear, and may be unreadable")
     print_line("")
     print_line(f"plan {found.hash}")

@@ -105,7 +105,7 @@ def minio(
     plan.notes += [UNLISTED] if due else []
     if not options.bucket and (missing := sorted(at_source - chosen.keys())):
         plan.omissions.append(f"the buckets {join_first_few(missing)}, which are not in the export; export again")
-    next_step = "verify them, and end the mirrors" if options.finish else "and mirror them"
+    next_step = "verify them, and end the bucket mirrors" if options.finish else "and mirror them"
     lines = [*plan.lines(), f"copy all versions in {counted(len(due), 'bucket')} from {remote}, {next_step}"]
     summary = {
         "additions": plan.count_additions(),

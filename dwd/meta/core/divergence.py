@@ -79,7 +79,9 @@ def compare_states(members: Sequence[MemberReport], index: int) -> StateComparis
     complete = all(m.said is not None and not m.is_behind for m in members)
     best, count = counts.most_common(1)[0] if counts else (b"", 0)
     if len(voters) == 1 and len(members) == MIRRORED and _do_sound_members_differ(members):
-        disputed = f"the only voter and its mirror have different states at index {index}, and either may be correct"
+        disputed = (
+            f"the only voter and its metadata mirror have different states at index {index}, and either may be correct"
+        )
         return StateComparison(right=(), wrong=(), disputed=disputed, complete=complete)
     if 2 * count > len(voters):
         right = tuple(m.node for m in voters if m.sound and m.said is not None and m.said.digest == best)

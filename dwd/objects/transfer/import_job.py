@@ -53,7 +53,9 @@ class ImportKind:
         _ = await self._places.here(pair)
         versions, deletes = read_flag(arguments, VERSIONS), read_flag(arguments, DELETE)
         if deletes and not versions:
-            raise InvalidArgument("transfer.arguments", "`--delete` requires `--versions`", hint="or use a mirror")
+            raise InvalidArgument(
+                "transfer.arguments", "`--delete` requires `--versions`", hint="or use `dwctl bucket mirror`"
+            )
         if read_flag(arguments, IN_USE) and (deletes or not versions):
             raise InvalidArgument("transfer.arguments", f"{IN_USE} requires {VERSIONS}, and excludes {DELETE}")
         if versions:

@@ -43,7 +43,7 @@ REST_SECONDS = 20.0
 """The longest wait between progress reports. A job that does not report for a long time is reassigned."""
 _LAG = metrics.gauge(
     "dwd.transfer.mirror.lag",
-    "Replication lag of a mirror, by job, on the node that runs it",
+    "Replication lag of a bucket mirror, by job, on the node that runs it",
     "s",
     labels=("job_id",),
     needed_by=Audience.ON_CALL,
@@ -150,7 +150,7 @@ class MirrorKind:
                 raise  # this cluster will recover
             for pending in uploads:
                 _log.warning(
-                    "a stopped mirror left an incomplete upload",
+                    "a stopped bucket mirror left an incomplete upload",
                     job=job_name(job.id),
                     target=spec.between.url if spec.outward else spec.between.here,
                     key=pending.key,

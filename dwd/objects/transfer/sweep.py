@@ -308,5 +308,5 @@ def empty_source_error() -> SafetyRefused:
     return SafetyRefused(
         "transfer.empty_source",
         "the source is empty, so nothing is deleted from the target",
-        hint="if this is intended, stop the mirror and empty the bucket manually",
+        hint="if this is intended, stop the bucket mirror and empty the bucket manually",
     )

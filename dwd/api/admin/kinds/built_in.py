@@ -186,7 +186,7 @@ KINDS = (
     ),
     Kind(
         name="jobs",
-        title="Mirrors and other jobs",
+        title="Bucket mirrors and other jobs",
         tables={"jobs": LeftOut(TEMPORARY.reason, "mirrors were running: start them again with `dwctl bucket mirror`")},
         records={"job.stalls": DERIVED},
     ),

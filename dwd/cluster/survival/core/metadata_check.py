@@ -107,7 +107,7 @@ class MetadataCheck:
         if not survivors & replicas.working & replicas.caught_up:
             return self._describe_lag(survivors & replicas.working)
         if len(replicas.voters) == 1:
-            text = "would stop until recovered from the mirror, which has every acknowledged write"
+            text = "would stop until recovered from the metadata mirror, which has every acknowledged write"
         else:
             text = "would have no quorum until recovered, which can lose the writes of the last moments"
         return _Fate(outcome=Outcome.RECOVERABLE, text=text, commands=(RECOVER,))

@@ -116,7 +116,7 @@ class Safeguards:
             target = arguments.get("to_bucket") or source
         elif message.kind == "bucket.mirror" and arguments.get("outward", "no") != "no":
             if framework := switches.checks_for(arguments.get("here", "")).get(CheckId.EGRESS):
-                what = "a mirror would copy objects to a server that this cluster cannot protect"
+                what = "a bucket mirror would copy objects to a server that this cluster cannot protect"
                 raise refusal(CheckId.EGRESS, framework, what, hint="back up the bucket instead; backups are encrypted")
         elif message.kind in {"bucket.mirror", "bucket.import"}:
             target = arguments.get("here", "")

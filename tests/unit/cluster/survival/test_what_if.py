@@ -159,7 +159,7 @@ async def test_blocks_in_a_layout_that_this_node_lacks_are_unknown():
 
 async def test_mirror_whose_state_differs_is_not_counted_on():
     world = await build_world(2)
-    world.alarm = "the only voter and its mirror have different states"
+    world.alarm = "the only voter and its metadata mirror have different states"
     assert judge(world.take_snapshot(), 1).outcome is Outcome.UNKNOWN
 
 
@@ -190,7 +190,7 @@ async def test_writes_stop_if_a_rebuild_that_adds_protection_fills_the_survivors
 
 
 @pytest.mark.parametrize(
-    ("nodes", "told"), [(4, "keeps serving"), (3, "recovered from the mirror"), (2, "no replica left")]
+    ("nodes", "told"), [(4, "keeps serving"), (3, "recovered from the metadata mirror"), (2, "no replica left")]
 )
 async def test_plan_of_a_drain_says_what_the_remaining_nodes_survive(nodes, told):
     snapshot = (await build_world(nodes)).take_snapshot()

@@ -131,7 +131,7 @@ def describe_remaining(
         f"{counted(inventory.versions, 'version')}, {inventory.encrypted:,} had been stored encrypted."
     )
     yield "Disks that were removed from the cluster were not searched."
-    yield "Copies created by clients, mirrors or copy jobs are not tracked."
+    yield "Copies created by clients, bucket mirrors or copy jobs are not tracked."
 
 
 def _describe_bytes_left(inventory: Inventory, traces: Traces) -> Iterator[str]:

@@ -70,14 +70,14 @@ class DataChecks:
         mirror = {"kind": "bucket.mirror", "arguments": {"here": bucket, "remote": NAME, "outward": "yes"}}
         share = {"bucket": bucket, "key": self_test_key()}
         unblock = Request(method="DELETE", query=(("publicAccessBlock", ""),))
-        _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a mirror")
+        _ = (await canary.call("Jobs/StartJob", mirror)).require(CheckId.EGRESS, "a bucket mirror")
         _ = (await canary.call("Browsing/ShareObject", share)).require(CheckId.EGRESS, "creating a share link")
         with canary.issue_temporary_keys(Persona.GRANTED, bucket) as keys:
             _ = (await canary.send(keys, bucket, build_get_request(), presigned=True)).require(
                 CheckId.EGRESS, "a presigned link"
             )
             answer = await canary.send(keys, bucket, unblock)
-        return answer.require(CheckId.EGRESS, "a mirror, a link, or unblocking public access")
+        return answer.require(CheckId.EGRESS, "a bucket mirror, a link, or unblocking public access")
 
     async def verify_validation(self, scope: Scope) -> str:
         bucket, never = await pick_test_bucket(self.view, scope), {"if-match": '"canary"'}

@@ -33,7 +33,9 @@ CHECKS = {
     CheckId.ACCESS_REVIEW: Entry(_ALL, "Access is reviewed on schedule, and unattested access expires."),
     CheckId.TLS: Entry(_ALL, "Requests that do not use TLS 1.2 or later are rejected."),
     CheckId.ENCRYPTION: Entry(_HIPAA | _PCI, "Writes that would be stored unencrypted are rejected."),
-    CheckId.EGRESS: Entry(_HIPAA | _PCI, "Copies to unprotected buckets, mirrors, links and public access are denied."),
+    CheckId.EGRESS: Entry(
+        _HIPAA | _PCI, "Copies to unprotected buckets, bucket mirrors, links and public access are denied."
+    ),
     CheckId.VALIDATION: Entry(_HIPAA | _SOC2, "Uploads with a missing or incorrect checksum are rejected."),
     CheckId.CLASSIFICATION: Entry(_SOC2, "Writes of unclassified data are rejected."),
     CheckId.RETENTION: Entry(_SOC2, "Data under class retention or legal hold cannot be deleted."),
