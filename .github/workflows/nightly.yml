@@ -114,6 +114,7 @@ jobs:
           - sim-relays mutants-relays
           - sim-routes mutants-routes
           - sim-shards mutants-shards
+          - sim-mirrors mutants-mirrors
     steps:
       - uses: actions/checkout@v4
         with:

@@ -72,6 +72,8 @@ class World:
     network_kind = Network
     voters = VOTERS
     """A group of fewer is not whole."""
+    first_voters = VOTERS
+    """How many nodes vote at the start. The others are learners."""
 
     def __init__(self, plan: Plan, loop: VirtualLoop, root: Path) -> None:
         self.plan = plan
@@ -86,6 +88,7 @@ class World:
         self.busy = False
         self.watch = Watch(loop.time)
         machines = StateMachines(self.watch)
+        self.durability = Durability(self.watch)
         self.watch.use(
             [
                 ElectionSafety(self.watch),
@@ -93,7 +96,7 @@ class World:
                 LeaderCompleteness(self.watch),
                 machines,
                 ExactlyOnce(self.watch),
-                Durability(self.watch),
+                self.durability,
                 CommitRule(self.watch),
                 OneChange(self.watch),
                 Acknowledged(self.watch, machines),
@@ -208,7 +211,7 @@ class World:
                 Member(
                     node=node.id,
                     replica=ReplicaId(100 + node.id),
-                    role=MemberRole.VOTER if node.id <= VOTERS else MemberRole.LEARNER,
+                    role=MemberRole.VOTER if node.id <= self.first_voters else MemberRole.LEARNER,
                 )
                 for node in self.nodes
             )

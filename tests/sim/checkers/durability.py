@@ -68,11 +68,12 @@ class Durability(Checker):
 
     def _look(self, state: State, index: int, halves: Sequence[Half]) -> None:
         for half in halves:
-            holding = [voter for voter in half if self._last(state.group, voter) >= index]
+            holding = [voter for voter in half if self.get_last_index(state.group, voter) >= index]
             if len(holding) <= len(half) // 2:
                 self.report(f"group {state.group}: {index} was committed, and durable on {len(holding)} of {half}")
 
-    def _last(self, group: GroupId, replica: ReplicaId) -> int:
+    def get_last_index(self, group: GroupId, replica: ReplicaId) -> int:
+        """Returns the index of the last entry on the replica's disk."""
         known = self._durable.get((group, replica))
         return 0 if known is None else known.last
 

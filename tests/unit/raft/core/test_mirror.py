@@ -92,6 +92,33 @@ def test_voter_waits_again_when_steady_writes_keep_the_mirror_one_entry_behind()
     assert count_uncommitted(leader) > 0
 
 
+def test_awaited_mirror_is_not_in_sync_while_it_lacks_a_committed_entry() -> None:
+    leader = lead()
+    fall_behind(leader)
+    for _ in range(2):
+        status = leader.node.status()
+        leader.propose()
+        leader.step(accepted(2, status.term, status.last))
+        leader.tick()
+    leader.propose()
+    status = leader.node.status()
+    assert status.peers[-1].match < status.commit < status.last
+    assert not is_in_sync(leader)
+    leader.step(accepted(2, status.term, status.commit))
+    assert is_in_sync(leader)
+
+
+def test_mirror_is_not_in_sync_until_it_has_an_entry_of_the_new_term() -> None:
+    """A restarted voter may have acknowledged entries beyond the commit index that it remembers."""
+    leader = Single(members(1, learners=1), options=replace(OPTIONS, mirror_wait_ticks=WAIT_TICKS))
+    leader.tick()
+    status = leader.node.status()
+    leader.step(accepted(2, status.term, status.commit))
+    assert not is_in_sync(leader)
+    leader.acknowledge()
+    assert is_in_sync(leader)
+
+
 def test_majority_of_several_voters_does_not_wait_for_a_learner() -> None:
     leader = lead(voters=3)
     leader.propose()
