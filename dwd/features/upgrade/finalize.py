@@ -29,7 +29,15 @@ from dwd.base.units import counted, format_duration
 from dwd.features.upgrade.abort import REASON_CHARACTERS_MAX, require_held_by
 from dwd.features.upgrade.context import UpgradeContext
 from dwd.features.upgrade.core.arguments import bad_arguments_error
-from dwd.features.upgrade.core.values import FINALIZE, ROLL, Phase, Upgrade, UpgradeSpec, choose_defaults_version
+from dwd.features.upgrade.core.values import (
+    FINALIZE,
+    ROLL,
+    Method,
+    Phase,
+    Upgrade,
+    UpgradeSpec,
+    choose_defaults_version,
+)
 from dwd.features.upgrade.migrations.engine import (
     LOOK_SECONDS,
     ROWS_PER_SECOND,
@@ -83,6 +91,8 @@ class FinalizeKind:
             series_for_active_version(target).follows,
         }:
             irreversible.append(f"the upgrade from {series_for_active_version(active).name} skips a series")
+        may_lack_supervisor = upgrade is None and self._context.method is Method.SLOTS
+        condition = ", but only if the nodes run under `dwd slot run`" if may_lack_supervisor else ""
         return JobPlan(
             steps=(RAISE, WALK) if force or not rows else (REHEARSE, RAISE, WALK),
             lines=(
@@ -90,7 +100,7 @@ class FinalizeKind:
                 *map(_describe_migration, migrations),
                 *(f"keep {edit.key} = {edit.value}" for edit in self._list_edits_to_keep_defaults(upgrade, active)),
                 "daemons of earlier releases can no longer start or join after this",
-                *(() if irreversible else ("a rollback is still possible after this",)),
+                *(() if irreversible else (f"a rollback is still possible after this{condition}",)),
             ),
             warnings=(
                 *(f"no rollback is possible after this: {reason}" for reason in irreversible),

@@ -86,6 +86,14 @@ async def test_upgrade_is_recorded_and_finalised_when_it_was_made_by_hand(last: 
     assert (made.source, made.order.target) == (f"{series_for_active_version(NEWEST).name}.0", str(THIS))
 
 
+@pytest.mark.parametrize("phase", [None, Phase.UPGRADED])
+@virtually
+async def test_plan_says_what_a_rollback_needs_when_the_upgrade_was_made_by_hand(phase: Phase | None) -> None:
+    plan = await planned(started(phase=phase, objects=0))
+    assert plan.lines[-1].startswith("a rollback is still possible")
+    assert ("only if the nodes run under `dwd slot run`" in plan.lines[-1]) == (phase is None)
+
+
 @virtually
 async def test_job_waits_when_the_groups_still_rise_by_themselves() -> None:
     world = started(phase=None, objects=0, version=AUTOMATIC - 2)
