@@ -8,9 +8,9 @@ import pytest
 from dwctl.dev.layout import free_ports
 from perf.upgrade.lab import founded, outcome, stock
 from perf.upgrade.wheels import TAGGED, THIS
-from tests.integration.test_ldap import Site
 from tests.support.daemons.directories import BASE, LOOKUP, LOOKUP_WORD, group, group_dn, person, person_dn, run_slapd
 from tests.support.daemons.harness import until
+from tests.support.daemons.ldap_site import Site
 from tests.support.daemons.upgrading import AT_ONCE, obeying_switch, require_tag
 
 pytestmark = pytest.mark.campaign
