@@ -77,7 +77,6 @@ async def create_bucket(
         Action.CREATE_BUCKET, decide_cluster_access(build_access_request(caller, Action.CREATE_BUCKET, bucket))
     )
     owner = _choose_owner(context, caller)
-    require_ordinary(Entity.USER, owner)
     if acl is not None and not CLASSIC_BUCKETS.effective_value(context.meta.view.topology()):
         acl = None if is_ignored_acl(context, bucket, ownership or Ownership.ENFORCED, acl) else acl
     _authorize_initial_settings(caller, bucket, owner, ownership=ownership, acl=acl, then=then)
@@ -136,6 +135,7 @@ def _choose_owner(context: Context, caller: Caller) -> str:
     give them more, so their buckets belong to the shared user STS_USER. An administrator can still name a MinIO user as
     the owner.
     """
+    require_ordinary(Entity.USER, caller.user)
     attributes = context.meta.view.iam_attributes(Entity.USER, caller.user)
     is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin
     return STS_USER if caller.user.startswith(ROLE) or is_from_minio else caller.user
