@@ -25,7 +25,7 @@ CACHE = ROOT / "dist" / "proof"
 PATCHES = Path(__file__).with_name("patches")
 PACKED = ("dwd", "dwctl", "docs", "pyproject.toml", "README.md", "LICENSE")
 
-COMMITS = {"1.0.0": "7b550ad2", "1.1.0": "3fa7dffb", "1.2.0": "02b5cd89", "1.3.0": "c33f78fb"}
+COMMITS = {"1.0.0": "7b550ad2", "1.1.0": "3fa7dffb", "1.2.0": "02b5cd89", "1.3.0": "c33f78fb", "1.4.0": "de12a7d8"}
 """One release of each earlier series, the oldest first."""
 FIRST, SECOND = "1.0.0", "1.1.0"
 """The first knows no upgrades, so the step to the second is unlike all later ones."""

@@ -2,8 +2,8 @@
 
     python -m tests.compat.keep COMMIT
 
-The kept releases are the commits 2b94c24 (0.1.0), 7b550ad2 (1.0.0), 3fa7dffb (1.1.0), 02b5cd89 (1.2.0) and
-c33f78fb (1.3.0). It writes only the files that are missing.
+The kept releases are the commits 2b94c24 (0.1.0), 7b550ad2 (1.0.0), 3fa7dffb (1.1.0), 02b5cd89 (1.2.0),
+c33f78fb (1.3.0) and de12a7d8 (1.4.0). It writes only the files that are missing.
 It needs git, GNU tar, faketime and moto, which `make s3` installs.
 The data is made under a clock that is far behind. So whatever expires or is collected with time has done so before the
 data is first tested, and cannot surprise a test years later.

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.base.releases import Release
-from tests.compat import contents, contents_1_2, contents_1_3
+from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4
 from tests.compat.regions import DEVICES, FACTS, REPOSITORY, REPOSITORY_KEY, Region
 from tests.support.daemons.harness import dwd, until
 
@@ -25,7 +25,7 @@ def make_data(source: Path, root: Path) -> None:
     """Fills `root`. The first region is killed, so that its last writes are only in its logs."""
     release = Release.parse(dwd("--version", source=source).good().out.split()[-1])
     is_first_release, has_iam = release == Release(0, 1, 0), release >= Release(1, 2, 0)
-    has_copy = release >= Release(1, 3, 0)
+    has_copy, has_ldap = release >= Release(1, 3, 0), release >= Release(1, 4, 0)
     regions = [Region(root / name, source=source) for name in (("eu",) if is_first_release else ("eu", "us"))]
     first = regions[0]
     for region in regions:
@@ -58,9 +58,13 @@ def make_data(source: Path, root: Path) -> None:
         if has_copy:
             contents_1_3.store_runbook(first)
             facts["runbook"] = contents_1_3.RUNBOOK
+        if has_ldap:
+            facts |= contents_1_4.store_ldap(first)
+            contents_1_4.store_iam_user(first, facts["key_of_ann"])
+            contents_1_4.store_revoked_key(first, contents_1_4.KEY_REVOKED_ALONE)
         if not is_first_release:
             facts["buckets"].append(contents.VERSIONED)
-            facts |= _use_later_features(first, regions[1], facts["key"], facts["buckets"])
+            facts |= _use_later_features(first, regions[1], facts)
         s3.put_object(Bucket="copies", Key="last", Body=contents.body("last", contents.LARGE_BYTES))
         facts["objects"] = contents.describe(s3, facts["buckets"])
         if has_copy:
@@ -87,8 +91,9 @@ def _make_accounts(region: Region) -> dict[str, Any]:
     return {"key_of_ann": region.s3_settings() | {"access_key": made["id"], "secret_key": made["secret"]}}
 
 
-def _use_later_features(first: Region, second: Region, key: dict[str, str], buckets: list[str]) -> dict[str, Any]:
+def _use_later_features(first: Region, second: Region, facts: dict[str, Any]) -> dict[str, Any]:
     """Adds a second region, versions, an audit log that is partly archived, and a backup. Returns facts of them."""
+    key, buckets = facts["key"], facts["buckets"]
     root, s3 = first.root.parent, first.client(key)
     first.dwctl("settings", "set", "audit.objects=writes", "audit.retention_years=100", "--yes").good()
     first.dwctl("region", "init", first.name, "--endpoint", first.regions, "--yes").good()
@@ -98,6 +103,9 @@ def _use_later_features(first: Region, second: Region, key: dict[str, str], buck
     first.dwctl("audit", "seal").good()
     contents.store_versions(s3)
     second.client(key).put_object(Bucket="coded", Key="from-the-second-region", Body=contents.body("us", 12_000))
+    if "ldap" in facts:
+        contents_1_4.store_revoked_key(first, contents_1_4.KEY_REVOKED_HERE)
+        contents_1_4.store_revoked_key(second, contents_1_4.KEY_REVOKED_BY_PEER)
     for region in (first, second):
         region.dwctl("geo", "sync", "--wait").good()
     recipient = first.dwctl("backup", "keygen", str(root / REPOSITORY_KEY)).good().json["recipient"]

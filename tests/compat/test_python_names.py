@@ -24,29 +24,7 @@ TIE_BREAKS = {
     f"{TRANSLATION}.translator:translated does not take checks_quotients",
 }
 """With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
-EXTENDED_METHODS = {
-    # Only programs call these. dwd never does.
-    "AdminMethods.apply_recovery",
-    "AdminMethods.set_auto_failover",
-    "AdminMethods.apply_cluster_file",
-    "AdminMethods.create_access_key",
-    "AdminMethods.delete_access_key",
-    "AdminMethods.plan_cluster_file",
-    "AdminMethods.create_iam_group",
-    "AdminMethods.list_users",
-    "AdminMethods.set_user",
-    "AdminMethods.set_sign_on",
-    "AdminMethods.sign_in",
-    # dwd passes the new argument only when the new option is used.
-    "SingleSignOn.enable",
-    # The `model` of a handler, which has a new optional field. A subclass inherits it.
-    "BackupPolicyEntry",
-    "GroupEntry",
-    "PolicyEntry",
-    "RoleEntry",
-    "SignOnEntry",
-    "UserEntry",
-}
+EXTENDED_METHODS: set[str] = set()
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """
 LIMIT, OTHER = 1, 2

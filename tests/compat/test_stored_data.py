@@ -17,7 +17,7 @@ import pytest
 from dwctl.dev.layout import free_ports
 from dwd.base.releases import THIS_SERIES, Release
 from perf.upgrade import wheels
-from tests.compat import contents, contents_1_2, contents_1_3
+from tests.compat import contents, contents_1_2, contents_1_3, contents_1_4
 from tests.compat.regions import REPOSITORY, REPOSITORY_KEY, Region, relocated, unpack
 from tests.compat.releases import KEPT, RELEASES, SURFACE
 from tests.support.daemons.clients import SIZES, client_at, content, verify
@@ -150,6 +150,8 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
     assert ann.get_object(Bucket="coded", Key="small")["Body"].read() == contents.body("codedsmall", 12_000)
     assert contents.is_refused(ann.get_object, Bucket="copies", Key="small")
     for region in regions:
+        if "ldap" in facts:
+            contents_1_4.require_all(region, facts)
         finalize(region, version)
 
     until("the abandoned upload is collected", lambda: "Uploads" not in s3.list_multipart_uploads(Bucket="coded"))
@@ -169,6 +171,10 @@ def require_usable(regions: list[Region], facts: dict[str, Any], version: int) -
         assert region.dwctl("cluster", "verify", "--pages").good().json["fragments_found"] > 0
         if "imported_versions" in facts:
             contents_1_2.require_all(region, facts)
+        if "ldap" in facts:
+            contents_1_4.require_all(region, facts)
+    if "ldap" in facts:
+        contents_1_4.require_operator_roles(first, facts)
     if "runbook" in facts:
         contents_1_3.require_runbook(first)
     if "audit" in facts:
@@ -191,6 +197,8 @@ def require_restorable(release: str, root: Path, source: Path | None) -> None:
             contents_1_2.require_all(region, facts)
         if "runbook" in facts:
             contents_1_3.require_runbook(region)
+        if "ldap" in facts:
+            contents_1_4.require_all(region, facts)
 
 
 def restore_jobs(region: Region) -> list[str]:
