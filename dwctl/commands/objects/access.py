@@ -2,18 +2,25 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from dwctl.commands.objects.policy import indent_json, warn_of_absent_keys
 from dwctl.output import Output
 from dwctl.session import Client, ContextOption, admin, as_document
+from dwctl.tables import table
 from dwd.base.errors import InvalidArgument
+from dwd.base.escaping import escape_invisible
 from dwd.base.exits import Exit
+
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1.access_pb2 import EffectiveGrant
 
 app = typer.Typer(no_args_is_help=True)
 UNSIGNED = "-"
+_GRANT_COLUMNS = ("access", "keys", "reason")
 
 
 @app.command(epilog="Example: dwctl access explain bob s3:GetObject photos/cat.jpg --with aws:SourceIp=10.0.0.7")
@@ -64,6 +71,35 @@ def show(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(hel
     sink.print_result(as_document(access), "\n".join(lines))
 
 
+@app.command(epilog="Example: dwctl access who photos")
+def who(client: Client, sink: Output, bucket: Annotated[str, typer.Argument(help="The bucket's name.")]) -> None:
+    """List everybody who can list, read, write, delete or administer a bucket, and why."""
+    reply = _read_pages(client, client.access.ListBucketGrants, client.access_pb.ListBucketGrantsRequest(bucket=bucket))
+    rows = (
+        (f"{grant.principal} ({grant.login})" if grant.login else grant.principal, *_describe_grant(grant))
+        for grant in reply.grants
+    )
+    sink.table(table("grants", ("who", *_GRANT_COLUMNS), rows), as_document(reply))
+    for note in reply.notes:
+        sink.note(f"warning: {note}")
+
+
+@app.command(epilog="Example: dwctl access of ann")
+def of(
+    client: Client, sink: Output, user: Annotated[str, typer.Argument(help="A user, or a directory login.")]
+) -> None:
+    """List a user's keys, tokens and buckets, and what the user can do in each bucket."""
+    reply = _read_pages(client, client.access.ListUserGrants, client.access_pb.ListUserGrantsRequest(user=user))
+    login = f" ({escape_invisible(reply.login)})" if reply.login else ""
+    sink.note(f"user {reply.user}{login}: {reply.inactive or 'active'}")
+    for label, names in (("keys", reply.access_keys), ("tokens", reply.tokens), ("owns", reply.owned_buckets)):
+        sink.note(f"  {label:<8}{', '.join(names) or 'none'}")
+    rows = ((grant.bucket, *_describe_grant(grant)) for grant in reply.grants)
+    sink.table(table("grants", ("bucket", *_GRANT_COLUMNS), rows), as_document(reply))
+    for note in reply.notes:
+        sink.note(f"warning: {note}")
+
+
 @app.command("new-buckets", epilog="Example: dwctl access new-buckets classic")
 def new_buckets(
     client: Client,
@@ -84,6 +120,25 @@ def new_buckets(
         setting = client.ask(client.access.GetNewBuckets, client.access_pb.GetNewBucketsRequest())
     name = "classic" if setting.classic else "private"
     sink.print_result({"new_buckets": name}, f"new buckets are {name}")
+
+
+def _read_pages(client: Client, method: Callable[..., Any], request: Any) -> Any:
+    """Returns the first reply, with the grants and notes of all pages."""
+    reply = page = client.ask(method, request)
+    while page.next_after > request.after:
+        request.after = page.next_after
+        page = client.ask(method, request)
+        reply.grants.extend(page.grants)
+        reply.notes.extend([note for note in page.notes if note not in reply.notes])
+    reply.next_after = ""
+    return reply
+
+
+def _describe_grant(grant: EffectiveGrant) -> tuple[str, str, str]:
+    mark = " (inactive)" if grant.inactive else " (conditional)" if grant.conditions else ""
+    keys = f"{grant.key_pattern} except {', '.join(grant.except_keys)}" if grant.except_keys else grant.key_pattern
+    reason = f"public: {grant.reason}" if grant.source == "public" else grant.reason
+    return ", ".join(grant.access) + mark, keys, "; ".join(filter(None, (reason, *grant.conditions, grant.inactive)))
 
 
 def _parse_condition(text: str) -> tuple[str, str]:

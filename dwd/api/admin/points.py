@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     from dwd.api.admin.why.explanation import Explanation, Reason
     from dwd.api.admin.why.snapshot import ClusterSnapshot
     from dwd.base.settings.proposal import Proposal
+    from dwd.meta.core.control.iam.entities import Attributes
+    from dwd.meta.core.control.rows import Role
     from dwd.meta.view import ControlView
 
     Explainer = Callable[[AdminContext, ClusterSnapshot, str], Awaitable[Explanation | None]]
@@ -37,5 +39,7 @@ KEY_WARNINGS: ExtensionPoint[Callable[[AdminContext], Awaitable[str]]] = Extensi
 """Hooks that describe what stays readable after an encryption key is disabled."""
 SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
 """Predicates that return whether only the cluster itself writes to a bucket."""
+DIRECTORY_GROUPS: ExtensionPoint[Callable[[AdminContext], list[tuple[str, Attributes, list[Role]]]]] = ExtensionPoint()
+"""Hooks that list each mapped directory group, with the user attributes and the operator roles that it gives."""
 PERSONAL_KEYS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
 """Predicates that return whether an access key is assigned to a person."""

@@ -73,7 +73,14 @@ BUILT_IN_SERVICES = (
         name="BucketAccess",
         proto="access",
         build="dwd.api.admin.rpc.bucket_access:BucketAccessServicer",
-        access={"ExplainAccess": READ, "ShowAccess": READ, "GetNewBuckets": READ, "SetNewBuckets": OPERATE},
+        access={
+            "ExplainAccess": READ,
+            "ShowAccess": READ,
+            "ListBucketGrants": Access(roles=READ.roles, effect=Effect.INSPECT),
+            "ListUserGrants": Access(roles=READ.roles, effect=Effect.INSPECT),
+            "GetNewBuckets": READ,
+            "SetNewBuckets": OPERATE,
+        },
     ),
     Service(
         name="BucketConfiguration",

@@ -3,6 +3,7 @@
 from typing import Any
 
 from dwd.api.admin.kinds.declaration import KINDS
+from dwd.api.admin.points import DIRECTORY_GROUPS
 from dwd.api.plugins.access import ADMIN, READ
 from dwd.api.plugins.feature import Feature, Service, WorkerSpec
 from dwd.features.alerting.points import ALERT_RULES
@@ -40,5 +41,9 @@ FEATURE = Feature(
     ),
     admin_only=("ldap.",),
     audited_fields="bind_dn group_base user_base user_filter",
-    extensions=(KINDS.add("dwd.features.ldap.kinds:KINDS"), ALERT_RULES.add("dwd.features.ldap.alerts:SECTIONS")),
+    extensions=(
+        DIRECTORY_GROUPS.add("dwd.features.ldap.review:list_mapped_groups", when=_is_in_use),
+        KINDS.add("dwd.features.ldap.kinds:KINDS"),
+        ALERT_RULES.add("dwd.features.ldap.alerts:SECTIONS"),
+    ),
 )

@@ -5,20 +5,21 @@ from __future__ import annotations
 from contextlib import suppress
 
 from dwd.api.admin import iam
+from dwd.api.admin.access_review import explain_inactive_key, explain_inactive_user
 from dwd.api.admin.context import OPERATOR
+from dwd.api.admin.rpc.access_review import list_bucket_grants, list_user_grants
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
 from dwd.base.errors import InvalidArgument, NotFound
-from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, EXPIRES, Entity
+from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, Entity
 from dwd.meta.core.control.queries import GetUser
-from dwd.meta.core.control.rows import Standing
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.access.acl import Group
 from dwd.objects.access.actions import match_actions
 from dwd.objects.access.keys import is_known_key
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import BLOCK_NAMES
-from dwd.objects.iam.directory import explain_suspension
+from dwd.objects.iam.logins import resolve_user
 from dwd.objects.iam.policies import PolicyReader
 from dwd.objects.settings import CLASSIC_BUCKETS
 from dwd.objects.values import Caller
@@ -75,6 +76,12 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
             reply.policy = (await access.policy(OPERATOR, bucket, deadline=deadline)).decode()
         return reply
 
+    async def ListBucketGrants(self, request: pb.ListBucketGrantsRequest, context: Context) -> pb.ListBucketGrantsReply:
+        return await list_bucket_grants(self._context, request)
+
+    async def ListUserGrants(self, request: pb.ListUserGrantsRequest, context: Context) -> pb.ListUserGrantsReply:
+        return await list_user_grants(self._context, request)
+
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
         """Returns whether new buckets get S3's former defaults: writers own objects, and public access is unblocked."""
         return pb.NewBuckets(classic=CLASSIC_BUCKETS.effective_value(self._context.meta.view.topology()))
@@ -89,6 +96,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         """Returns the caller, and why its authentication would fail (empty if it would succeed). Raises NotFound."""
         meta, policies = self._context.meta, PolicyReader(self._context.meta.view)
         await meta.refresh_view(deadline=self._context.deadline())
+        name = name and resolve_user(meta.view, name)
         row = meta.view.access_key(key).key
         if key and (row is None or row.user != name):
             message = f"user {name[:63]!r} has no access key {key[:128]!r}"
@@ -110,11 +118,7 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         rights = await policies.build_user_rights(
             meta.view.iam_attributes(Entity.USER, name), key=limits.get(DOCUMENT, "")
         )
-        refusals = {
-            "the user is disabled": user.standing is Standing.DISABLED,
-            "the directory has suspended the user": bool(explain_suspension(meta.view, name)),
-            "the key is disabled": row is not None and row.standing is Standing.DISABLED,
-            "the key has expired": 0 < int(limits.get(EXPIRES, 0)) <= self._context.clock.unix_ms(),
-        }
-        caller = Caller(user=name, access_key=key, admin=user.admin, rights=rights)
-        return caller, next((why for why, holds in refusals.items() if holds), "")
+        refusal = explain_inactive_user(meta.view, user)
+        if row is not None and not refusal:
+            refusal = explain_inactive_key(meta.view, row, self._context.clock.unix_ms())
+        return Caller(user=name, access_key=key, admin=user.admin, rights=rights), refusal

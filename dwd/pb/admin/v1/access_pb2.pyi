@@ -198,6 +198,215 @@ class Granted(_message.Message):
 Global___Granted: _TypeAlias = Granted  # noqa: Y015
 
 @_typing.final
+class EffectiveGrant(_message.Message):
+    """What one principal can do in one bucket, for one reason."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PRINCIPAL_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
+    INACTIVE_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    ACCESS_FIELD_NUMBER: _builtins.int
+    KEY_PATTERN_FIELD_NUMBER: _builtins.int
+    EXCEPT_KEYS_FIELD_NUMBER: _builtins.int
+    CONDITIONS_FIELD_NUMBER: _builtins.int
+    SOURCE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    principal: _builtins.str
+    """anonymous, directory/DN, operator/NAME, role/NAME, token/ID or user/NAME."""
+    login: _builtins.str
+    """The directory login of a user, or the name of a token."""
+    inactive: _builtins.str
+    """Why the principal cannot use the grant now. Empty if it can."""
+    bucket: _builtins.str
+    key_pattern: _builtins.str
+    """The keys that the grant covers, with the wildcards * and ?."""
+    source: _builtins.str
+    """ownership, administrator, policy, group, role, bucket-policy, acl, public, operator or iam-api."""
+    reason: _builtins.str
+    """Names the policy and the statement, if there is one."""
+    @_builtins.property
+    def access(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Some of list, read, write, delete and administer."""
+
+    @_builtins.property
+    def except_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Patterns of the keys that a Deny or NotResource excludes."""
+
+    @_builtins.property
+    def conditions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What depends on the request. Each starts with "if" or "unless"."""
+
+    def __init__(
+        self,
+        *,
+        principal: _builtins.str = ...,
+        login: _builtins.str = ...,
+        inactive: _builtins.str = ...,
+        bucket: _builtins.str = ...,
+        access: _abc.Iterable[_builtins.str] | None = ...,
+        key_pattern: _builtins.str = ...,
+        except_keys: _abc.Iterable[_builtins.str] | None = ...,
+        conditions: _abc.Iterable[_builtins.str] | None = ...,
+        source: _builtins.str = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access", b"access", "bucket", b"bucket", "conditions", b"conditions", "except_keys", b"except_keys", "inactive", b"inactive", "key_pattern", b"key_pattern", "login", b"login", "principal", b"principal", "reason", b"reason", "source", b"source"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___EffectiveGrant: _TypeAlias = EffectiveGrant  # noqa: Y015
+
+@_typing.final
+class ListBucketGrantsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    after: _builtins.str
+    """The next_after of the previous page."""
+    limit: _builtins.int
+    """A page ends after the principal with which it has this many grants. Default and maximum: 2,000."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        after: _builtins.str = ...,
+        limit: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket", "limit", b"limit"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListBucketGrantsRequest: _TypeAlias = ListBucketGrantsRequest  # noqa: Y015
+
+@_typing.final
+class ListBucketGrantsReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GRANTS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    NEXT_AFTER_FIELD_NUMBER: _builtins.int
+    next_after: _builtins.str
+    """Empty on the last page."""
+    @_builtins.property
+    def grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___EffectiveGrant]:
+        """Sorted by principal. A public grant is listed only for anonymous."""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What was not checked."""
+
+    def __init__(
+        self,
+        *,
+        grants: _abc.Iterable[Global___EffectiveGrant] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+        next_after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["grants", b"grants", "next_after", b"next_after", "notes", b"notes"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListBucketGrantsReply: _TypeAlias = ListBucketGrantsReply  # noqa: Y015
+
+@_typing.final
+class ListUserGrantsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    """A user's name, or a directory login."""
+    after: _builtins.str
+    """The next_after of the previous page."""
+    limit: _builtins.int
+    """A page ends after the bucket with which it has this many grants. Default and maximum: 2,000."""
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        after: _builtins.str = ...,
+        limit: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "limit", b"limit", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListUserGrantsRequest: _TypeAlias = ListUserGrantsRequest  # noqa: Y015
+
+@_typing.final
+class ListUserGrantsReply(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    USER_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
+    INACTIVE_FIELD_NUMBER: _builtins.int
+    ACCESS_KEYS_FIELD_NUMBER: _builtins.int
+    TOKENS_FIELD_NUMBER: _builtins.int
+    OWNED_BUCKETS_FIELD_NUMBER: _builtins.int
+    GRANTS_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    NEXT_AFTER_FIELD_NUMBER: _builtins.int
+    user: _builtins.str
+    login: _builtins.str
+    """The user's directory login, if any."""
+    inactive: _builtins.str
+    """Why the user's credentials are refused. Empty if they work."""
+    next_after: _builtins.str
+    """Empty on the last page."""
+    @_builtins.property
+    def access_keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the keys that work while the user is active."""
+
+    @_builtins.property
+    def tokens(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """The IDs of the valid tokens that act as the user, or that a sign-in gave them."""
+
+    @_builtins.property
+    def owned_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def grants(self) -> _containers.RepeatedCompositeFieldContainer[Global___EffectiveGrant]:
+        """Sorted by bucket."""
+
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What was not checked."""
+
+    def __init__(
+        self,
+        *,
+        user: _builtins.str = ...,
+        login: _builtins.str = ...,
+        inactive: _builtins.str = ...,
+        access_keys: _abc.Iterable[_builtins.str] | None = ...,
+        tokens: _abc.Iterable[_builtins.str] | None = ...,
+        owned_buckets: _abc.Iterable[_builtins.str] | None = ...,
+        grants: _abc.Iterable[Global___EffectiveGrant] | None = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+        next_after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_keys", b"access_keys", "grants", b"grants", "inactive", b"inactive", "login", b"login", "next_after", b"next_after", "notes", b"notes", "owned_buckets", b"owned_buckets", "tokens", b"tokens", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListUserGrantsReply: _TypeAlias = ListUserGrantsReply  # noqa: Y015
+
+@_typing.final
 class GetNewBucketsRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

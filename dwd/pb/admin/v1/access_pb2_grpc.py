@@ -44,6 +44,16 @@ class BucketAccessStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.ShowAccessRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_access__pb2.ShowAccessReply.FromString,
                 _registered_method=True)
+        self.ListBucketGrants = channel.unary_unary(
+                '/dwd.admin.v1.BucketAccess/ListBucketGrants',
+                request_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListBucketGrantsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListBucketGrantsReply.FromString,
+                _registered_method=True)
+        self.ListUserGrants = channel.unary_unary(
+                '/dwd.admin.v1.BucketAccess/ListUserGrants',
+                request_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListUserGrantsRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListUserGrantsReply.FromString,
+                _registered_method=True)
         self.GetNewBuckets = channel.unary_unary(
                 '/dwd.admin.v1.BucketAccess/GetNewBuckets',
                 request_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.GetNewBucketsRequest.SerializeToString,
@@ -69,6 +79,20 @@ class BucketAccessServicer:
 
     def ShowAccess(self, request, context):
         """Returns the access settings of a bucket. Errors: NotFound.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListBucketGrants(self, request, context):
+        """Lists everybody who can use a bucket, with the reasons. Errors: NotFound.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListUserGrants(self, request, context):
+        """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -100,6 +124,16 @@ def add_BucketAccessServicer_to_server(servicer, server):
                     servicer.ShowAccess,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_access__pb2.ShowAccessRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.ShowAccessReply.SerializeToString,
+            ),
+            'ListBucketGrants': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListBucketGrants,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListBucketGrantsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListBucketGrantsReply.SerializeToString,
+            ),
+            'ListUserGrants': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListUserGrants,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListUserGrantsRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_access__pb2.ListUserGrantsReply.SerializeToString,
             ),
             'GetNewBuckets': grpc.unary_unary_rpc_method_handler(
                     servicer.GetNewBuckets,
@@ -166,6 +200,60 @@ class BucketAccess:
             '/dwd.admin.v1.BucketAccess/ShowAccess',
             dwd_dot_admin_dot_v1_dot_access__pb2.ShowAccessRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_access__pb2.ShowAccessReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListBucketGrants(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.BucketAccess/ListBucketGrants',
+            dwd_dot_admin_dot_v1_dot_access__pb2.ListBucketGrantsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_access__pb2.ListBucketGrantsReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListUserGrants(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.BucketAccess/ListUserGrants',
+            dwd_dot_admin_dot_v1_dot_access__pb2.ListUserGrantsRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_access__pb2.ListUserGrantsReply.FromString,
             options,
             channel_credentials,
             insecure,

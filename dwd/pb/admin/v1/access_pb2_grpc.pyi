@@ -37,6 +37,10 @@ class BucketAccessStub:
     """
     ShowAccess: _grpc.UnaryUnaryMultiCallable[_access_pb2.ShowAccessRequest, _access_pb2.ShowAccessReply]
     """Returns the access settings of a bucket. Errors: NotFound."""
+    ListBucketGrants: _grpc.UnaryUnaryMultiCallable[_access_pb2.ListBucketGrantsRequest, _access_pb2.ListBucketGrantsReply]
+    """Lists everybody who can use a bucket, with the reasons. Errors: NotFound."""
+    ListUserGrants: _grpc.UnaryUnaryMultiCallable[_access_pb2.ListUserGrantsRequest, _access_pb2.ListUserGrantsReply]
+    """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound."""
     GetNewBuckets: _grpc.UnaryUnaryMultiCallable[_access_pb2.GetNewBucketsRequest, _access_pb2.NewBuckets]
     """Returns the default access settings for new buckets."""
     SetNewBuckets: _grpc.UnaryUnaryMultiCallable[_access_pb2.NewBuckets, _access_pb2.NewBuckets]
@@ -51,6 +55,10 @@ class BucketAccessAsyncStub(BucketAccessStub):
     """
     ShowAccess: _aio.UnaryUnaryMultiCallable[_access_pb2.ShowAccessRequest, _access_pb2.ShowAccessReply]  # type: ignore[assignment]
     """Returns the access settings of a bucket. Errors: NotFound."""
+    ListBucketGrants: _aio.UnaryUnaryMultiCallable[_access_pb2.ListBucketGrantsRequest, _access_pb2.ListBucketGrantsReply]  # type: ignore[assignment]
+    """Lists everybody who can use a bucket, with the reasons. Errors: NotFound."""
+    ListUserGrants: _aio.UnaryUnaryMultiCallable[_access_pb2.ListUserGrantsRequest, _access_pb2.ListUserGrantsReply]  # type: ignore[assignment]
+    """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound."""
     GetNewBuckets: _aio.UnaryUnaryMultiCallable[_access_pb2.GetNewBucketsRequest, _access_pb2.NewBuckets]  # type: ignore[assignment]
     """Returns the default access settings for new buckets."""
     SetNewBuckets: _aio.UnaryUnaryMultiCallable[_access_pb2.NewBuckets, _access_pb2.NewBuckets]  # type: ignore[assignment]
@@ -74,6 +82,22 @@ class BucketAccessServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_access_pb2.ShowAccessReply, _abc.Awaitable[_access_pb2.ShowAccessReply]]:
         """Returns the access settings of a bucket. Errors: NotFound."""
+
+    @_abc_1.abstractmethod
+    def ListBucketGrants(
+        self,
+        request: _access_pb2.ListBucketGrantsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_access_pb2.ListBucketGrantsReply, _abc.Awaitable[_access_pb2.ListBucketGrantsReply]]:
+        """Lists everybody who can use a bucket, with the reasons. Errors: NotFound."""
+
+    @_abc_1.abstractmethod
+    def ListUserGrants(
+        self,
+        request: _access_pb2.ListUserGrantsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_access_pb2.ListUserGrantsReply, _abc.Awaitable[_access_pb2.ListUserGrantsReply]]:
+        """Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound."""
 
     @_abc_1.abstractmethod
     def GetNewBuckets(

@@ -15,6 +15,7 @@ from google.protobuf.descriptor import FieldDescriptor
 from dwd.api.console.frame import Frame
 from dwd.api.console.page import Arguments, Page, View
 from dwd.api.console.pages import (
+    access,
     bucket_rules,
     bucket_settings,
     buckets,
@@ -53,7 +54,7 @@ from tests.support.cli.samples import SampleNode
 from tests.support.fakes.manual_clock import ManualClock
 
 MODULES = backups, buckets, conflicts, consensus, events, healing, jobs, objects, placement, regions, runbooks
-MODULES += bucket_rules, bucket_settings, policies, roles, users
+MODULES += access, bucket_rules, bucket_settings, policies, roles, users
 PAGES = {page.path: page for module in (*MODULES, compliance, pages, settings, shards) for page in module.PAGES}
 del PAGES["/ui/backups/drills/{drill}"]  # it reads a file, which no sample makes up
 MARKUP = "\"'><script>**`<script>`**"

@@ -1,0 +1,110 @@
+"""Builds the pages of grants that ListBucketGrants and ListUserGrants return."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dwd.api.admin import users
+from dwd.api.admin.access_review import ANONYMOUS, AccessReview, Subject, explain_inactive_key
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import NotFound
+from dwd.base.units import MIB, join_first_few
+from dwd.objects.access.decide import BucketRules
+from dwd.objects.access.effective import EffectiveGrant
+from dwd.objects.access.ownership import Ownership
+from dwd.objects.access_rules import Rules
+from dwd.objects.iam.logins import resolve_user
+from dwd.pb.admin.v1 import access_pb2 as pb
+
+PAGE_GRANTS, PAGE_BYTES, PAGE_SECONDS = 2_000, MIB, 5.0
+
+
+class _Page:
+    """Collects grants until there are enough, or the time is up."""
+
+    def __init__(self, context: AdminContext, limit: int) -> None:
+        self.grants: list[pb.EffectiveGrant] = []
+        self._clock, self._limit, self._bytes = context.clock, min(limit or PAGE_GRANTS, PAGE_GRANTS), 0
+        self._deadline = context.clock.monotonic() + PAGE_SECONDS
+
+    def add(
+        self, subject: Subject, bucket: str, grants: Iterable[EffectiveGrant], public: list[EffectiveGrant]
+    ) -> None:
+        for grant in grants:
+            message = pb.EffectiveGrant(
+                principal=subject.name,
+                login=subject.login,
+                inactive="" if grant.source == "operator" else subject.inactive,
+                bucket=bucket,
+                access=grant.access,
+                key_pattern=grant.keys,
+                except_keys=grant.except_keys,
+                conditions=grant.conditions,
+                source="public" if grant in public else grant.source,
+                reason=grant.reason,
+            )
+            self.grants.append(message)
+            self._bytes += message.ByteSize()
+
+    def is_full(self) -> bool:
+        return len(self.grants) >= self._limit or self._bytes >= PAGE_BYTES or self._clock.monotonic() > self._deadline
+
+
+async def list_bucket_grants(context: AdminContext, request: pb.ListBucketGrantsRequest) -> pb.ListBucketGrantsReply:
+    """Lists who can use a bucket. A public grant appears once, and not again for each user. Raises NotFound."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    if (row := context.meta.view.bucket(request.bucket)) is None:
+        message = f"bucket {request.bucket[:63]!r} not found"
+        raise NotFound("objects.no_such_bucket", message, hint="run `dwctl bucket list` to list buckets")
+    review, page = AccessReview(context), _Page(context, request.limit)
+    rules = await Rules(context.meta).load_rules(row)
+    reply = pb.ListBucketGrantsReply(notes=_warn_of_object_acls([row.name] if _has_object_acls(rules) else []))
+    public = await review.find_grants(ANONYMOUS, row.name, rules)
+    async for subject in review.iter_subjects(row.name, request.after):
+        grants = await review.find_grants(subject, row.name, rules)
+        page.add(subject, row.name, (grant for grant in grants if subject is ANONYMOUS or grant not in public), public)
+        if page.is_full():
+            reply.next_after = subject.name
+            break
+    reply.grants.extend(page.grants)
+    return reply
+
+
+async def list_user_grants(context: AdminContext, request: pb.ListUserGrantsRequest) -> pb.ListUserGrantsReply:
+    """Lists a user's credentials, buckets and grants. Raises NotFound."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    view = context.meta.view
+    account = await users.read_user(context, resolve_user(view, request.user))
+    review, page, cache = AccessReview(context), _Page(context, request.limit), Rules(context.meta)
+    tokens = await review.list_user_tokens(account.user.name)
+    subject, now_ms, with_acls = await review.describe_user(account.user, tokens), context.clock.unix_ms(), []
+    reply = pb.ListUserGrantsReply(
+        user=account.user.name,
+        login=subject.login,
+        inactive=subject.inactive,
+        access_keys=[key.access_key for key in account.keys if not explain_inactive_key(view, key, now_ms)],
+        tokens=[token.token for token in tokens],
+        owned_buckets=[row.name for row in view.buckets(account.user.name)],
+    )
+    for row in (row for rows in view.bucket_pages() for row in rows if row.name > request.after):
+        rules = await cache.load_rules(row)
+        public = await review.find_grants(ANONYMOUS, row.name, rules)
+        page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)
+        if _has_object_acls(rules):
+            with_acls.append(row.name)
+        if page.is_full():
+            reply.next_after = row.name
+            break
+    reply.grants.extend(page.grants)
+    reply.notes.extend(_warn_of_object_acls(with_acls))
+    return reply
+
+
+def _has_object_acls(rules: BucketRules) -> bool:
+    return rules.ownership is not Ownership.ENFORCED
+
+
+def _warn_of_object_acls(buckets: list[str]) -> list[str]:
+    if not buckets:
+        return []
+    return [f"ACLs are enabled in {join_first_few(buckets)}: the owners and ACLs of single objects were not checked"]
