@@ -12,7 +12,7 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import job_name
 from dwd.base.units import counted
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.control_kinds import PAUSED
+from dwd.features.backup.core.control_kinds import PAUSED, PENDING_RESTORES
 from dwd.features.backup.core.saved_control import SavedControl
 from dwd.features.backup.restore.attempts import list_open_restores
 from dwd.features.backup.restore.core.spec import KIND, RestoreSpec, VersionChoice, format_stamp_time, parse_spec
@@ -26,7 +26,7 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records
 
-PENDING = "restore.pending"
+PENDING = PENDING_RESTORES
 PREFIX = "restore: "
 """The prefix of every status line."""
 _NO_RECORDS = (

@@ -4,7 +4,8 @@ The commands are for the control Raft group. A bucket document is one S3 configu
 or lifecycle rules. A remote is a registered external S3 server.
 
 Invariants:
-* whatever existed before the job is unchanged, except that restoring accounts also overwrites cluster settings;
+* whatever existed before the job is unchanged, except that restoring accounts also overwrites cluster settings, and
+  that the first administrator of a new cluster gets the saved policies and grants;
 * a bucket is created with its own settings and compliance frameworks, before any of its objects can be read;
 * configuration that contacts other servers or deletes data automatically is restored only with the option `connect`.
 """
@@ -27,6 +28,7 @@ from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.control import FRAMEWORKS
+from dwd.features.backup.core.control_kinds import PENDING_RESTORES
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.features.backup.restore.iam import IamRestore
 from dwd.features.backup.restore.source import Source
@@ -294,7 +296,7 @@ class Settings:
         if lacking:
             self.notes.append(f"user {user.name} is disabled, without keys or policies: its {lacking} is not restored")
             return
-        if user.iam and self.may_configure(row):
+        if user.iam and (self.may_configure(row) or self._is_first_admin(row)):
             yield ChangeIam(edits=(build_edit(Entity.USER, user.name, dict(user.iam)),))
         yield from self._restore_keys(user)
 
@@ -341,7 +343,14 @@ class Settings:
         if row is None or self.may_configure(row):
             return False
         own = self._view.iam_attributes(Entity.USER, user.name)
-        return (row.admin, row.standing, own) != (user.admin, user.standing, dict(user.iam))
+        attributes_differ = own != dict(user.iam) and not self._is_first_admin(row)
+        return attributes_differ or (row.admin, row.standing) != (user.admin, user.standing)
+
+    def _is_first_admin(self, row: UserRow | None) -> bool:
+        """Returns whether `dwd init --from-backup` created this user, so that it stands for the saved one."""
+        if row is None or not row.admin or self._view.iam_attributes(Entity.USER, row.name):
+            return False
+        return self._view.has_records(PENDING_RESTORES)
 
 
 def build_set_remote(dr: DrContext, saved: SavedRemote) -> SetRemote:
