@@ -7,6 +7,7 @@ PAGE/KEY, whose secret is that key.
 
 from __future__ import annotations
 
+import asyncio
 import hmac
 from collections.abc import Iterable
 from contextlib import AbstractAsyncContextManager
@@ -15,8 +16,10 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, Corrupt, NoSpace, VersionRefused
 from dwd.base.frozen import frozen
+from dwd.meta.client import MetaClient
 from dwd.meta.core.control.iam.entities import Entity
 from dwd.meta.core.control.records.table import VERSION as RECORDS_VERSION
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
@@ -92,6 +95,22 @@ class DeletedKeys:
             return _Page(entries=_append(old.entries if old else (), key_id, digests, revoke=revoke))
 
         await self._pages.update(f"{page}/{_hash(key.hex())}", append, secret=key)
+
+
+async def share_pages(meta: MetaClient, clock: Clock, ring: Keyring) -> None:
+    """Sends the revocations from before this cluster became a region, and stores those of release 1.4 as records.
+
+    Backups then have the revocations of all regions.
+    """
+    pages, view = ReplicatedRecords(PAGES, meta=meta, clock=clock, ring=ring), meta.view
+    for number in range(16**_PAGE_CHARACTERS):
+        for name in PAGES.list_names(view, f"{number:0{_PAGE_CHARACTERS}x}/"):
+            record, former = PAGES.read_stored(view, name)
+            if _FORMER.is_unshared(view, name):
+                await pages.update(name, lambda page: page)
+            elif former.open_secret and PAGES.decode(record) != PAGES.decode(PAGES.combine(record, former)):
+                await pages.copy_to_record(name)
+        await asyncio.sleep(0)
 
 
 def require_ordinary_key(key_id: str) -> None:

@@ -163,9 +163,10 @@ class ReplicatedRecords(Generic[V]):
             try:
                 await self._write_record(record, write)
             except Conflict:  # the former format has the change, which must not be made twice
-                await retry_on_conflict(self._kind.build_path(name), partial(self._copy_to_record, name))
+                await retry_on_conflict(self._kind.build_path(name), partial(self.copy_to_record, name))
 
-    async def _copy_to_record(self, name: str) -> None:
+    async def copy_to_record(self, name: str) -> None:
+        """Adds to the record what only its former format has. Raises Conflict after a concurrent write."""
         record, _, write = await self._plan_write(name, lambda value: value, None)
         if (record.values, self._open_secret(record)) != ((write.value,), write.secret):  # another writer may copy it
             await self._write_record(record, write)

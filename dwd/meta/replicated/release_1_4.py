@@ -118,6 +118,14 @@ class DeletedKeyPages:
         row = view.find_record(_LOCAL_PAGES + page)
         return open_record_secret(row, ring) if row else b""
 
+    def is_unshared(self, view: ControlView, name: str) -> bool:
+        """Returns whether this region's page has changes that it did not send, such as those from before it joined."""
+        page, _, key_name = name.partition("/")
+        if (row := view.find_record(_LOCAL_PAGES + page)) is None:
+            return False
+        own, shared = json.loads(row.body), _read_notes(view, _SHARED_PAGES + name)
+        return bool(own["key_name"] == key_name and own["dot"] > max(shared.seen, default=0))
+
     def read(self, view: ControlView, name: str) -> Stored:
         page, _, key_name = name.partition("/")
         shared = _read_notes(view, _SHARED_PAGES + name).values(_ENTRIES)

@@ -70,6 +70,8 @@ class AccountReceiver:
     The callback `require_confirmed` raises if this region may have restarted on rolled-back disks. It is called before
     a bucket is deleted, because a bucket that still has objects here is revived instead. Objects that a rollback
     brought back must not revive a bucket, nor must copies that `is_drop_pending` says are about to be dropped.
+
+    The callback `share_records` turns into replicated records what an earlier release stored in other forms.
     """
 
     name = "accounts.settle"
@@ -84,7 +86,9 @@ class AccountReceiver:
         clock: Clock,
         require_confirmed: Callable[[], Awaitable[None]],
         is_drop_pending: Callable[[str], Awaitable[bool]] | None = None,
+        share_records: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
+        self._share_records = share_records
         self._meta = meta
         self._links = links
         self._require_confirmed = require_confirmed
@@ -180,7 +184,9 @@ class AccountReceiver:
                 await self._merge_page([OfferedAccount(account=account) for account in pending.values()])
                 for region in federation.peers():
                     await self._fetch_record_secrets(region)
-            else:
+            if self._share_records:
+                await self._share_records()
+            if not pending:
                 self._checked_revision = revision
 
     async def _find_pending_records(self) -> dict[str, Account]:

@@ -141,6 +141,24 @@ async def test_concurrent_revocations_are_all_in_the_record_and_count_once(tmp_p
             assert not deleted_keys.is_revoked(node.meta.view, node.ring, name, "other secret")
 
 
+@pytest.mark.usefixtures("_old_us")
+async def test_revocations_from_before_joining_are_sent_and_those_of_an_earlier_version_become_records(tmp_path):
+    async with clusters(tmp_path, "eu", "us") as world:
+        eu, us = (site.node for site in world.sites)
+        async with serving(eu) as first, serving(us) as second:
+            await first.key("u", id="early", secret="leaked secret")
+            await first.admin("DeleteAccessKey", id="early")
+            await world.federate()
+            await until(lambda: deleted_keys.was_deleted(us.meta.view, "early"), "the earlier revocation")
+            await second.key("u", id="late", secret="leaked secret")
+            await second.admin("DeleteAccessKey", id="late")
+            only_records = replace(deleted_keys.PAGES, former=None)
+            await until(lambda: len(only_records.list_names(eu.meta.view)) == 2, "a record for the other region's page")
+            await world.converge()
+            names = only_records.list_names(eu.meta.view)
+            assert all(only_records.find_with_secret(eu.meta.view, eu.ring, name)[1] for name in names)
+
+
 async def test_no_command_lists_or_changes_what_is_kept_for_the_earlier_release(tmp_path):
     async with object_node(tmp_path) as node, serving(node) as world:
         await writer(DIRECTORY, node).put(DEFAULT, StoredDirectory(settings="{}"), secret=b"password")
