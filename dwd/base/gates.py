@@ -18,6 +18,7 @@ def _gate(version: int, description: str) -> int:
 
 
 # Series 1.5
+ACCOUNT_DENIALS = _gate(22, "A bucket policy can deny the whole account.")
 REPLICATED_RECORDS = _gate(22, "Features store records that replicate between regions.")
 
 # Series 1.4

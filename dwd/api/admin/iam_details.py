@@ -13,7 +13,7 @@ from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.units import KIB
 from dwd.meta.core.control.iam import details as stored
-from dwd.meta.core.control.iam.entities import YES, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, YES, Attributes, Entity
 from dwd.objects.access.document import check_policy_size
 
 TAGS_MAX, INLINE_MAX, VERSIONS_MAX = 50, 20, 5
@@ -70,8 +70,9 @@ async def plan_details(kind: Entity, wanted: Details, attributes: Attributes) ->
     _check_limits(wanted, current)
     old, new = _encode(current), _encode(wanted)
     changes = {key: new.get(key, "") for key in sorted({*old, *new}) if new.get(key, "") != old.get(key, "")}
+    accepted = {attributes.get(DOCUMENT), *current.inline_policies.values(), *current.versions.values()}
     for key, document in new.items():
-        if key.startswith((stored.INLINE, stored.POLICY_VERSION)) and document != old.get(key):
+        if key.startswith((stored.INLINE, stored.POLICY_VERSION)) and document not in accepted:
             changes[key] = await validate_document(document)
     dated = stored.select_prefixed(attributes, stored.VERSION_CREATED).keys()
     gone = sorted(dated - {wanted.default_version, *wanted.versions})

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from urllib.parse import quote
 
-from dwd.api.admin import iam, users
+from dwd.api.admin import iam, name_reuse, users
 from dwd.api.admin.iam_details import Details, decode_details, plan_details, validate_document
 from dwd.api.iam import access, trust
 from dwd.api.iam.call import ITEMS_MAX, Call, Result
@@ -75,6 +75,7 @@ async def create(kind: Entity, call: Call) -> Result:
     if kind is Entity.USER:
         access.require_local_user(name)
         users.USER_NAME.check(name)
+        attributes |= await name_reuse.prepare_creation(context, name)
         edit = build_edit(kind, name, attributes | {NO_NEW_BUCKETS: YES})  # as in AWS, only policies give rights
         await iam.commit_iam_edits(context, edit, user=CreateUser(name=name))
     elif kind is Entity.ROLE:
@@ -161,7 +162,9 @@ async def delete(kind: Entity, call: Call) -> None:
     if kind is Entity.USER:
         await users.delete_user(call.context, entity.name)
     else:
-        links = trust.plan_trusted_users(call.view, entity.name, set()) if kind is Entity.ROLE else []
+        reference = kind.reference(entity.name)
+        trusted = call.view.iam_names(Entity.USER, reference) if kind is Entity.ROLE else []
+        links = iam.build_link_edits(Entity.USER, trusted, reference, present=False)
         await call.commit(*links, iam.build_checked_edit(kind, entity.name, {}, entity.attributes, Verb.DELETE))
 
 

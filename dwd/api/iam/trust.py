@@ -24,6 +24,8 @@ from dwd.objects.access.document import read_statements
 from dwd.objects.access.principals import ACCOUNT
 
 _ASSUME, _WEB_IDENTITY = "sts:AssumeRole", "sts:AssumeRoleWithWebIdentity"
+_TAG_SESSION = "sts:tagsession"
+"""Many modules list this action beside the other. It grants nothing, because sessions have no tags."""
 _NOBODY = {"Effect": "Deny", "Principal": {"AWS": "*"}, "Action": _ASSUME}
 _USER = re.compile(rf"arn:aws:iam::(?:{ACCOUNT})?:user/(?:[^*]*/)?([^/]+)")
 _PROVIDER = re.compile(rf"arn:aws:iam::(?:{ACCOUNT})?:oidc-provider/(.+)")
@@ -53,7 +55,7 @@ def plan_trust(call: Call, role: str, document: str) -> tuple[dict[str, str], li
 
 def plan_trusted_users(view: ControlView, role: str, wanted: set[str]) -> list[IamEdit]:
     reference = Entity.ROLE.reference(role)
-    current = set(view.iam_names(Entity.USER, reference))
+    current = set(view.iam_names(Entity.USER, reference) if view.iam_attributes(Entity.ROLE, role) else ())
     for user in current ^ wanted:
         access.require_local_user(user)
     return [
@@ -112,8 +114,10 @@ def _parse(call: Call, document: str) -> _Trust:
         unknown = statement.keys() - {"Sid", "Effect", "Principal", "Action", "Condition"}
         if unknown or statement.get("Effect") != "Allow":
             raise _refusal("a statement needs Effect Allow, and may have only Sid, Principal, Action and Condition")
-        actions = {action.lower() for action in _read_texts(statement.get("Action"), "Action")}
+        actions = {action.lower() for action in _read_texts(statement.get("Action"), "Action")} - {_TAG_SESSION}
         principal = _read_object(statement.get("Principal"), "Principal")
+        if not actions:
+            continue
         if principal.keys() == {"AWS"} and actions == {_ASSUME.lower()}:
             if statement.get("Condition"):
                 raise _refusal(f"conditions on {_ASSUME} are not supported; move them to the role's policies")
@@ -134,7 +138,7 @@ def _parse(call: Call, document: str) -> _Trust:
 
 
 def _find_user(call: Call, arn: str) -> str:
-    if (match := _USER.fullmatch(arn)) and (name := call.resolve(Entity.USER, match[1])):
+    if name := call.resolve(Entity.USER, match[1] if (match := _USER.fullmatch(arn)) else arn):  # or its UserId
         return name
     if arn.endswith(":root") or arn == ACCOUNT:
         example = json.dumps({"AWS": [f"arn:aws:iam::{ACCOUNT}:user/NAME"]})

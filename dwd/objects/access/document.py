@@ -21,7 +21,9 @@ from dwd.base.work import Work, run_to_completion
 from dwd.objects.access.actions import Action, is_other_service_action, match_actions
 from dwd.objects.access.caller_names import add_role_ids
 from dwd.objects.access.conditions import Condition, read_condition
+from dwd.objects.access.context import Context
 from dwd.objects.access.error_lines import add_error_location
+from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.keys import applies_to_actions
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
@@ -37,6 +39,7 @@ _OTHER_ARN = re.compile(r"arn:[a-z-]+:(?:(?!s3:)[a-z0-9-]+:[^:]*:[^:]*:|s3:[^:]*
 _LOCATION = "s3:locationconstraint"
 _OPEN = re.compile(r"[*$]")
 """Matches the first star or variable, which ends a pattern's fixed prefix."""
+_VARIABLE = re.compile(r"\$\{\s*+((?:aws|s3|jwt|ldap):[^{},]*+)([,}])", re.IGNORECASE)
 _FIELDS = ("Version", "Id", "Statement")
 _STATEMENT_FIELDS = (
     "Sid",
@@ -64,7 +67,7 @@ class PolicyField:
     def check(self, text: str) -> None:
         bucket_match = re.search(rf"{_ARN}([a-z0-9.-]+)", text)
         run_to_completion(
-            read_policy(text.encode(errors="surrogatepass"), bucket_match[1] if bucket_match else "bucket")
+            read_new_policy(text.encode(errors="surrogatepass"), bucket_match[1] if bucket_match else "bucket")
         )
 
 
@@ -83,6 +86,49 @@ def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
         if bucket is None:
             reword_for_identity(error)
         raise
+
+
+def read_new_policy(data: bytes, bucket: str | None) -> Work[Policy]:
+    """Parses a policy that is about to be stored. Unlike `read_policy`, it refuses parts that would have no effect.
+
+    Earlier releases accepted those, so stored policies may have them.
+    """
+    policy = yield from read_policy(data, bucket)
+    version, entries = read_statements(data)
+    for number, (statement, entry) in enumerate(zip(policy.statements, entries, strict=True), start=1):
+        yield
+        try:
+            _refuse_empty_principal(entry)
+            _refuse_unknown_values(statement, variables=version == "2012-10-17")
+        except InvalidArgument as error:
+            error.fields["statement"] = statement.label.removeprefix("statement ")[:128]
+            if bucket is None:
+                reword_for_identity(error)
+            raise add_error_location(error, data.decode(), number) from None
+    return policy
+
+
+def _refuse_empty_principal(entry: object) -> None:
+    principals = entry.get("Principal") if isinstance(entry, dict) else None
+    if isinstance(principals, dict) and not any(principals.values()):
+        hint = "list a user or a role, or remove the statement"
+        raise policy_error(PolicyRule.PRINCIPAL, "Principal names nobody", hint=hint)
+
+
+def _refuse_unknown_values(statement: Statement, *, variables: bool) -> None:
+    """Raises InvalidArgument for a variable that is never filled in, or a restriction by the tags of a resource."""
+    for text in (*statement.resource_patterns, *(text for test in statement.conditions for text in test.given)):
+        for key, ending in _VARIABLE.findall(text):
+            if not variables:
+                hint = 'add "Version": "2012-10-17"; otherwise the variable is plain text'
+                raise policy_error(PolicyRule.VARIABLE, "Policy variables need Version 2012-10-17", hint=hint)
+            if ending == "}" and list_absent_keys([key.strip().lower()]):
+                hint = "use another variable, or give it a default"
+                raise policy_error(PolicyRule.VARIABLE, f"The variable {key[:128]} never has a value", hint=hint)
+    for test in statement.conditions:
+        if test.key.startswith("aws:resourcetag/") and test.is_satisfied(Context(lambda _: ())) == statement.allows:
+            hint = "name the buckets in Resource, or use s3:ExistingObjectTag"
+            raise policy_error(PolicyRule.CONDITION, "aws:ResourceTag cannot restrict access", hint=hint)
 
 
 def read_statements(data: bytes) -> tuple[str, list[object]]:
@@ -124,6 +170,11 @@ def check_policy_size(length: int) -> None:
         raise policy_error(
             PolicyRule.SIZE, "Policy exceeds the maximum allowed document size.", max_size_allowed=POLICY_BYTES_MAX
         )
+
+
+def decode_policy_text(text: str) -> dict[str, object]:
+    """Parses only a policy's JSON. Raises InvalidArgument access.malformed_policy, for example for a repeated key."""
+    return _parse(text.lstrip("\ufeff \t\r\n").encode(errors="surrogatepass"))
 
 
 def _parse(data: bytes) -> dict[str, object]:
@@ -204,7 +255,7 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
     return Statement(
         label=sid or f"statement {number}",
         allows=allows,
-        principals=read_principals(principals, others=others),
+        principals=read_principals(principals, others=others, denies=not allows),
         actions=frozenset(Action) - actions if other_actions else actions,
         resources=compile_matcher(patterns, variables=variables),
         resource_patterns=resources,

@@ -9,7 +9,7 @@ from dwd.base.frozen import frozen
 from dwd.objects.access.actions import Action
 from dwd.objects.access.conditions import Condition
 from dwd.objects.access.context import Context
-from dwd.objects.access.principals import Named, Principal
+from dwd.objects.access.principals import ACCOUNT, Named, Principal
 from dwd.objects.access.texts import Match
 
 EXTENDED_VERSION = gates.EXTENDED_POLICIES
@@ -67,6 +67,14 @@ class Policy:
     @property
     def has_extended_syntax(self) -> bool:
         return any(statement.is_extended for statement in self.statements)
+
+    def list_required_principals(self) -> list[str]:
+        """Returns the users and roles that must exist. A denied account must too, or the Deny binds nobody."""
+        names: set[str] = set()
+        for statement in self.statements:
+            named = statement.principals
+            names |= named.users - (named.accounts if statement.allows or named.others else {ACCOUNT})
+        return sorted(names)
 
     def find_deny(self, action: Action, principal: Principal, resource: str, context: Context) -> Statement | None:
         """Returns the first statement that denies the request."""

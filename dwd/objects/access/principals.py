@@ -3,6 +3,9 @@
 Each user is an account of its own, whose ID is the user's name. Policies name users as `arn:aws:iam:::user/NAME` (with
 any account), `arn:aws:iam::NAME:root`, or just NAME. A session of the role `arn:aws:iam:::role/NAME` acts as the user
 "role/NAME". That is not a valid user name, so it never collides with a real user.
+
+The root of ACCOUNT stands for all users and roles in a Deny. As in AWS, an Allow for it leaves the decision to their
+own policies.
 """
 
 from __future__ import annotations
@@ -16,7 +19,10 @@ EVERYONE = "*"
 ROLE = "role/"
 ACCOUNT = "000000000000"
 """The single account ID that STS reports for all callers. In a policy condition, it matches every user and role."""
+DELETED, NOBODY = "deleted~", "~"
+"""The prefix of a deleted user's or role's name in a policy, and what replaces the name if the policy has no room."""
 
+_SESSION = re.compile(r"arn:aws[a-z-]*:sts::[^:]*:assumed-role/.*")
 _USER = re.compile(r"(?:arn:aws[a-z-]*:iam::[^:*]*:user/(?:[^:*]*/)?)?([^:/*\s]+)")
 _ROLE = re.compile(r"arn:aws[a-z-]*:iam::[^:*]*:role/(?:[^:*]*/)?([^:/*\s]+)")
 _ACCOUNT = re.compile(r"arn:aws[a-z-]*:iam::([^:/*]+):root")
@@ -47,10 +53,12 @@ class Named:
     """The subset of `users` given as account ARNs. These users need not exist."""
     services: frozenset[str] = frozenset()
     others: bool = False
+    signed_in: bool = False
+    """Whether every user and role is listed, by the account that they share."""
 
     def matches(self, principal: Principal) -> bool:
         named = self.everyone or principal.user in self.users or principal.service in self.services
-        return named != self.others
+        return (named or (self.signed_in and bool(principal.user))) != self.others
 
 
 def user_arn(name: str) -> str:
@@ -62,7 +70,7 @@ def parse_role_name(arn: str) -> str:
     return match[1] if (match := _ROLE.fullmatch(arn)) else ""
 
 
-def read_principals(given: object, *, others: bool) -> Named:
+def read_principals(given: object, *, others: bool, denies: bool = False) -> Named:
     """Parses Principal, or NotPrincipal if `others` is set. Raises InvalidArgument access.malformed_policy."""
     if given == EVERYONE:
         return Named(everyone=True, others=others)
@@ -86,7 +94,10 @@ def read_principals(given: object, *, others: bool) -> Named:
                 accounts.add(account[1])
             else:
                 users.add(_parse_user(name))
+    accounts |= users & {ACCOUNT}
+    users = {name for name in users - {ACCOUNT} if not name.removeprefix(ROLE).startswith((DELETED, NOBODY))}
     return Named(
+        signed_in=denies and not others and ACCOUNT in accounts,
         everyone=everyone,
         users=frozenset(users | accounts),
         accounts=frozenset(accounts - users),
@@ -105,9 +116,7 @@ def _parse_user(name: str) -> str:
 
 
 def _build_principal_error(given: object) -> Exception:
-    return policy_error(
-        PolicyRule.PRINCIPAL,
-        "Invalid principal in policy",
-        hint='use "*", a user as arn:aws:iam:::user/NAME, a role as arn:aws:iam:::role/NAME, or a service',
-        principal=str(given)[:128],
-    )
+    hint = 'use "*", a user as arn:aws:iam:::user/NAME, a role as arn:aws:iam:::role/NAME, or a service'
+    if _SESSION.fullmatch(str(given)):
+        hint = "name the role as arn:aws:iam:::role/NAME, and its session in a condition on aws:PrincipalArn"
+    return policy_error(PolicyRule.PRINCIPAL, "Invalid principal in policy", hint=hint, principal=str(given)[:128])

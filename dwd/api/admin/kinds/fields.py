@@ -19,6 +19,7 @@ from dwd.base.instants import parse_time
 from dwd.base.quantities import convert_to_unit, parse_bytes, parse_duration, parse_rate
 from dwd.base.units import DAY_MS, format_instant
 from dwd.meta.core.command_versions import version_needed_error
+from dwd.objects.access.document import decode_policy_text
 
 _PLAIN_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9._-]{0,62}")
 _SOME_UNIX_MS = 20_000 * DAY_MS
@@ -72,9 +73,9 @@ def _split_commas(value: object) -> object:
 
 def _decode_json(value: object) -> object:
     try:
-        return json.loads(value.removeprefix("\ufeff")) if isinstance(value, str) else value
-    except RecursionError:
-        raise ValueError("the document is nested too deeply") from None
+        return decode_policy_text(value) if isinstance(value, str) else value
+    except InvalidArgument as error:
+        raise ValueError(error.message) from None
 
 
 COMMA_SEPARATED = BeforeValidator(_split_commas, json_schema_input_type=list[str] | str)

@@ -170,6 +170,9 @@ class RoleHandler(EntityHandler[RoleEntry]):
         if bool(wanted.provider) != bool(wanted.claims):
             message = "a provider and conditions on its claims are required together"
             raise InvalidField("claims", message, hint="to accept all tokens, use the condition sub=*")
+        if wanted.trust_policy and wanted.trust_policy != (current and current.trust_policy):
+            hint = "`any_user`, `provider`, `claims` and the users' `roles` decide who may assume it"
+            self.warnings.append(f"roles/{name}: trust_policy is only wording for the IAM API; {hint}")
         _ = encode_role_limits(wanted.claims, wanted.seconds_max)
         calls = []
         links = plan_links(Entity.ROLE, name, Entity.POLICY, wanted.policies, current.policies if current else ())

@@ -17,7 +17,7 @@ from dwd.api.s3.operations.bucket_settings import DOCUMENT_BYTES_MAX
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.versions import LockMode, Versioning
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
-from dwd.objects.access.document import read_policy
+from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.public import is_public_policy
 from dwd.objects.core import lifecycle_rules, object_lock
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
@@ -67,7 +67,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
         access, bucket = self._objects.access, request.bucket
         if document := request.document.strip().encode():
-            if request.allow_public and is_public_policy(await run_in_steps(read_policy(document, bucket))):
+            if request.allow_public and is_public_policy(await run_in_steps(read_new_policy(document, bucket))):
                 with suppress(PermissionDenied):  # the block stays if anything else is wrong
                     await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
                 await self._allow_public_policy(bucket)
@@ -81,7 +81,9 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         document = request.document.strip().encode()
         try:
             if request.kind in {"policy", "iam-policy"}:
-                policy = await run_in_steps(read_policy(document, request.bucket if request.kind == "policy" else None))
+                policy = await run_in_steps(
+                    read_new_policy(document, request.bucket if request.kind == "policy" else None)
+                )
                 return pb.CheckDocumentReply(public=request.kind == "policy" and is_public_policy(policy))
             proposed = await _validate_and_encode(request.kind, document)
         except InvalidArgument as error:

@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import attribute_errors_to
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal_secret
+from dwd.api.admin.name_reuse import is_unused
 from dwd.api.admin.points import SYSTEM_BUCKETS
 from dwd.api.s3.rpc.bucket_configuration import BYTES_MAX
 from dwd.base.cluster_file.s3_documents import S3Document
@@ -34,10 +35,11 @@ from dwd.meta.core.control.iam.entities import STS_USER
 from dwd.meta.core.control.rows import BucketRow, Encryption
 from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.access.acl import Canned, canned_acl, is_public
-from dwd.objects.access.document import read_policy
+from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.document import read_new_policy, read_policy
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import is_public_policy
-from dwd.objects.access.stored_format import read_public_access_block, stored_ownership
+from dwd.objects.access.stored_format import ACL, POLICY, read_public_access_block, stored_ownership
 from dwd.objects.core.content_rules import decode_rules
 from dwd.objects.core.content_validator import build_validator
 from dwd.runtime.turns import run_in_steps
@@ -119,7 +121,7 @@ class BucketHandler(Handler[Bucket]):
                 await run_in_steps(build_validator(decode_rules(CODECS["rules"].encode(wanted.rules))))
         if wanted.policy is not None and change.differs("policy"):
             with attribute_errors_to("policy"):
-                policy = await run_in_steps(read_policy(CODECS["policy"].encode(wanted.policy), name))
+                policy = await run_in_steps(read_new_policy(CODECS["policy"].encode(wanted.policy), name))
             public_policy = is_public_policy(policy)
         public_acl = change.differs("acl") and is_public(build_acl(wanted.acl or ()))
         self.warnings += check_access(
@@ -171,7 +173,9 @@ class BucketHandler(Handler[Bucket]):
         return {region.name for region in members if settings.is_stored_in(region)}
 
     def _read_entry(self, row: BucketRow) -> Bucket:
-        documents = self.view.documents(row.name)
+        documents = dict(self.view.documents(row.name))
+        for kind in documents.keys() & {POLICY, ACL}:  # creating the missing user would end these grants
+            documents[kind] = remove_grants(kind, documents[kind], partial(is_unused, self.view), only_verified=True)
         block, ownership = read_public_access_block(documents), stored_ownership(documents)
         fields: dict[str, Any] = {
             "owner": row.owner,
@@ -257,6 +261,6 @@ def _normalize_fields(wanted: Bucket, given: set[str]) -> dict[str, Any]:
 
 def _list_principals(name: str, entry: Bucket) -> Iterator[Reference]:
     with suppress(InvalidArgument):  # plan_put reports it
-        for statement in run_to_completion(read_policy(CODECS["policy"].encode(entry.policy), name)).statements:
-            for user in sorted(statement.principals.users - statement.principals.accounts):
-                yield Reference("policy", "roles" if user.startswith(ROLE) else "users", user.removeprefix(ROLE))
+        policy = run_to_completion(read_policy(CODECS["policy"].encode(entry.policy), name))
+        for user in policy.list_required_principals():
+            yield Reference("policy", "roles" if user.startswith(ROLE) else "users", user.removeprefix(ROLE))

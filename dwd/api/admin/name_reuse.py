@@ -1,0 +1,105 @@
+"""Keeps the grants of a deleted user or role from passing to the next one of that name. A role is called role/NAME.
+
+Grants are removed before the deletion, so that a failed deletion can be repeated. They are looked for again before a
+name is used, because an earlier release, a restore or another region may have left some.
+
+Hazard: like any two changes of one bucket policy in different regions at once, only the later one is kept.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from functools import partial
+from hashlib import sha256
+
+import structlog
+
+from dwd.api.admin.context import AdminContext
+from dwd.base.errors import NotFound
+from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.meta.core.control.iam.entities import GENERATION, Entity
+from dwd.meta.records import retry_on_conflict
+from dwd.meta.replicated.records import RecordKind, ReplicatedRecords
+from dwd.meta.view import ControlView
+from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.principals import ROLE
+from dwd.objects.access.stored_format import ACL, POLICY
+
+_PAGE_DIGITS, _DIGEST_DIGITS = 2, 3
+_log = structlog.get_logger("dwd.admin")
+
+
+@frozen
+class _Page:
+    digests: tuple[str, ...] = ()
+
+
+def _merge_pages(earlier: _Page, later: _Page) -> _Page:
+    return _Page(digests=tuple(sorted({*earlier.digests, *later.digests})))
+
+
+DELETED_USERS = RecordKind(name="iam.deleted-users", shape=_Page, merge=_merge_pages)
+"""Short digests of deleted users' names, so their number is bounded. A collision only costs a needless generation."""
+
+
+def is_unused(view: ControlView, name: str) -> bool:
+    if name.startswith(ROLE):
+        return not view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE))
+    return view.user(name) is None
+
+
+async def prepare_deletion(context: AdminContext, name: str) -> None:
+    """Ends the grants of a user or role that is about to be deleted. Raises the errors of a proposal."""
+    await context.meta.refresh_view(deadline=context.deadline())
+    if is_unused(context.meta.view, name):
+        return
+    if not name.startswith(ROLE) and context.meta.version(CONTROL_GROUP) >= DELETED_USERS.since:
+        page, digest = _hash_name(name)
+        records = ReplicatedRecords(DELETED_USERS, meta=context.meta, clock=context.clock)
+        await records.update(page, lambda old: _merge_pages(old or _Page(), _Page(digests=(digest,))))
+    await _clear_buckets(context, name, is_new=False)
+
+
+async def prepare_creation(context: AdminContext, name: str) -> dict[str, str]:
+    """Ends the grants that are left under an unused name. Returns the attributes that a new user of that name needs."""
+    meta, (page, digest) = context.meta, _hash_name(name)
+    await meta.refresh_view(deadline=context.deadline())
+    had_grants = await _clear_buckets(context, name, is_new=True)
+    if meta.version(CONTROL_GROUP) < DELETED_USERS.since:
+        return {}
+    was_used = had_grants or digest in (DELETED_USERS.find(meta.view, page) or _Page()).digests
+    return {GENERATION: str(context.clock.unix_ms())} if was_used else {}
+
+
+async def _clear_buckets(context: AdminContext, name: str, *, is_new: bool) -> bool:
+    """Removes the name's grants from all bucket policies and ACLs, and returns whether it had any."""
+    meta, spelling, had_grants = context.meta, name.removeprefix(ROLE).encode(), False
+
+    async def clear(bucket: str, kind: str) -> bool:
+        old = meta.view.documents(bucket).get(kind, b"")
+        may_have_name = spelling in old or b"\\u" in old
+        if not may_have_name or (is_new and not is_unused(meta.view, name)):
+            return False
+        if (new := remove_grants(kind, old, lambda other: other == name, only_verified=is_new)) == old:
+            return False
+        try:
+            await meta.set_bucket_document(bucket, kind, new, fenced=False, replaces=old, deadline=context.deadline())
+        finally:
+            await meta.refresh_view(deadline=context.deadline())
+        _log.info("removed the grants of a deleted user or role", name=name, bucket=bucket, kind=kind)
+        return True
+
+    for kind in (POLICY, ACL):
+        for bucket in meta.view.buckets_with_document(kind):
+            with suppress(NotFound):  # the bucket was deleted meanwhile
+                what, attempt = f"the {kind} of {bucket}", partial(clear, bucket, kind)
+                had_grants |= await retry_on_conflict(what, attempt, conflict="meta.document_changed")
+            await asyncio.sleep(0)
+    return had_grants
+
+
+def _hash_name(name: str) -> tuple[str, str]:
+    digest = sha256(name.encode()).hexdigest()
+    return digest[:_PAGE_DIGITS], digest[-_DIGEST_DIGITS:]
