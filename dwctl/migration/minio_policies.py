@@ -33,7 +33,7 @@ Statement = dict[str, Any]
 _ARN = "arn:aws:s3:::"
 _LISTS = ("Action", "NotAction", "Resource", "NotResource")
 _LISTINGS = frozenset({"s3:ListBucket", "s3:ListBucketVersions"})
-_OF_CALLER = OF_SIGNED_REQUESTS | {"aws:principaltype", "s3:signatureage", "s3:x-amz-content-sha256", "jwt:"}
+_OF_CALLER = OF_SIGNED_REQUESTS | {"aws:principaltype", "s3:signatureage", "s3:x-amz-content-sha256", "jwt:", "ldap:"}
 _ALSO_NEEDED = (
     ("s3:PutObject", "s3:PutObjectTagging", "an upload with tags"),
     ("s3:GetObject", "s3:GetObjectTagging", "a copy of a tagged object"),

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from dwd.base.crdt.notes import Notes
 from dwd.base.errors import DwError, Unavailable
+from dwd.base.formats.bucket_owners import list_former_owners
 from dwd.base.formats.classification import CLASSIFICATION, Classification, decode_classification
 from dwd.base.ids import CONTROL_GROUP, GroupId, JobId
 from dwd.base.regions import Federation
@@ -87,6 +88,7 @@ class ControlView:
         self._users = VersionedCache[UserRow | None]()
         self._keys = VersionedCache[AccessKeyAnswer]()
         self._iam = VersionedCache[Attributes]()
+        self._logins = VersionedCache[dict[str, list[str]]]()
         self._api_tokens = VersionedCache[ApiTokenRow | None]()
         self._watchers: dict[int, tuple[frozenset[Part], Callable[[], None]]] = {}
         self._next_watcher = 0
@@ -123,6 +125,10 @@ class ControlView:
             return {row.kind: row.document for row in documents.documents(reader, bucket).documents}
 
         return self._documents.get(bucket, self._versions[Part.BUCKETS], lambda: self._read(load))
+
+    def has_owned(self, user: str, bucket: BucketRow) -> bool:
+        """Returns whether the user owns the bucket, or did until an admin changed its owner."""
+        return user == bucket.owner or user in list_former_owners(self.documents(bucket.name))
 
     def replication(self, bucket: str) -> Replication:
         """Returns the bucket's replication settings. Raises VersionRefused for the settings of a later release."""
@@ -301,6 +307,11 @@ class ControlView:
         return self._users.get(
             name, self._versions[Part.USERS], lambda: self._read(lambda reader: read.user(reader, name))
         )
+
+    def list_users_with_login(self, login: str) -> list[str]:
+        """Returns the users who last had this case-folded directory login. The first call after a change reads all."""
+        users = self._logins.get("", self._versions[Part.USERS], lambda: self._read(iam.group_users_by_login))
+        return users.get(login, [])
 
     def list_admin_users(self) -> list[str]:
         return self._read(read.list_admin_users)

@@ -112,7 +112,7 @@ class BucketAccess:
         """Returns the owner of an object or upload."""
         if self.rules is None or self.rules.ownership is Ownership.ENFORCED:
             return self.row.owner
-        return decode_object(headers.access, self.row.owner).owner
+        return self.rules.transfer(decode_object(headers.access, self.row.owner)).owner
 
     def choose_recorded_initiator(self, headers: ObjectHeaders) -> str:
         """Returns the user to record as the initiator of a new multipart upload.
@@ -142,7 +142,7 @@ class BucketAccess:
             action, said = OF_VERSIONS.get(action, action), {**said, "s3:versionid": (version,)}
         object_rules, tags = None, None
         if headers is not None:
-            object_rules = decode_object(headers.access, self.row.owner)
+            object_rules = self.rules.transfer(decode_object(headers.access, self.row.owner))
             object_rules = replace(object_rules, owner=initiator) if initiator else object_rules
             tags = headers.tags
         request = build_access_request(

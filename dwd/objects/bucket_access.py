@@ -37,6 +37,7 @@ from dwd.objects.authorisation import authorize_bucket, load_bucket_access, requ
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import require_control_version, store_document
 from dwd.objects.grantees import is_ignored_acl, is_user, public_blocked_error, resolve_requested_acl
+from dwd.objects.iam.logins import require_username_support
 from dwd.objects.values import Caller
 from dwd.runtime.turns import run_in_steps
 
@@ -55,6 +56,7 @@ async def set_policy(
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
     parsed_policy = await run_in_steps(read_policy(document, bucket))
     await _require_principals_exist(context, parsed_policy, deadline=deadline)
+    require_username_support(context.meta, parsed_policy)
     if mentions_sessions(document):
         require_control_version(context, VERSION)
     block = read_public_access_block(context.rules.documents(bucket))

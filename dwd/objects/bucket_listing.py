@@ -46,7 +46,7 @@ async def list_visible_buckets(context: Context, caller: Caller, *, deadline: fl
     shared = set() if sees_all else {*view.buckets_with_document(POLICY), *view.buckets_with_document(ACL)}
     visible = []
     async for row in _iter_bucket_rows(context, "" if sees_all or shared or caller.rights else caller.user, deadline):
-        is_own = decision.allowed and row.owner == caller.user
+        is_own = decision.allowed and row.owner == caller.user and request.may_own
         may_be_shown = caller.rights or (row.name in shared and _mentions_user(view.documents(row.name), caller.user))
         if sees_all or is_own or (may_be_shown and await _is_visible_to_caller(context, caller, row)):
             visible.append(bucket_info(row))

@@ -39,6 +39,14 @@ async def resolve_requested_acl(
     return acl
 
 
+def refuse_former_owners(rules: BucketRules, wish: AclSpec) -> None:
+    """Raises InvalidArgument for an object's grant that `BucketRules.transfer` would give to somebody else."""
+    for grant in wish.grants:
+        if grant.grantee in rules.former_owners:
+            message = f"An object ACL cannot name {grant.grantee}, a former owner of the bucket. Use a policy."
+            raise InvalidArgument("objects.no_such_grantee", message, argument_name="CanonicalUser/ID")
+
+
 def is_ignored_acl(context: Context, bucket: str, ownership: Ownership, acl: AclSpec) -> bool:
     """Returns whether the ACL is accepted without effect: a canned one, in a MinIO-compatible bucket without ACLs."""
     return acl.canned is not None and ownership is Ownership.ENFORCED and context.rules.is_minio_compatible(bucket)

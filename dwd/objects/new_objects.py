@@ -25,7 +25,7 @@ from dwd.objects.context import Context
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERSION, decode_options
 from dwd.objects.documents import cached_document, require_control_version
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
-from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
+from dwd.objects.grantees import is_ignored_acl, refuse_former_owners, resolve_requested_acl
 from dwd.objects.values import Caller, ObjectHeaders
 
 
@@ -101,6 +101,7 @@ async def _apply_ownership(
     owner = _choose_owner(access.caller, rules, requested_acl)
     acl = canned_acl(Canned.PRIVATE, owner, rules.owner)
     if requested_acl is not None:
+        refuse_former_owners(rules, requested_acl)
         acl = await resolve_requested_acl(context, rules, requested_acl, owner, deadline=deadline)
     return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=acl), rules.owner))
 

@@ -22,7 +22,7 @@ from dwd.objects.authorisation import BucketAccess, add_node_facts, build_access
 from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
-from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
+from dwd.objects.grantees import is_ignored_acl, refuse_former_owners, resolve_requested_acl
 from dwd.objects.new_objects import encode_access, is_owner_full_control
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.objects.version_ids import latest_version_selector, resolve_requested_version
@@ -39,7 +39,7 @@ async def get_object_acl(
     row = access.authorize_object(Action.GET_OBJECT_ACL, key, answer, version=version)
     rules = await context.rules.load_rules(access.row)
     enforced = rules.ownership is Ownership.ENFORCED
-    object_rules = decode_object("" if enforced else decode_headers(row.headers).access, rules.owner)
+    object_rules = rules.transfer(decode_object("" if enforced else decode_headers(row.headers).access, rules.owner))
     return OwnedAcl(owner=object_rules.owner, acl=object_rules.acl)
 
 
@@ -55,8 +55,9 @@ async def set_acl(
     if rules.ownership is Ownership.ENFORCED and is_owner_full_control(wish, rules.owner):
         return  # already in effect; clients that copy ACLs with objects send this
     before = decode_headers(row.headers)
-    owner = decode_object(before.access, rules.owner).owner
+    owner = rules.transfer(decode_object(before.access, rules.owner)).owner
     if not is_ignored_acl(context, bucket, rules.ownership, wish):
+        refuse_former_owners(rules, wish)
         new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
     elif before.access:  # grants from before ACLs were disabled would apply again once they are enabled
         new_acl = canned_acl(Canned.PRIVATE, owner, rules.owner)
@@ -66,7 +67,7 @@ async def set_acl(
     def replace_acl(headers: ObjectHeaders) -> ObjectHeaders:
         nonlocal before
         before = headers
-        if decode_object(headers.access, rules.owner).owner != owner:
+        if rules.transfer(decode_object(headers.access, rules.owner)).owner != owner:
             raise Conflict("objects.object_replaced", "the object was overwritten concurrently")
         return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=new_acl), rules.owner))
 

@@ -156,8 +156,9 @@ def set_(
     cors: RulesOption = "",
     policy: Annotated[str, typer.Option(metavar="FILE", help="The bucket policy, in JSON or YAML, or none.")] = "",
     allow_public: Annotated[bool, typer.Option("--allow-public", help="Let --policy make the bucket public.")] = False,
+    owner: Annotated[str, typer.Option(help="Give the bucket to this user.")] = "",
 ) -> None:
-    """Change a bucket's versioning, lock, rules, policy, compression, encryption or audit level.
+    """Change a bucket's owner, versioning, lock, rules, policy, compression, encryption or audit level.
 
     Compression and encryption apply to new objects only.
     """
@@ -166,18 +167,16 @@ def set_(
         any((compression, encryption, named_key)),
         any((versioning, object_lock, *files.values())),
     )
-    if bool(audit) == (sets_storage or sets_documents):
-        message = "--audit cannot be combined with other changes" if audit else "nothing to set"
+    if len(list(filter(None, (audit, owner, sets_storage or sets_documents)))) != 1:
+        alone = "--audit" if audit else "--owner"
+        message = f"{alone} cannot be combined with other changes" if audit or owner else "nothing to set"
         raise InvalidArgument(
             "bucket.nothing_to_set",
             message,
-            hint="pass options such as --versioning or --encryption, or pass --audit alone",
+            hint="pass options such as --versioning or --encryption, or pass --audit or --owner alone",
         )
-    if audit:
-        change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
-        reply = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
-        lines = (f"bucket {name}: audit {audit}", *describe_lagging_nodes(reply.pending))
-        sink.print_result(as_document(reply), "\n".join(lines))
+    if audit or owner:
+        sink.print_result(*(_set_audit_level(client, name, audit) if audit else _set_owner(client, name, owner)))
         return
     if not sets_documents:
         sink.print_result(*_set_storage_settings(client, name, compression, encryption, named_key))
@@ -194,6 +193,18 @@ def set_(
     set_documents(client, name, documents, allow_public=allow_public)
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
     sink.print_result({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
+
+
+def _set_audit_level(client: Client, name: str, audit: str) -> tuple[dict[str, Any], str]:
+    change = client.settings_pb.SettingWish(name="audit.objects", value=audit, bucket=name)
+    reply = client.change(client.settings.ChangeSettings, client.settings_pb.SettingsChangeRequest(wishes=[change]))
+    return as_document(reply), "\n".join((f"bucket {name}: audit {audit}", *describe_lagging_nodes(reply.pending)))
+
+
+def _set_owner(client: Client, name: str, owner: str) -> tuple[dict[str, Any], str]:
+    reply = client.change(client.stub.SetBucketOwner, client.pb.SetBucketOwnerRequest(bucket=name, owner=owner))
+    notes = "".join(f"\nnote: {note}" for note in reply.notes)
+    return as_document(reply), f"bucket {name} is owned by {reply.owner}{notes}"
 
 
 def _fetch_storage_settings(client: Client, name: str) -> dict[str, Any]:

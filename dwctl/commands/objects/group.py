@@ -72,4 +72,5 @@ def _list_policies(group: iam_pb2.IamGroup) -> list[str]:
 
 def _print_group(sink: Output, group: iam_pb2.IamGroup) -> None:
     policies, users = (", ".join(names) or "none" for names in (_list_policies(group), group.users))
-    sink.print_result(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}")
+    notes = "".join(f"\nnote: {right}" for right in group.implicit_rights)
+    sink.print_result(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}{notes}")

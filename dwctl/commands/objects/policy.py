@@ -73,7 +73,8 @@ def attach(
     """Attach a policy to users, groups or roles."""
     request = client.iam_pb.IamAttachment(name=name, users=user, groups=group, roles=role)
     policy = client.change(client.iam.AttachIamPolicy, request)
-    sink.print_result(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}")
+    notes = "".join(f"\nnote: {right}" for right in policy.implicit_rights)
+    sink.print_result(as_document(policy), f"policy {name} is attached to {_describe_attachments(policy)}{notes}")
 
 
 @app.command(epilog="Example: dwctl policy detach readonly --user ann")

@@ -16,7 +16,7 @@ from dwctl.users import iter_users
 from dwd.base.errors import NotFound
 
 app = typer.Typer(no_args_is_help=True)
-NameArgument = Annotated[str, typer.Argument(help="The user's name.")]
+NameArgument = Annotated[str, typer.Argument(help="The user's name, or their login in the directory.")]
 _CREATE_BUCKETS = "Whether the user may create buckets without a policy that allows s3:CreateBucket."
 
 
@@ -24,7 +24,7 @@ _CREATE_BUCKETS = "Whether the user may create buckets without a policy that all
 def create(
     client: Client,
     sink: Output,
-    name: NameArgument,
+    name: Annotated[str, typer.Argument(help="The user's name.")],
     administrator: Annotated[bool, typer.Option("--admin", help="Give the user access to every bucket.")] = False,
     create_buckets: Annotated[bool, typer.Option(help=_CREATE_BUCKETS)] = True,
 ) -> None:
@@ -64,18 +64,22 @@ add_quota_command(
 def show(client: Client, sink: Output, name: NameArgument) -> None:
     """Show a user with their access keys and buckets. Secrets are not shown."""
     users = client.ask(client.stub.ListUsers, client.pb.ListUsersRequest(name=name)).users
-    user = next((candidate for candidate in users if candidate.name == name), None)
+    login = name.removeprefix("ldap:").casefold() or None
+    user = next((each for each in users if each.name == name or each.ldap_login.casefold() == login), None)
     if user is None:
         raise NotFound("user.not_found", f"user {name} not found", hint="see `dwctl user list`")
     buckets = client.ask(client.stub.ListBuckets, client.pb.ListBucketsRequest()).buckets
-    owned = [bucket.name for bucket in buckets if bucket.owner == name]
+    owned = [bucket.name for bucket in buckets if bucket.owner == user.name]
     title = "administrator" if user.admin else "user"
-    lines = [f"{title} {name}, {'enabled' if user.enabled else 'disabled'}, created {format_utc(user.created_unix_ms)}"]
+    state = "enabled" if user.enabled else "disabled"
+    lines = [f"{title} {user.name}, {state}, created {format_utc(user.created_unix_ms)}"]
     lines += [
         f"key       {key.id}  {describe_key_state(key)}  created {format_utc(key.created_unix_ms)}" for key in user.keys
     ]
     from_directory = {"login": user.ldap_login, "suspended": user.ldap_suspended}
     lines += [f"{label:<10}{text}" for label, text in from_directory.items() if text]
+    if user.ldap_login_withheld:
+        lines.append("has no ${ldap:username}, because somebody else had this login; see `dwctl user set --help`")
     linked = {"policies": user.policies, "groups": user.groups, "roles": user.roles}
     lines += [f"{kind:<10}{', '.join(names)}" for kind, names in linked.items() if names]
     lines += [f"{label:<10}{text}" for label, text in list_details(user.details)]
@@ -104,19 +108,29 @@ def set_(
             "--iam-api/--no-iam-api", help="Whether the user may manage users and policies, and so reach every bucket."
         ),
     ] = None,
+    inherit_login: Annotated[
+        bool, typer.Option("--inherit-login", help="Give a person the home folders of those who had their login.")
+    ] = False,
 ) -> None:
     """Set whether a user may create buckets, call the IAM API, or assume a placeholder role."""
-    if create_buckets is None and minio_compatible is None and iam_api is None:
-        raise typer.BadParameter("pass --create-buckets, --minio-compatible, --iam-api, or one of their --no- forms")
+    if create_buckets is None and minio_compatible is None and iam_api is None and not inherit_login:
+        raise typer.BadParameter(
+            "pass --create-buckets, --minio-compatible, --iam-api, one of their --no- forms, or --inherit-login"
+        )
     no_new_buckets = None if create_buckets is None else not create_buckets
     request = client.pb.SetUserRequest(
-        name=name, no_new_buckets=no_new_buckets, minio_compatible=minio_compatible, iam_api=iam_api
+        name=name,
+        no_new_buckets=no_new_buckets,
+        minio_compatible=minio_compatible,
+        iam_api=iam_api,
+        inherit_login=inherit_login,
     )
     user = client.change(client.stub.SetUser, request)
     role = ", and may assume a placeholder role" * user.minio_compatible
     where = "only where a policy allows it" if user.no_new_buckets else "unless a policy denies it"
     lines = [] if create_buckets is None and minio_compatible is None else [f"may create buckets {where}{role}"]
     lines += [] if iam_api is None else [f"{'may' if user.iam_api else 'may not'} call the IAM API"]
+    lines += [f"has the home folders of the login {user.ldap_login}"] if inherit_login else []
     sink.print_result(as_document(user), "\n".join(f"user {name} {line}" for line in lines))
 
 

@@ -18,6 +18,7 @@ from dwd.meta.core.control.iam.table import not_found_error
 from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
+from dwd.objects.iam.logins import require_username_support
 from dwd.runtime.turns import run_in_steps
 
 _NAME = register_field(
@@ -121,4 +122,6 @@ async def validate_policy(document: str, context: AdminContext | None = None) ->
     policy = await run_in_steps(read_policy((text[:1] + blank_lines + text[1:]).encode(), None))
     if context is not None and policy.has_extended_syntax and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
         raise version_needed_error("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
+    if context is not None:
+        require_username_support(context.meta, policy)
     return text

@@ -39,6 +39,7 @@ BUILT_IN_SERVICES = (
             "ListSettings": READ_OR_NODE,
             "CreateBucket": SET_POLICY,
             "DeleteBucket": SET_POLICY,
+            "SetBucketOwner": Access(roles=ADMINS, effect=Effect.POLICY),
             "GetBucket": STATUS,
             "ListBuckets": STATUS,
             "PutObject": PUT_OBJECT,

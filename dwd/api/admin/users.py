@@ -44,7 +44,7 @@ from dwd.meta.core.control.rows import AccessKeyRow, Standing, UserRow
 from dwd.meta.replicated.release_1_4 import is_hidden_user, require_ordinary
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.api_tokens import PREFIX as TOKEN_PREFIX
-from dwd.objects.iam import child_keys
+from dwd.objects.iam import child_keys, logins
 from dwd.objects.iam.sessions import SESSION_PREFIX
 from dwd.runtime.turns import run_in_steps
 
@@ -131,6 +131,22 @@ async def set_user(
     return await read_user(context, name)
 
 
+async def inherit_login(context: AdminContext, name: str) -> None:
+    """Gives a person the `${ldap:username}` that others had before them. Raises InvalidArgument user.no_login."""
+    meta = context.meta
+    await meta.refresh_view(deadline=context.deadline())
+    edits = logins.plan_inheritance(meta.view, name)
+    await logins.release_retired_login(meta, context.clock, logins.read_login(meta.view, name))
+    await iam.commit_iam_edits(context, *edits)
+
+
+async def resolve_name(context: AdminContext, name: str) -> str:
+    """Works like `logins.resolve_user`, but never mistakes a user who was just created for a login."""
+    if name and context.meta.view.user(name) is None:
+        await context.meta.refresh_view(deadline=context.deadline())
+    return logins.resolve_user(context.meta.view, name)
+
+
 def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:
     """Checks that a user can be barred from creating buckets.
 
@@ -150,6 +166,7 @@ async def delete_user(context: AdminContext, name: str) -> None:
     if not context.meta.view.buckets(name):
         for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
             await DeletedKeys(context).add(key, revoke=True)
+        await logins.retire_logins(context.meta, context.clock, name)
     async with DeletedKeys(context).keep_digest_keys(name):
         await context.meta.control(DeleteUser(name=name), deadline=context.deadline())
 

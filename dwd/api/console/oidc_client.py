@@ -11,6 +11,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import hmac
+import json
 from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from typing import Any
@@ -34,6 +35,8 @@ RECENT_SECONDS = 120
 
 The limit applies only if a compliance framework requires automatic logoff.
 """
+GOOGLE = "https://accounts.google.com"
+"""This issuer sends `amr` and `auth_time` only on request, whatever its discovery document says."""
 DISCOVERY_SECONDS = 60.0
 AGAIN = "sign in again"
 _log = structlog.get_logger("dwd.admin")
@@ -48,7 +51,7 @@ class OidcClient:
         self._discovered: tuple[oidc.Provider, float, Mapping[str, Any]] | None = None
 
     async def authorization_url(self, through: SignOnProvider, verifier: str, redirect_uri: str) -> str:
-        query = self._build_parameters(through, verifier) | {
+        query = await self._build_parameters(through, verifier) | {
             "response_type": "code",
             "redirect_uri": redirect_uri,
             "state": _hash_verifier(verifier, "state"),
@@ -82,7 +85,7 @@ class OidcClient:
     async def begin_device_flow(self, through: SignOnProvider, verifier: str) -> Mapping[str, Any]:
         """Returns the provider's device authorization response."""
         url = await self._find_endpoint(through, "device_authorization_endpoint")
-        status, answer = await self._post(through, url, self._build_parameters(through, verifier))
+        status, answer = await self._post(through, url, await self._build_parameters(through, verifier))
         answer = {"verification_uri": answer.get("verification_url"), **answer}  # Google's name for it
         texts = [answer.get(name) for name in ("device_code", "user_code", "verification_uri")]
         if status != HTTPStatus.OK or not all(isinstance(text, str) and text for text in texts):
@@ -94,7 +97,7 @@ class OidcClient:
         tokens = await self._fetch_tokens(through, verifier, {"grant_type": DEVICE_GRANT, "device_code": device_code})
         return error if (error := str(tokens.get("error"))) in WAITING else await self._verify_claims(through, tokens)
 
-    def _build_parameters(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
+    async def _build_parameters(self, through: SignOnProvider, verifier: str) -> dict[str, str]:
         levels = [rule.removeprefix("acr=") for rule in through.settings.second_factors if rule.startswith("acr=")]
         return {
             **({"acr_values": " ".join(levels)} if levels else {}),
@@ -103,7 +106,18 @@ class OidcClient:
             "code_challenge": _hash_verifier(verifier),
             "code_challenge_method": "S256",
             **({"max_age": "0"} if self._must_be_recent() else {}),
+            **await self._request_claims(through),
         }
+
+    async def _request_claims(self, through: SignOnProvider) -> dict[str, str]:
+        """Asks for the claims that the sign-in depends on, if the provider takes such requests (OIDC Core 5.5)."""
+        names = ["auth_time"] if self._must_be_recent() else []
+        if any(rule.startswith("amr=") for rule in through.settings.second_factors):
+            names.append("amr")
+        is_announced = (await self._fetch_discovery(through)).get("claims_parameter_supported") is True
+        if not names or not (is_announced or through.provider.issuer == GOOGLE):
+            return {}
+        return {"claims": json.dumps({"id_token": {name: {"essential": True} for name in names}})}
 
     async def _fetch_tokens(
         self, through: SignOnProvider, verifier: str, grant: Mapping[str, str]

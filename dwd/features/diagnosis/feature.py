@@ -4,6 +4,7 @@ from dwd.api.admin.points import EXPLAINERS
 from dwd.api.plugins.access import RUNNING, STATUS, Access
 from dwd.api.plugins.feature import Feature, Service
 from dwd.api.points import CONSOLE_PAGES
+from dwd.features.diagnosis.points import DOCTOR_CHECKS
 
 FEATURE = Feature(
     name="diagnosis",
@@ -30,6 +31,7 @@ FEATURE = Feature(
     ),
     extensions=(
         EXPLAINERS.add("dwd.features.diagnosis.api.why:FINDERS"),
+        DOCTOR_CHECKS.add("dwd.features.diagnosis.api.user_checks:CHECKS"),
         CONSOLE_PAGES.add("dwd.features.diagnosis.pages:PAGES"),
     ),
     audited_fields="part",

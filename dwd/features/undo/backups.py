@@ -82,7 +82,7 @@ async def _has_bucket(sources: Sources, repo: str, view: View, bucket: BucketRow
     """Returns whether the backup has the bucket. Raises SafetyRefused if that was another user's bucket."""
     spec = parse_spec({"repo": repo, "bucket": bucket.name})
     source = Source(sources.dr, spec, view, job=JobId(0), started=view.stamp, earlier=Earlier())
-    if (owner := await source.owner_of(bucket.name)) not in {"", bucket.owner}:
+    if (owner := await source.owner_of(bucket.name)) and not sources.dr.meta.view.has_owned(owner, bucket):
         message = f"bucket {bucket.name} belongs to {bucket.owner}, but to {owner} in repository {repo}"
         raise SafetyRefused("undo.other_owner", message, hint=_HINT)
     return bool(owner)

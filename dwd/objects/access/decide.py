@@ -12,6 +12,8 @@ The first step that applies decides:
 A bucket policy grants nothing on objects that the bucket's owner does not own. The bucket's owner may delete such
 objects but not read them.
 
+Ownership gives a person from a directory no rights, so that their access ends when they leave a group.
+
 When writes in two regions conflict, one version may be moved to a separate object key. A request on that key must also
 be allowed on the original key, so that the original key's policies still protect the data.
 
@@ -28,7 +30,7 @@ from enum import Enum
 
 from dwd.base.conflict_keys import CONFLICT_MARK, strip_conflict_suffixes
 from dwd.base.frozen import frozen
-from dwd.objects.access.acl import Acl, find_grant
+from dwd.objects.access.acl import Acl, Grant, find_grant
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
 from dwd.objects.access.ownership import Ownership
@@ -85,6 +87,14 @@ class BucketRules:
     policy_is_public: bool = False
     acl: Acl = ()
     block: PublicAccessBlock = NOTHING_BLOCKED
+    former_owners: frozenset[str] = frozenset()
+
+    def transfer(self, stored: ObjectRules) -> ObjectRules:
+        """Returns an object's owner and ACL, with the bucket's owner in the place of its former owners."""
+        if not self.former_owners:
+            return stored
+        owner = self.owner if stored.owner in self.former_owners else stored.owner
+        return replace(stored, owner=owner, acl=transfer_grants(stored.acl, self.former_owners, self.owner))
 
 
 @frozen
@@ -115,6 +125,10 @@ class Request:
         """The resource's ARN without the `arn:aws:s3:::` prefix."""
         return self.bucket if self.key is None else f"{self.bucket}/{self.key}"
 
+    @property
+    def may_own(self) -> bool:
+        return self.rights is None or self.rights.may_own
+
     def with_unverified_email(self) -> Request | None:
         """Returns the request with a role session's unverified email as `jwt:email`, or None if there is none."""
         context = self.context.with_unverified_email() if self.principal.user.startswith(ROLE) else None
@@ -132,10 +146,14 @@ _BUCKET_OWNER_ACTIONS = _ON_UPLOADS | {
 """The object actions that the bucket's owner controls, regardless of who owns the object."""
 
 
+def transfer_grants(acl: Acl, former: frozenset[str], owner: str) -> Acl:
+    return tuple(dict.fromkeys(Grant(owner, grant.permission) if grant.grantee in former else grant for grant in acl))
+
+
 def decide_access(request: Request, rules: BucketRules) -> Decision:
     """Allows or denies a request on an existing bucket. Raises InvalidArgument access.value_too_long."""
     principal = request.principal
-    owns = principal.admin or (bool(principal.user) and principal.user == rules.owner)
+    owns = principal.admin or (bool(principal.user) and principal.user == rules.owner and request.may_own)
     if request.rights is not None and (refusal := _find_identity_denial(request, request.rights)):
         return refusal
     if owns and request.action in _POLICY_ACTIONS:
@@ -204,18 +222,25 @@ def _decide_by_bucket(request: Request, rules: BucketRules, *, owns: bool) -> De
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
     can_own = bool(principal.user) and not principal.user.startswith(ROLE)  # a role's sessions differ in their rights
     owns_object = object_rules is not None and can_own and object_rules.owner == principal.user
-    if _has_other_owner(request, rules):
+    if _has_other_owner(request, rules) and (not owns_object or request.may_own):
         if owns_object:
             return Decision(allowed=True, reason=Reason.OWNS_OBJECT)
     elif owns:
         return Decision(allowed=True, reason=Reason.OWNS_BUCKET)
-    elif owns_object and action in _ON_UPLOADS:
+    elif owns_object and action in _ON_UPLOADS and _may_have_started_upload(request, rules):
         return Decision(allowed=True, reason=Reason.OWNS_UPLOAD)
     elif rules.policy is not None:
         allowed = rules.policy.find_allow(action, principal, request.resource, request.context)
         if allowed is not None:
             return Decision(allowed=True, reason=Reason.POLICY_ALLOWS, statement=allowed.label)
     return _decide_by_acl(request, rules)
+
+
+def _may_have_started_upload(request: Request, rules: BucketRules) -> bool:
+    """Uploads of administrators count as those of the bucket's owner, so that owner must also be allowed to write."""
+    if request.principal.user != rules.owner:
+        return True
+    return decide_access(replace(request, action=Action.PUT_OBJECT, found=None), rules).allowed
 
 
 def _has_other_owner(request: Request, rules: BucketRules) -> bool:
@@ -233,10 +258,13 @@ def _decide_by_acl(request: Request, rules: BucketRules) -> Decision:
     if rules.ownership is not Ownership.ENFORCED:
         action, principal, object_rules = request.action, request.principal, request.found
         ignore_public = rules.block.ignore_public_acls
-        if find_grant(action, principal, rules.acl, on_bucket=True, without_public=ignore_public):
+        bucket_acl, object_acl = rules.acl, object_rules.acl if object_rules else ()
+        if not request.may_own and principal.user in {rules.owner, object_rules and object_rules.owner}:
+            # Canned ACLs name the owners, so such a grant is only ownership in another form.
+            object_acl = tuple(grant for grant in object_acl if grant.grantee != principal.user)
+            bucket_acl = tuple(grant for grant in bucket_acl if grant.grantee != rules.owner)
+        if find_grant(action, principal, bucket_acl, on_bucket=True, without_public=ignore_public):
             return Decision(allowed=True, reason=Reason.BUCKET_ACL)
-        if object_rules and find_grant(
-            action, principal, object_rules.acl, on_bucket=False, without_public=ignore_public
-        ):
+        if object_acl and find_grant(action, principal, object_acl, on_bucket=False, without_public=ignore_public):
             return Decision(allowed=True, reason=Reason.OBJECT_ACL)
     return Decision(allowed=False, reason=Reason.NOT_ALLOWED)

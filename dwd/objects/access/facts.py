@@ -15,7 +15,7 @@ from dwd.base.frozen import fast_dataclass
 from dwd.base.units import DAY_MS
 from dwd.objects.access.actions import Action
 from dwd.objects.access.context import Context
-from dwd.objects.access.keys import CLAIMS
+from dwd.objects.access.keys import CLAIMS, LDAP_USERNAME
 from dwd.objects.access.principals import ROLE, Principal, user_arn
 from dwd.objects.access.values import read_date
 
@@ -210,6 +210,7 @@ SOURCES: Mapping[str, Source] = {
     "aws:userid": lambda inputs, key: inputs.session.get(key) or inputs.principal.user,
     "aws:username": lambda inputs, _: "" if inputs.principal.user.startswith(ROLE) else inputs.principal.user,
     "aws:viaawsservice": lambda _inputs, _: "false",
+    LDAP_USERNAME: lambda _inputs, _: "",  # a person has it in `Rights.principal_keys`
     # Its session.
     "aws:federatedprovider": _read_session,
     "aws:multifactorauthpresent": lambda inputs, _: "false" if inputs.session else "",

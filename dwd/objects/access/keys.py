@@ -62,6 +62,8 @@ _GLOBAL = frozenset(
 )
 CLAIMS = frozenset({"aud", "azp", "client_id", "email", "groups", "iss", "preferred_username", "sub", "upn"})
 """The OIDC token claims that are stored in a session. Policies use MinIO's names for them, such as `jwt:sub`."""
+LDAP_USERNAME = "ldap:username"
+"""The login of a person from the directory, under MinIO's name for it."""
 _TAGGED = ("principaltag/", "requesttag/", "resourcetag/")
 _EVERY_REQUEST = frozenset(
     name.lower()
@@ -146,6 +148,8 @@ def is_known_key(key: str) -> bool:
     service, _, name = key.partition(":")
     if service == "aws":
         return name in _GLOBAL or name.startswith(_TAGGED)
+    if service == "ldap":
+        return key == LDAP_USERNAME
     if service == "jwt":
         return name in CLAIMS
     tagged, slash, tag = name.partition("/")
@@ -156,7 +160,7 @@ def is_known_key(key: str) -> bool:
 def applies_to_actions(key: str, actions: frozenset[Action]) -> bool:
     """Returns whether a known condition key applies to any of the actions."""
     service, _, name = key.partition(":")
-    if service in {"aws", "jwt"} or name in _EVERY_REQUEST:
+    if service in {"aws", "jwt", "ldap"} or name in _EVERY_REQUEST:
         return True
     supported_actions = _OF_ACTIONS.get(name) or _TAGS_OF_ACTIONS[name.partition("/")[0]]
     return not supported_actions.isdisjoint(actions)

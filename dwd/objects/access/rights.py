@@ -26,4 +26,6 @@ class Rights:
     """The values of the condition keys that come from the caller's session, such as `jwt:sub`."""
     documents: tuple[str, ...] = field(default=(), repr=False)
     principal_keys: tuple[tuple[str, tuple[str, ...]], ...] = ()
-    """The condition keys that come from the tags and the path of the user or role."""
+    """The condition keys that come from the tags, the path and the login of the user or role."""
+    may_own: bool = True
+    """Whether owning a bucket or object gives the caller rights to it. For people of a directory, it does not."""

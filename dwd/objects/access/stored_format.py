@@ -17,6 +17,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from dwd.base.errors import Corrupt
+from dwd.base.formats.bucket_owners import list_former_owners
 from dwd.base.work import Work
 from dwd.objects.access.acl import Acl, Canned, Grant, Group, Permission, canned_acl
 from dwd.objects.access.decide import BucketRules, ObjectRules
@@ -59,6 +60,7 @@ def parse_bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) 
         if ACL in documents
         else canned_acl(Canned.PRIVATE, owner, owner),
         block=read_public_access_block(documents) or NOTHING_BLOCKED,
+        former_owners=list_former_owners(documents),
     )
 
 

@@ -41,6 +41,7 @@ from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import list_session_claims, read_claim
 from dwd.objects.iam.directory import Directory, Person
+from dwd.objects.iam.logins import require_username_support
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import (
@@ -132,6 +133,7 @@ class SessionIssuer:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
             parsed = await run_in_steps(read_policy(policy.encode(), None))
+            require_username_support(self._meta, parsed)
             if parsed.has_extended_syntax and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
                 raise version_needed_error("this session policy", EXTENDED_VERSION)
         return Session(

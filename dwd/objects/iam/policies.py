@@ -12,13 +12,15 @@ from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
 from dwd.meta.core.control.iam.details import INLINE, PATH, read_tags, select_prefixed
-from dwd.meta.core.control.iam.entities import DOCUMENT, NO_NEW_BUCKETS, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DOCUMENT, LDAP_LOGIN, NO_NEW_BUCKETS, Attributes, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.caller_names import PRINCIPAL_PATH
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import principal_tag_keys
+from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.rights import Rights
+from dwd.objects.iam.logins import read_username
 from dwd.runtime.turns import run_in_steps
 
 PARSED_MAX = 1_000
@@ -58,7 +60,7 @@ class PolicyReader:
         `key` and `session` are the policy documents that limit the access key and the session.
         """
         attached, limits = self._list_user_policies(own), _list_limiting_policies(key, session)
-        if not (attached or limits or NO_NEW_BUCKETS in own or _list_principal_keys(own)):
+        if not (attached or limits or NO_NEW_BUCKETS in own or LDAP_LOGIN in own or _list_principal_keys(own)):
             return None
         return await self._build_rights(own, attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
 
@@ -77,7 +79,12 @@ class PolicyReader:
             if not statement.allows
         ]
         documents = (*rights.documents, *(text for policy in user_policies for text in policy))
-        return replace(rights, attached=Policy((*rights.attached.statements, *denials)), documents=documents)
+        return replace(
+            rights,
+            attached=Policy((*rights.attached.statements, *denials)),
+            documents=documents,
+            principal_keys=(*rights.principal_keys, *_list_login_keys(user or {})),
+        )
 
     def _list_user_policies(self, user: Attributes) -> list[Labelled]:
         attached = self._list_attached(user)
@@ -108,6 +115,7 @@ class PolicyReader:
             limits=tuple([Policy(await self._parse_statements(policy)) for policy in limits]),
             creates_buckets=creates_buckets,
             principal_keys=_list_principal_keys(own),
+            may_own=LDAP_LOGIN not in own,
             documents=tuple(text for policy in (*attached, *limits) for text in policy),
         )
 
@@ -127,7 +135,11 @@ class PolicyReader:
 
 def _list_principal_keys(own: Attributes) -> tuple[tuple[str, tuple[str, ...]], ...]:
     path = {PRINCIPAL_PATH: (own[PATH],)} if PATH in own else {}
-    return (*principal_tag_keys(read_tags(own)).items(), *path.items())
+    return (*principal_tag_keys(read_tags(own)).items(), *path.items(), *_list_login_keys(own))
+
+
+def _list_login_keys(user: Attributes) -> tuple[tuple[str, tuple[str, ...]], ...]:
+    return ((LDAP_USERNAME, (login,)),) if (login := read_username(user)) else ()
 
 
 def _list_limiting_policies(key: str, session: str) -> list[Labelled]:

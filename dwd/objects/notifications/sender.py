@@ -207,14 +207,16 @@ class Sender:
     def _filter_permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
         """Drops events that could reveal a new bucket owner's objects to the former owner.
 
-        After the owner changes, a shard may briefly keep the former owner's rules, and create events for that owner's
-        webhook.
+        After a bucket is merged or created again, a shard may briefly keep the former owner's rules, and create events
+        for that owner's webhook. An admin's change of the owner keeps the rules.
         """
         if (row := self._meta.view.bucket(bucket)) is None:
             return events
         earlier_unix_ms = stamp_ms(row.created) - SKEW_MS_MAX
         return [
-            event for event in events if event.details.owner == row.owner or stamp_ms(event.stamp) < earlier_unix_ms
+            event
+            for event in events
+            if self._meta.view.has_owned(event.details.owner, row) or stamp_ms(event.stamp) < earlier_unix_ms
         ]
 
     def _new_deadline(self) -> float:

@@ -687,6 +687,10 @@ class AdminMethods(ABC):
         'Calls Compliance/ListBreakGlass.\n\nbucket: The bucket to list. Empty means all.'
         return self._call('compliance', 'Compliance', 'ListBreakGlass', {'bucket': bucket}, changing=False)
 
+    def list_bucket_grants(self, *, bucket: str | None = None, after: str | None = None, limit: int | None = None) -> access_pb2.ListBucketGrantsReply:
+        'Lists everybody who can use a bucket, with the reasons. Errors: NotFound.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends after the principal with which it has this many grants. Default and maximum: 2,000.'
+        return self._call('access', 'BucketAccess', 'ListBucketGrants', {'bucket': bucket, 'after': after, 'limit': limit}, changing=False)
+
     def list_buckets(self, *, after: str | None = None, limit: int | None = None, without_usage: bool | None = None) -> admin_pb2.ListBucketsReply:
         'Calls Admin/ListBuckets.\n\nafter: Lists only buckets whose names sort after this name.\n\nlimit: The maximum number of buckets to return, at most 1,000. 0 means all.\n\nwithout_usage: If true, omits bucket usage and does not query the shards.'
         return self._call('admin', 'Admin', 'ListBuckets', {'after': after, 'limit': limit, 'without_usage': without_usage}, changing=False)
@@ -927,6 +931,10 @@ class AdminMethods(ABC):
         'Calls Upgrades/ListUpgrades.'
         return self._call('upgrades', 'Upgrades', 'ListUpgrades', {}, changing=False)
 
+    def list_user_grants(self, *, user: str | None = None, after: str | None = None, limit: int | None = None) -> access_pb2.ListUserGrantsReply:
+        "Lists a user's credentials, and what the user can do in each bucket. Errors: NotFound.\n\nuser: A user's name, or a directory login.\n\nafter: The next_after of the previous page.\n\nlimit: A page ends after the bucket with which it has this many grants. Default and maximum: 2,000."
+        return self._call('access', 'BucketAccess', 'ListUserGrants', {'user': user, 'after': after, 'limit': limit}, changing=False)
+
     def list_users(self, *, name: str | None = None, after: str | None = None, limit: int | None = None, find: str | None = None, with_keys: bool | None = None) -> admin_pb2.ListUsersReply:
         "Calls Admin/ListUsers.\n\nname: If set, only this user is listed, which stays fast with many users.\n\nafter: The previous page's `next_after`.\n\nlimit: The page size, of which at most 1,000 are returned. 0 lists all users in one reply.\n\nfind: Only users whose name, login name or a key ID contains this text, in any case.\n\nwith_keys: Only users who have an access key."
         return self._call('admin', 'Admin', 'ListUsers', {'name': name, 'after': after, 'limit': limit, 'find': find, 'with_keys': with_keys}, changing=False)
@@ -1039,9 +1047,9 @@ class AdminMethods(ABC):
         'Stores small objects concurrently. A rejected object does not stop the others.'
         return self._call('bulk', 'Bulk', 'PutObjects', {'bucket': bucket, 'objects': objects}, changing=True)
 
-    def put_oidc_provider(self, *, name: str | None = None, issuer: str | None = None, audiences: Iterable[str] | None = None, authority: str | None = None, key_set: str | None = None, sign_on: iam_pb2.SignOn | dict[str, Any] | None = None) -> iam_pb2.OidcProvider:
-        "Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument.\n\nissuer: The claim iss of its tokens. Its discovery document is fetched from there.\n\naudiences: A token must name one of these in its claim aud.\n\nauthority: CA certificates in PEM, if the system's do not cover the provider.\n\nkey_set: A JSON Web Key Set. With it, the provider is never contacted.\n\nsign_on: Returned if operators can sign in through the provider. Only SetSignOn changes it."
-        return self._call('iam', 'Iam', 'PutOidcProvider', {'name': name, 'issuer': issuer, 'audiences': audiences, 'authority': authority, 'key_set': key_set, 'sign_on': sign_on}, changing=True)
+    def put_oidc_provider(self, *, name: str | None = None, issuer: str | None = None, audiences: Iterable[str] | None = None, authority: str | None = None, key_set: str | None = None, sign_on: iam_pb2.SignOn | dict[str, Any] | None = None, keep_authority: bool | None = None, keep_key_set: bool | None = None) -> iam_pb2.OidcProvider:
+        "Adds or replaces an OIDC provider, after fetching its keys. Errors: InvalidArgument.\n\nissuer: The claim iss of its tokens. Its discovery document is fetched from there.\n\naudiences: A token must name one of these in its claim aud.\n\nauthority: CA certificates in PEM, if the system's do not cover the provider.\n\nkey_set: A JSON Web Key Set. With it, the provider is never contacted.\n\nsign_on: Returned if operators can sign in through the provider. Only SetSignOn changes it.\n\nkeep_authority: If `authority` is empty and the issuer is the same, the stored value stays.\n\nkeep_key_set: The same for `key_set`."
+        return self._call('iam', 'Iam', 'PutOidcProvider', {'name': name, 'issuer': issuer, 'audiences': audiences, 'authority': authority, 'key_set': key_set, 'sign_on': sign_on, 'keep_authority': keep_authority, 'keep_key_set': keep_key_set}, changing=True)
 
     def put_part(self, requests: Iterable[bulk_pb2.PutPartRequest]) -> bulk_pb2.UploadedPart:
         'Uploads one part. The first message contains only the header fields, and the others contain only data.'
@@ -1247,6 +1255,10 @@ class AdminMethods(ABC):
         'Replaces one document. Errors: InvalidArgument, NotFound, Conflict.\n\nkind: One of "versioning", "object-lock", "lifecycle", "cors", "tagging" or "migration".\n\ndocument: In XML, except for a migration. If empty, removes rules or tags.\n\nseen_sha256: If set, rules or tags are replaced only while the document of GetBucketConfiguration has this SHA-256, in hex.'
         return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketConfiguration', {'bucket': bucket, 'kind': kind, 'document': document, 'seen_sha256': seen_sha256}, changing=True)
 
+    def set_bucket_owner(self, *, bucket: str | None = None, owner: str | None = None) -> admin_pb2.BucketOwnerChange:
+        "Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer.\n\nowner: A user's name, or a directory login."
+        return self._call('admin', 'Admin', 'SetBucketOwner', {'bucket': bucket, 'owner': owner}, changing=True)
+
     def set_bucket_policy(self, *, bucket: str | None = None, document: str | None = None, allow_public: bool | None = None) -> bucket_configuration_pb2.BucketConfigurationInfo:
         'Replaces the bucket policy, or removes it if the document is empty. Errors: InvalidArgument, NotFound.\n\nallow_public: If the policy is public, first turns off BlockPublicPolicy and RestrictPublicBuckets.'
         return self._call('bucket_configuration', 'BucketConfiguration', 'SetBucketPolicy', {'bucket': bucket, 'document': document, 'allow_public': allow_public}, changing=True)
@@ -1307,9 +1319,9 @@ class AdminMethods(ABC):
         'Calls Layouts/SetLayoutAutomatic.'
         return self._call('layout', 'Layouts', 'SetLayoutAutomatic', {'automatic': automatic}, changing=True)
 
-    def set_ldap(self, *, settings: ldap_pb2.LdapSettings | dict[str, Any] | None = None, secret: str | None = None, verify: bool | None = None) -> ldap_pb2.LdapStatus:
-        'Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group).\n\nsecret: The lookup password. It may be empty if only mappings change.\n\nverify: If true, the settings are tried before they are saved.'
-        return self._call('ldap', 'Ldap', 'SetLdap', {'settings': settings, 'secret': secret, 'verify': verify}, changing=True)
+    def set_ldap(self, *, settings: ldap_pb2.LdapSettings | dict[str, Any] | None = None, secret: str | None = None, verify: bool | None = None, keep_secret: bool | None = None, rebind: Iterable[str] | None = None, verify_groups: Iterable[str] | None = None) -> ldap_pb2.LdapStatus:
+        'Replaces the settings in all regions. Errors: InvalidArgument, NotFound (a mapped policy or group).\n\nsecret: The lookup password. It may be empty if only mappings change.\n\nverify: If true, the directory must answer, and newly mapped groups must exist.\n\nkeep_secret: If true, `secret` may be empty unless a server is added, or the TLS settings change.\n\nrebind: Mapped DNs whose mappings pass to the group that has the DN now. It implies `verify`.\n\nverify_groups: Mapped DNs to check as if their mappings were new.'
+        return self._call('ldap', 'Ldap', 'SetLdap', {'settings': settings, 'secret': secret, 'verify': verify, 'keep_secret': keep_secret, 'rebind': rebind, 'verify_groups': verify_groups}, changing=True)
 
     def set_ldap_sign_on(self, *, rules: Iterable[str] | None = None) -> ldap_pb2.LdapStatus:
         'Replaces the operator roles of directory groups in this region. Errors: InvalidArgument, NotFound.\n\nrules: Each has the form ROLE:DN. Without any, no operator can sign in through the directory.'
@@ -1347,9 +1359,9 @@ class AdminMethods(ABC):
         "Sets the scrub period of the cluster.\n\ndays: The scrub period, in days. 0 means the default of the cluster's tier."
         return self._call('devices', 'Devices', 'SetScrubPeriod', {'days': days}, changing=True)
 
-    def set_sign_on(self, *, name: str | None = None, client_id: str | None = None, rules: Iterable[str] | None = None, scopes: Iterable[str] | None = None, client_secret: str | None = None, second_factors: Iterable[str] | None = None) -> iam_pb2.OidcProvider:
-        'Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors: InvalidArgument, NotFound.\n\nname: The name of the provider.\n\nclient_id: A client with PKCE. Without a client ID and rules, single sign-on is disabled.\n\nrules: Each has the form ROLE:CLAIM=PATTERN.\n\nscopes: Requested in addition to openid, profile and email.\n\nclient_secret: Only for a confidential client. It is never returned.\n\nsecond_factors: If any are given, the ID token must match one. Each has the form amr=METHOD, amr=METHOD+METHOD or acr=VALUE.'
-        return self._call('iam', 'Iam', 'SetSignOn', {'name': name, 'client_id': client_id, 'rules': rules, 'scopes': scopes, 'client_secret': client_secret, 'second_factors': second_factors}, changing=True)
+    def set_sign_on(self, *, name: str | None = None, client_id: str | None = None, rules: Iterable[str] | None = None, scopes: Iterable[str] | None = None, client_secret: str | None = None, second_factors: Iterable[str] | None = None, keep_client: bool | None = None) -> iam_pb2.OidcProvider:
+        'Lets operators of this region sign in through a provider, or ends that. A change signs them out. Errors: InvalidArgument, NotFound.\n\nname: The name of the provider.\n\nclient_id: A client with PKCE. Without a client ID and rules, single sign-on is disabled.\n\nrules: Each has the form ROLE:CLAIM=PATTERN.\n\nscopes: Requested in addition to openid, profile and email.\n\nclient_secret: Only for a confidential client. It is never returned.\n\nsecond_factors: If any are given, the ID token must match one. Each has the form amr=METHOD, amr=METHOD+METHOD or acr=VALUE.\n\nkeep_client: If `client_secret` is empty and the client ID is the same, the stored secret stays.'
+        return self._call('iam', 'Iam', 'SetSignOn', {'name': name, 'client_id': client_id, 'rules': rules, 'scopes': scopes, 'client_secret': client_secret, 'second_factors': second_factors, 'keep_client': keep_client}, changing=True)
 
     def set_storage_class(self, *, name: str | None = None, profile: str | None = None, depot: str | None = None) -> lifecycle_pb2.ListStorageClassesReply:
         'Configures a storage class. The change applies to objects that are stored afterward. Errors: InvalidArgument, NotFound, Unavailable (the remote tier cannot be used).\n\nprofile: The profile for the class. Empty means the default of the class.\n\ndepot: The remote tier that stores the blocks, as REMOTE/BUCKET/PREFIX. Use instead of `profile`.'
@@ -1359,9 +1371,9 @@ class AdminMethods(ABC):
         'Sets the tier of the cluster. An empty tier changes nothing.'
         return self._call('profiles', 'Profiles', 'SetTier', {'tier': tier}, changing=True)
 
-    def set_user(self, *, name: str | None = None, enabled: bool | None = None, no_new_buckets: bool | None = None, minio_compatible: bool | None = None, iam_api: bool | None = None) -> admin_pb2.User:
-        'Calls Admin/SetUser.'
-        return self._call('admin', 'Admin', 'SetUser', {'name': name, 'enabled': enabled, 'no_new_buckets': no_new_buckets, 'minio_compatible': minio_compatible, 'iam_api': iam_api}, changing=True)
+    def set_user(self, *, name: str | None = None, enabled: bool | None = None, no_new_buckets: bool | None = None, minio_compatible: bool | None = None, iam_api: bool | None = None, inherit_login: bool | None = None) -> admin_pb2.User:
+        'Calls Admin/SetUser.\n\ninherit_login: If true, ${ldap:username} passes to this person from those who had the login before.'
+        return self._call('admin', 'Admin', 'SetUser', {'name': name, 'enabled': enabled, 'no_new_buckets': no_new_buckets, 'minio_compatible': minio_compatible, 'iam_api': iam_api, 'inherit_login': inherit_login}, changing=True)
 
     def set_worker(self, *, name: str | None = None, node: str | None = None, paused: bool | None = None, pace: float | None = None) -> admin_pb2.SetWorkerReply:
         'Calls Admin/SetWorker.\n\nnode: The node to change. Empty means all nodes.\n\npace: Seconds of pause for each second of work. 0 means full speed.'

@@ -155,7 +155,7 @@ def _format_row(record: audit_pb2.AuditRecord) -> tuple[str, ...]:
     return (
         str(record.sequence),
         format_utc(record.unix_ms),
-        record.user or record.credential or "-",
+        f"ldap:{record.login}" if record.login else record.user or record.credential or "-",
         record.address or "-",
         what,
     )

@@ -84,7 +84,7 @@ def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
     rows = (
         (
             grant.id,
-            grant.person,
+            _name_person(grant),
             _format_scope(grant),
             grant.role,
             grant.purpose,
@@ -100,7 +100,7 @@ def list_grants(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
 def revoke(client: Client, sink: Output, grant: IdArgument) -> None:
     """Revoke a grant. This takes effect on every node within seconds."""
     revoked = client.change(client.compliance.RevokeGrant, client.compliance_pb.GrantId(id=grant))
-    sink.print_result(as_document(revoked), f"revoked grant {revoked.id} of {revoked.person}")
+    sink.print_result(as_document(revoked), f"revoked grant {revoked.id} of {_name_person(revoked)}")
 
 
 @glass.command("open", epilog='Example: dwctl compliance break-glass open --bucket phi --reason "patient in surgery"')
@@ -144,7 +144,7 @@ def review(
     """Review and close another person's emergency access. The audit log shows how the access was used."""
     request = client.compliance_pb.ReviewBreakGlassRequest(id=use, justified=justified, note=note)
     grant = client.change(client.compliance.ReviewBreakGlass, request)
-    sink.print_result(as_document(grant), f"break-glass {grant.id} of {grant.person} is {grant.state}")
+    sink.print_result(as_document(grant), f"break-glass {grant.id} of {_name_person(grant)} is {grant.state}")
 
 
 @glass.command("list", epilog="Example: dwctl compliance break-glass list")
@@ -153,7 +153,14 @@ def list_uses(client: Client, sink: Output, bucket: AnyBucket = "") -> None:
     reply = client.ask(client.compliance.ListBreakGlass, client.compliance_pb.ListGrantsRequest(bucket=bucket))
     columns = ("id", "person", "objects", Column(name="state", is_state=True), Column(name="until", rank=1), "reason")
     rows = (
-        (grant.id, grant.person, _format_scope(grant), grant.state, format_utc(grant.until_unix_ms), grant.reason)
+        (
+            grant.id,
+            _name_person(grant),
+            _format_scope(grant),
+            grant.state,
+            format_utc(grant.until_unix_ms),
+            grant.reason,
+        )
         for grant in reply.grants
     )
     sink.table(table("uses of emergency access", columns, rows), as_document(reply))
@@ -169,10 +176,14 @@ def _parse_seconds(text: str) -> int:
     return seconds
 
 
+def _name_person(grant: pb.AccessGrant) -> str:
+    return f"ldap:{grant.login}" if grant.login else grant.person
+
+
 def _format_scope(grant: pb.AccessGrant) -> str:
     return f"{grant.bucket}/{grant.prefix}*"
 
 
 def _describe_grant(grant: pb.AccessGrant) -> str:
     until = f", until {format_utc(grant.until_unix_ms)}" if grant.until_unix_ms else ""
-    return f"{grant.person} is {grant.role} of {_format_scope(grant)} for {grant.purpose}{until}"
+    return f"{_name_person(grant)} is {grant.role} of {_format_scope(grant)} for {grant.purpose}{until}"

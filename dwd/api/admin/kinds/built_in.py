@@ -42,7 +42,12 @@ KINDS = (
         title="IAM policies",
         tables={"iam": Saved("IAM entity")},
         replication=Replication.ALL_REGIONS,
-        rollback_checks=(rollback_checks.IAM_IN_USE, rollback_checks.EXTENDED_POLICY, rollback_checks.IAM_DETAILS),
+        rollback_checks=(
+            rollback_checks.IAM_IN_USE,
+            rollback_checks.EXTENDED_POLICY,
+            rollback_checks.POLICY_WITH_LOGIN,
+            rollback_checks.IAM_DETAILS,
+        ),
         handler="dwd.api.admin.kinds.iam:PolicyHandler",
     ),
     Kind(
@@ -112,6 +117,7 @@ KINDS = (
         name="buckets",
         handler="dwd.features.apply.buckets.handler:BucketHandler",
         title="Buckets",
+        rollback_checks=(rollback_checks.TRANSFERRED_ACLS,),
         tables={"buckets": Saved("bucket"), "bucket_documents": Saved("bucket configuration")},
         note="Notifications are not replicated. They, lifecycle rules and access logs are restored on connect.",
         replication=Replication.ALL_REGIONS,

@@ -15,6 +15,7 @@ from dwd.api.admin.single_sign_on import (
     SingleSignOn,
     check_sign_on,
 )
+from dwd.base.validation.second_factors import list_factor_warnings
 from dwd.meta.core.control.iam.entities import KEYS, Attributes, Entity
 from dwd.objects.iam.oidc import Provider
 
@@ -86,6 +87,7 @@ class SignOnHandler(Handler[SignOnEntry]):
     async def plan_put(self, name: str, wanted: SignOnEntry, _current: SignOnEntry | None) -> list[Call]:
         """Validates the settings, and returns the call that enables single sign-on through the provider."""
         check_sign_on(wanted.client_id, list(wanted.rules), list(wanted.scopes), wanted.second_factors)
+        self.warnings += [f"sign_on/{name}: {text}" for text in list_factor_warnings(wanted.second_factors)]
         if wanted.second_factors:
             require_version(self.context, "requiring a second factor", SECOND_FACTOR_VERSION)
         planned = self.planned.get("providers", {}).get(name)

@@ -7,6 +7,8 @@ from functools import partial
 from dwd.api.admin.kinds.declaration import RollbackCheck, StoredState
 from dwd.api.admin.settings.needed_versions import find_needed_version
 from dwd.api.admin.single_sign_on import SECOND_FACTOR_VERSION, SECRET_VERSION, SignOn
+from dwd.base import gates
+from dwd.base.formats.bucket_owners import OWNERS
 from dwd.base.json_form import from_json
 from dwd.base.releases import SERIES
 from dwd.base.settings.keys import split_key
@@ -17,8 +19,9 @@ from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.net.keys import vault
 from dwd.objects.access.document import mentions_sessions
+from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.access.policy import EXTENDED_VERSION
-from dwd.objects.access.stored_format import POLICY
+from dwd.objects.access.stored_format import OWNERSHIP, POLICY
 from dwd.objects.iam import revoked_sessions
 from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.objects.revoked_links import REVOKED_LINKS
@@ -39,6 +42,16 @@ async def _list_iam_details(state: StoredState) -> list[str]:
 async def _list_extended_policies(state: StoredState) -> list[str]:
     stored = read_stored_policies(state.meta.view)
     return [f"{kind} {name}" async for kind, name, policy in stored if policy.has_extended_syntax]
+
+
+async def _list_policies_with_login(state: StoredState) -> list[str]:
+    stored = read_stored_policies(state.meta.view)
+    return [f"{kind} {name}" async for kind, name, policy in stored if LDAP_USERNAME in policy.keys]
+
+
+async def _list_transferred_acls(state: StoredState) -> list[str]:
+    view = state.meta.view
+    return [name for name in view.buckets_with_document(OWNERS) if OWNERSHIP in view.documents(name)]
 
 
 async def _list_keys_in_vault(state: StoredState) -> list[str]:
@@ -109,6 +122,20 @@ EXTENDED_POLICY = RollbackCheck(
     find=_list_extended_policies,
     message="earlier releases cannot read the policy document of {}",
     hint="remove other services and s3:LocationConstraint from these policies, and replace these keys",
+)
+POLICY_WITH_LOGIN = RollbackCheck(
+    version=gates.REPLICATED_RECORDS,
+    when="`ldap:username`",
+    find=_list_policies_with_login,
+    message="earlier releases cannot read the policy document of {}",
+    hint="remove ldap:username from these policies, and replace these keys",
+)
+TRANSFERRED_ACLS = RollbackCheck(
+    version=gates.REPLICATED_RECORDS,
+    when="ACLs after a change of owner",
+    find=_list_transferred_acls,
+    message="earlier releases would give objects back to the former owners of the buckets {}",
+    hint="set the object ownership of these buckets to BucketOwnerEnforced",
 )
 KEY_IN_VAULT = RollbackCheck(
     version=vault.VERSION,

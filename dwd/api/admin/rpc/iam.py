@@ -6,7 +6,8 @@ import asyncio
 import json
 import secrets
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from itertools import chain
 from typing import Any, TypeVar
 
 from dwd.api.admin import iam, iam_details, users
@@ -25,6 +26,7 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
+from dwd.objects.iam.implicit_rights import find_implicit_rights
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
 from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.iam.policies import BUILT_IN, read_policy_document
@@ -34,6 +36,7 @@ from dwd.runtime.turns import run_in_steps
 
 M = TypeVar("M")
 CLAIMS_MAX = 50
+NOTES_MAX = 10
 CLAIM_CHARACTERS_MAX = 512
 PROVIDER_CHARACTERS_MAX = 128 * KIB
 
@@ -69,7 +72,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         return await self._delete(Entity.POLICY, request.name)
 
     async def AttachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
-        return await self._attach_or_detach_policy(request, present=True)
+        reply = await self._attach_or_detach_policy(request, present=True)
+        members = (self._list_linked_entities(Entity.USER, Entity.GROUP.reference(name)) for name in request.groups)
+        reply.implicit_rights.extend(await self._list_implicit_rights(chain(request.users, *members)))
+        return reply
 
     async def DetachIamPolicy(self, request: pb.IamAttachment, context: Context) -> pb.IamPolicy:
         return await self._attach_or_detach_policy(request, present=False)
@@ -82,7 +88,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         )
         members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
         await iam.commit_iam_edits(self._context, group, *members)
-        return self._describe_group(request.name)
+        reply = self._describe_group(request.name)
+        reply.implicit_rights.extend(await self._list_implicit_rights(request.users))
+        return reply
 
     async def ListIamGroups(self, request: pb.ListIamRequest, context: Context) -> pb.ListIamGroupsReply:
         return pb.ListIamGroupsReply(groups=await self._describe_all(Entity.GROUP, self._describe_group))
@@ -93,7 +101,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             self._context,
             *await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users),
         )
-        return self._describe_group(request.name)
+        reply = self._describe_group(request.name)
+        reply.implicit_rights.extend(await self._list_implicit_rights(request.add_users))
+        return reply
 
     async def DeleteIamGroup(self, request: pb.IamName, context: Context) -> pb.DeleteIamReply:
         return await self._delete(Entity.GROUP, request.name)
@@ -226,6 +236,9 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         A reference links an entity to a policy, group or role. Raises NotFound if an entity in `removed` does not have
         the reference, so that a typo is not mistaken for a successful revocation.
         """
+        if kind is Entity.USER:
+            added = [await users.resolve_name(self._context, name) for name in added]
+            removed = [await users.resolve_name(self._context, name) for name in removed]
         if removed:
             await self._refresh_view()
         for name in removed:
@@ -236,6 +249,11 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             *iam.build_link_edits(kind, added, reference, present=True),
             *iam.build_link_edits(kind, removed, reference, present=False),
         ]
+
+    async def _list_implicit_rights(self, names: Iterable[str]) -> list[str]:
+        rights = [str(right) async for right in find_implicit_rights(self._context.meta.view, dict.fromkeys(names))]
+        omitted = len(rights) - NOTES_MAX
+        return [*rights[:NOTES_MAX], f"and {omitted} more: see `dwctl doctor`"] if omitted > 0 else rights
 
     async def _delete(self, kind: Entity, name: str, *before: entities.IamEdit) -> pb.DeleteIamReply:
         await iam.commit_iam_edits(self._context, *before, build_edit(kind, name, {}, Verb.DELETE))

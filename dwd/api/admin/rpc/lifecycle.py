@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.api.admin import users
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.settings.changes import change, parse_edit
@@ -93,6 +94,8 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
         return reply
 
     async def ShowQuota(self, request: pb.ShowQuotaRequest, context: Context) -> pb.QuotaInfo:
+        if _parse_holder(request.holder) is Holder.USER:
+            request.name = await users.resolve_name(self._context, request.name)
         return _describe_quota(
             await read_quota(
                 self._context, _parse_holder(request.holder), request.name, all_regions=request.all_regions
@@ -100,6 +103,8 @@ class LifecycleServicer(Servicer, lifecycle_pb2_grpc.LifecycleServicer):
         )
 
     async def SetQuota(self, request: pb.SetQuotaRequest, context: Context) -> pb.QuotaInfo:
+        if _parse_holder(request.holder) is Holder.USER:
+            request.name = await users.resolve_name(self._context, request.name)
         quota = Quota(bytes=request.bytes, objects=request.objects)
         return _describe_quota(
             await set_quota(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
 
-from dwd.api.admin import joins, keys, profiles, users
+from dwd.api.admin import bucket_owner, joins, keys, profiles, users
 from dwd.api.admin.admin_only import require_admin_for
 from dwd.api.admin.context import OPERATOR, PEER_SECONDS, AdminContext
 from dwd.api.admin.join_request import JoiningNode
@@ -34,6 +34,7 @@ from dwd.objects.context import bucket_info
 from dwd.objects.iam.child_keys import find_parent
 from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.key_use import read_last_uses
+from dwd.objects.iam.logins import is_withheld
 from dwd.objects.values import BucketInfo, Caller
 from dwd.pb.admin.v1 import admin_pb2 as pb
 from dwd.pb.admin.v1 import admin_pb2_grpc
@@ -83,7 +84,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return await list_settings(self._context, request)
 
     async def CreateBucket(self, request: pb.CreateBucketRequest, context: Context) -> pb.Bucket:
-        owner = request.owner or await users.find_first_admin(self._context)
+        owner = await users.resolve_name(self._context, request.owner) or await users.find_first_admin(self._context)
         caller = Caller(user=owner, access_key="", admin=True)
         bucket = await self._context.objects.create_bucket(
             caller,
@@ -102,6 +103,12 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         if warning := await keys.replicate_named_key(self._context, request.named_key):
             reply.region_warning = warning
         return reply
+
+    async def SetBucketOwner(self, request: pb.SetBucketOwnerRequest, context: Context) -> pb.BucketOwnerChange:
+        owner = await users.resolve_name(self._context, request.owner)
+        former = await bucket_owner.change_owner(self._context, request.bucket, owner)
+        notes = bucket_owner.list_consequences(self._context.meta.view, request.bucket, former, owner)
+        return pb.BucketOwnerChange(bucket=request.bucket, owner=owner, former_owner=former, notes=notes)
 
     async def DeleteBucket(self, request: pb.DeleteBucketRequest, context: Context) -> pb.DeleteBucketReply:
         await self._context.objects.delete_bucket(OPERATOR, request.name, deadline=self._context.deadline())
@@ -182,9 +189,12 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         enabled = request.enabled if request.HasField("enabled") else None
         no_new_buckets = request.no_new_buckets if request.HasField("no_new_buckets") else None
         minio_compatible = request.minio_compatible if request.HasField("minio_compatible") else None
+        name = await users.resolve_name(self._context, request.name)
+        if request.inherit_login:
+            await users.inherit_login(self._context, name)
         user = await users.set_user(
             self._context,
-            request.name,
+            name,
             enabled=enabled,
             no_new_buckets=no_new_buckets,
             minio_compatible=minio_compatible,
@@ -193,18 +203,19 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return _describe_user(self._context.meta.view, user, await self._read_last_key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
-        await users.delete_user(self._context, request.name)
+        await users.delete_user(self._context, await users.resolve_name(self._context, request.name))
         return pb.DeleteUserReply()
 
     async def GetUser(self, request: pb.GetUserRequest, context: Context) -> pb.User:
-        user, uses = await users.read_user(self._context, request.name), await self._read_last_key_uses()
+        name = await users.resolve_name(self._context, request.name)
+        user, uses = await users.read_user(self._context, name), await self._read_last_key_uses()
         return _describe_user(self._context.meta.view, user, uses)
 
     async def ListUsers(self, request: pb.ListUsersRequest, context: Context) -> pb.ListUsersReply:
         limit = min(request.limit, users.PAGE)
         views = await users.list_users(
             self._context,
-            request.name,
+            await users.resolve_name(self._context, request.name),
             after=request.after,
             limit=limit + 1 if limit else 0,
             find=request.find,
@@ -218,6 +229,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
     async def CreateAccessKey(self, request: pb.CreateAccessKeyRequest, context: Context) -> pb.AccessKey:
         if not request.user:
             raise InvalidArgument("user.bad_name", "a user is required to create an access key")
+        request.user = await users.resolve_name(self._context, request.user)
         given = AccessKey(id=request.id, secret=request.secret) if request.id or request.secret else None
         key = await users.create_access_key(
             self._context,
@@ -304,6 +316,7 @@ def _describe_user(control: ControlView, view: users.UserView, uses: Mapping[str
         minio_compatible=MINIO_USER in attributes,
         ldap_login=attributes.get(LDAP_LOGIN, ""),
         ldap_suspended=explain_suspension(control, view.user.name),
+        ldap_login_withheld=is_withheld(attributes),
         iam_api=IAM_API in attributes,
         details=describe_details(attributes),
     )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.api.admin import tokens
+from dwd.api.admin import tokens, users
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import ApiTokenRow
@@ -19,7 +19,7 @@ class TokensServicer(Servicer, tokens_pb2_grpc.TokensServicer):
             self._context,
             name=request.name,
             role=request.role,
-            user=request.user,
+            user=await users.resolve_name(self._context, request.user),
             scopes=tuple(tokens.parse_scope(s.bucket, s.prefix, s.access) for s in request.scopes),
             days=request.days,
             created_by=str(peer_of(context)),

@@ -42,6 +42,7 @@ EXAMPLES: Mapping[str, Mapping[str, Any]] = {
     "SetAccessKey": {"enabled": False},
     "SetBucketAtRest": {"compression": 3, "encryption": "on"},
     "SetBucketConfiguration": {"document": "<Tagging><TagSet/></Tagging>"},
+    "SetBucketOwner": {"owner": "ann"},
     "SetBucketPolicy": {"document": ""},
     "RemoveTotp": {"name": "operator/ann"},
     "SignIn": {"totp": "718204"},

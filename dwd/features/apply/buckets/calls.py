@@ -48,6 +48,10 @@ class BucketChange:
     def differs(self, *keys: str) -> bool:
         return any(getattr(self.wanted, key) != getattr(self.current, key) for key in keys)
 
+    @property
+    def changes_owner(self) -> bool:
+        return not self.is_new and self.differs("owner")
+
     def was_blocked(self, setting: str) -> bool:
         """Returns whether a public access block setting is on before the change. New buckets count as fully blocked."""
         return self.is_new or self.current.has_access_block(setting)
@@ -68,6 +72,8 @@ class BucketChange:
             yield Call(CREATE, at_rest | _pick_fields(wanted, "owner", *PLACEMENT))
         elif self.differs("compression", "encryption", "named_key"):
             yield Call("Keys/SetBucketAtRest", at_rest)
+        if self.changes_owner:
+            yield Call("Admin/SetBucketOwner", {"bucket": self.name, "owner": wanted.owner})
         yield from self._plan_document_calls()
         yield from self._plan_limit_calls()
         yield from self._plan_replication_calls()

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import attribute_errors_to
-from dwd.api.admin.kinds.handler import InvalidField, require_unchanged
+from dwd.api.admin.kinds.handler import InvalidField
 from dwd.api.admin.rpc.bucket_regions import RPO_SECONDS_MIN
 from dwd.base.policy import AUTO
 from dwd.base.replication import RpoGuard, Strategy
@@ -25,8 +25,6 @@ def check_storage(context: AdminContext, change: BucketChange) -> None:
     wanted, current = change.wanted, change.current
     if change.is_new:
         NEW_BUCKET_NAME.check(change.name)
-    else:
-        require_unchanged(wanted, current, "owner", hint=f"write `owner: {current.owner}`")
     with attribute_errors_to("tier"):
         policy = build_policy(wanted)
     if current.tier and not wanted.tier:

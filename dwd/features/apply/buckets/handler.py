@@ -11,6 +11,7 @@ from dataclasses import asdict
 from functools import lru_cache, partial
 from typing import Any
 
+from dwd.api.admin.bucket_owner import list_consequences, require_owner_changes
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import attribute_errors_to
 from dwd.api.admin.kinds.handler import Call, Handler, InvalidField, Reference, reveal_secret
@@ -114,6 +115,10 @@ class BucketHandler(Handler[Bucket]):
             raise InvalidArgument("config.invalid", "the cluster manages this bucket", hint="remove it from the file")
         check_storage(self.context, change)
         check_regions(self.context, change)
+        if change.changes_owner:
+            await require_owner_changes(self.context)
+            notes = list_consequences(self.view, name, change.current.owner or "", wanted.owner or "")
+            self.warnings += [f"buckets/{name} changes its owner: {note}" for note in notes]
         if current and (dropped := self._list_regions(current) - self._list_regions(wanted)):
             self.losses.append(f"the copies of {name} in {' and '.join(sorted(dropped))}")
         if wanted.rules and change.differs("rules"):

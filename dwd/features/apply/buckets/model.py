@@ -135,7 +135,7 @@ class Bucket(Entry):
     """An export states these even at their defaults, so that applying it undoes a later change."""
 
     owner: str | None = None
-    """The default is the first administrator. It cannot be changed."""
+    """The default is the first administrator."""
     profile: Keyword | None = None
     """Such as auto, replica-3 or rs-4-2. A change starts a job that converts the stored data."""
     tier: Keyword = ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import ipaddress
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import aclosing
 from dataclasses import replace
 from typing import Any
@@ -35,9 +35,11 @@ from dwd.features.audit.retention.proofs import build_inclusion_proof
 from dwd.features.audit.retention.segments import PIECE_RECORDS
 from dwd.features.audit.retention.wiring import retention_context
 from dwd.features.context import FeatureContext
+from dwd.meta.core.control.iam.entities import is_ldap_user
 from dwd.net.middleware.current import record_audit_change
 from dwd.net.middleware.request import Interface
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.iam.logins import read_login, resolve_user
 from dwd.pb.admin.v1 import audit_pb2 as pb
 from dwd.pb.admin.v1 import audit_pb2_grpc
 from dwd.runtime.turns import run_in_steps
@@ -77,14 +79,14 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
     def __init__(self, context: FeatureContext) -> None:
         self._context, self._retention = context, retention_context(context)
         self._history, self._anchors = self._retention.history, anchors_of(context)
-        self._filters = AuditFilters(self._history, _list_audited_operations())
+        self._filters = AuditFilters(self._history, _list_audited_operations(), self._parse_caller)
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
         query = await self._filters.normalize(parse_audit_filter(request.filter, newest_first=request.newest_first))
         limit = min(_require_non_negative(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
         page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
-        reply = await run_in_steps(build_page_message(page))
+        reply = await self._describe_page(page)
         reply.newest, reply.stale = head.last, stale
         reply.omitted_regions.extend(self._list_omitted_regions())
         return reply
@@ -98,7 +100,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             if cursor > newest:
                 await asyncio.sleep(FOLLOW_SECONDS)
                 continue
-            reply = await run_in_steps(build_page_message(await self._history.query(query, cursor=cursor)))
+            reply = await self._describe_page(await self._history.query(query, cursor=cursor))
             cursor = reply.cursor or max(newest, reply.records[-1].sequence if reply.records else 0) + 1
             reply.cursor, reply.newest = cursor, newest
             reply.omitted_regions.extend(self._list_omitted_regions())
@@ -183,6 +185,20 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
             except DwError as error:
                 reply.error = error.message
             yield reply
+
+    def _parse_caller(self, text: str) -> str:
+        """Accepts a directory login in the place of a user's name. Alone, it must not also be an operator's name."""
+        view, name = self._context.meta.view, text.strip().removeprefix("user/")
+        is_operator = any(row.name == text.strip() for row in view.operators().operators)
+        user = name if is_operator else resolve_user(view, name, with_former=True)
+        return parse_caller_filter(text) if user == name else f"user/{user}"
+
+    async def _describe_page(self, page: Page) -> pb.AuditPage:
+        reply = await run_in_steps(build_page_message(page))
+        for record in reply.records:
+            if is_ldap_user(user := record.user.removeprefix("user/")):
+                record.login = read_login(self._context.meta.view, user)
+        return reply
 
     def _list_omitted_regions(self) -> list[str]:
         return list_omitted_regions(self._context.meta.view.federation())
@@ -272,8 +288,10 @@ class AuditFilters:
     `operations` are the actions of S3 and REST, like "s3:GetObject".
     """
 
-    def __init__(self, history: FullLog, operations: Iterable[str]) -> None:
-        self._history = history
+    def __init__(
+        self, history: FullLog, operations: Iterable[str], parse_caller: Callable[[str], str] = parse_caller_filter
+    ) -> None:
+        self._history, self._parse_caller = history, parse_caller
         methods = (f"admin:{method.rpartition('/')[2]}" for method in METHODS)
         self._actions = sorted({*operations, *methods, *OWN_ACTIONS, *(f"{door}:UseKey" for door in Interface)})
 
@@ -281,7 +299,7 @@ class AuditFilters:
         """Returns the query with its values spelled as in the records. Raises InvalidArgument."""
         corrected: dict[str, Any] = {}
         readers = {
-            "user": parse_caller_filter,
+            "user": self._parse_caller,
             "action": self._parse_action,
             "address": _parse_address,
             "bucket": parse_bucket_filter,

@@ -209,7 +209,7 @@ async def _find_pending_item(source: Source, row: BucketRow, key: str, version: 
         async for batch in iter_key_items(source, bucket, saved_key):
             if not settled:  # the bucket may still lack its rules on access
                 raise _make_still_restoring_error()
-            if row.created > source.started and row.owner != await source.owner_of(bucket):
+            if row.created > source.started and not source.dr.meta.view.has_owned(await source.owner_of(bucket), row):
                 return
             yield [fit_to_bucket(item, row, source.spec.versions) for item in batch if not item.is_conflict_record]
 

@@ -37,7 +37,7 @@ _PAUSED = f"{PAUSED}/"
 async def restore_records(dr: DrContext, job: RunningJob, control: SavedControl, *, drill: bool = False) -> None:
     """Adds the saved records that are missing. Their buckets must be there already."""
     rows = ((saved.created, dr.meta.view.bucket(saved.name), saved.owner) for saved in control.buckets)
-    stamps = {created: row.created for created, row, owner in rows if row and row.owner == owner}
+    stamps = {created: row.created for created, row, owner in rows if row and dr.meta.view.has_owned(owner, row)}
     for saved in control.records.records if control.records else ():
         record = replace(saved, path=saved.path.removeprefix(_PAUSED))
         if (rule := find_backup_rule(record.path)) is None or (not rule.merged and await _is_present(dr, record)):

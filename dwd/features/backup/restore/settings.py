@@ -129,7 +129,7 @@ class Settings:
         """
         yield from self._restore_remotes(control)
         for saved in control.buckets:
-            if (row := self._view.bucket(saved.name)) and row.owner == saved.owner:
+            if (row := self._view.bucket(saved.name)) and self._view.has_owned(saved.owner, row):
                 yield from self._restore_documents(saved.name, saved, ACTING)
 
     def _restore_remotes(self, control: SavedControl) -> Iterator[ControlCommand]:
@@ -194,9 +194,10 @@ class Settings:
     def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
         """Raises SafetyRefused if the bucket's name now belongs to a user other than `owner`.
 
-        An existing bucket that the operator chose as a different destination may have any owner.
+        An existing bucket that the operator chose as a different destination may have any owner. So may one that an
+        admin has passed on from `owner`.
         """
-        if row.owner != owner and (row.name == origin or self.may_configure(row)):
+        if not self._view.has_owned(owner, row) and (row.name == origin or self.may_configure(row)):
             message = f"bucket {row.name} now belongs to another user, {row.owner}"
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
 

@@ -153,7 +153,8 @@ class Enforcer:
     def _find_grant(self, request: Request, holder: Holder) -> Grant:
         purpose = request.headers.get(PURPOSE_HEADER) or holder.purpose or ""
         key = "" if request.action == _BEYOND_ITS_KEY else request.key
-        return self._access.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose))
+        user = self._access.find_directory_user(request.who)
+        return self._access.grant_for(Need(holder.person, request.bucket, request.effect, key, purpose, user))
 
 
 def _is_data_request(request: Request) -> bool:

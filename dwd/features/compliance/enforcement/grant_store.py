@@ -32,12 +32,15 @@ from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
 from dwd.features.compliance.settings import PERSON
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
+from dwd.meta.core.control.iam.entities import LDAP_USER_PREFIX
 from dwd.meta.core.control.queries import GetAccessKey, GetApiToken, GetBucket
 from dwd.meta.events import record
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.net.middleware.request import Request
 from dwd.objects.core.names import KEY
+from dwd.objects.iam.directory import SIGN_ON_PREFIX
+from dwd.objects.iam.logins import read_login, resolve_user
 
 GRANTS_PER_PERSON_MAX = 50
 """The maximum number of grants per person and bucket. It is limited because each request scans them all."""
@@ -75,10 +78,34 @@ class GrantStore:
             return Holder(person=who.removeprefix("operator/"))
         return self.holders.read_cached(credential).get(credential) or self.canary_holders.get(credential)
 
+    def find_directory_user(self, who: str) -> str:
+        """Returns the user from the directory whose key, session or token made a request, or an empty string.
+
+        That user's name is the person's, because a login can change, or pass to somebody else.
+        """
+        kind, _, name = who.partition("/")
+        if kind == "token" and (token := self._meta.view.api_token(name)):
+            name = token.user or token.created_by.removeprefix(SIGN_ON_PREFIX)
+        elif kind != "user":
+            return ""
+        return name if name.startswith(LDAP_USER_PREFIX) and read_login(self._meta.view, name) else ""
+
+    async def resolve_person(self, name: str) -> str:
+        """Returns the directory's user for a login, unless an operator or the holder of another's key has that name."""
+        view = self._meta.view
+        await self._meta.refresh_view(deadline=self._deadline())
+        if any(row.name == name for row in view.operators().operators) or (user := resolve_user(view, name)) == name:
+            return name
+        own = {key.access_key for key in view.user_keys(user)}
+        assigned = {credential async for credential, holder in self.holders.each() if holder.person == name}
+        return user if all(self.find_directory_user(f"token/{token}") == user for token in assigned - own) else name
+
     def require_person(self, request: Request, framework: Framework) -> Holder:
         """Returns the person behind the request. Raises PermissionDenied for a key that is not assigned to anyone."""
         if holder := self.find_person(request.who, request.credential):
             return holder
+        if user := self.find_directory_user(request.who):
+            return Holder(person=user)
         what = f"{request.credential} is not assigned to a person, so it counts as shared"
         hint = f"give each person a key, and run `dwctl compliance key assign {request.credential} PERSON`"
         raise refusal(CheckId.UNIQUE_USER, framework, what, hint=hint)
@@ -169,7 +196,7 @@ class GrantStore:
         """Records another person's review, and ends the access. Raises NotFound, PermissionDenied, Conflict."""
         note = sanitize_remark(note, "compliance.bad_text", "a note")
         emergency, now = await _find(self.emergencies, emergency_id, "break-glass"), self._clock.unix_ms()
-        if by in {emergency.person, emergency.by}:
+        if self._list_names(by) & (self._list_names(emergency.person) | self._list_names(emergency.by)):
             what, hint = "you cannot review your own emergency access", "ask another admin or an auditor"
             raise refusal(CheckId.BREAK_GLASS, Framework.HIPAA, what, hint=hint)
 
@@ -200,9 +227,16 @@ class GrantStore:
         for _, name in reviewed[:-REVIEWED_KEPT]:
             await self.emergencies.remove(name)
 
+    def _list_names(self, person: str) -> set[str]:
+        """Returns the names under which a person may appear. Somebody from the directory has a user and a login."""
+        user = person.removeprefix(SIGN_ON_PREFIX)
+        return {user, read_login(self._meta.view, user).casefold() or user}
+
     def _list_active(self, records: VerifiedRecords[Grant], need: Need) -> list[Grant]:
         row, now = self._meta.view.bucket(need.bucket), self._clock.unix_ms()
-        held = records.read_cached(f"{need.bucket}/{need.person}/").values()
+        held = list(records.read_cached(f"{need.bucket}/{need.person}/").values())
+        if need.directory_user not in {"", need.person}:
+            held += records.read_cached(f"{need.bucket}/{need.directory_user}/").values()
         return [
             grant
             for grant in held
@@ -210,6 +244,7 @@ class GrantStore:
         ]
 
     async def _build_grant(self, spec: Grant, seconds: int) -> Grant:
+        spec = replace(spec, person=await self.resolve_person(spec.person))
         PERSON.check(spec.person)
         KEY.check(spec.prefix)
         spec = replace(spec, reason=sanitize_remark(spec.reason, "compliance.bad_text"))

@@ -6,6 +6,7 @@ from dwd.api.admin.operators import get_operator_state, list_operators
 from dwd.api.admin.single_sign_on import SingleSignOn
 from dwd.api.admin.tokens import get_token_state, list_tokens
 from dwd.base.frozen import frozen
+from dwd.base.validation.second_factors import ensures_second_factor
 from dwd.features.compliance.reports.wiring import second_factors
 from dwd.features.context import FeatureContext
 from dwd.meta.core.control.api_tokens import ACT_AS_USERS, SINGLE_SIGN_ON
@@ -26,7 +27,7 @@ async def list_factor_statuses(context: FeatureContext) -> list[FactorStatus]:
     factors, now_ms = second_factors(context), context.clock.unix_ms()
     statuses = [FactorStatus(person, "", TOTP) for person in await factors.list_people()]
     by_provider = {
-        name: PROVIDER if provider.settings.second_factors else NONE
+        name: PROVIDER if ensures_second_factor(provider.settings.second_factors) else NONE
         for name, provider in SingleSignOn(context).providers().items()
     }
     statuses += [

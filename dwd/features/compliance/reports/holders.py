@@ -28,6 +28,7 @@ from dwd.meta.core.control.iam.entities import (
     Attributes,
     Entity,
     build_edit,
+    is_ldap_user,
 )
 from dwd.meta.core.control.queries import ListAccessKeys, ListApiTokens, ListOperators, ListUsers
 from dwd.meta.core.control.rows import ApiTokenRow, OperatorRow, Role, Standing, UserRow
@@ -91,6 +92,8 @@ class Holders:
                 [account.name] if account.kind == "operator" else [owners[key] for key in credentials if key in owners]
             )
             rights = [*account.rights, *granted[account.holder]]
+            if account.kind == "user" and is_ldap_user(account.name) and account.name not in persons:
+                rights += granted[f"person/{account.name}"]
             for person in dict.fromkeys(persons):
                 rights += [
                     *([] if account.kind == "operator" else [f"assigned to {person}"]),

@@ -234,7 +234,7 @@ class Views:
         """Returns whether another owner has recreated the bucket since the view was created."""
         row = self._meta.view.bucket(_glob(entry.view.pattern).bucket)
         if row is None or entry.owner:
-            return row is not None and row.owner != entry.owner
+            return row is not None and not self._meta.view.has_owned(entry.owner, row)
         return stamp_ms(row.created) > entry.created_unix_ms
 
     async def _may_find_files(self, requester: Requester, glob: Glob) -> bool:

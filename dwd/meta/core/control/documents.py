@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
+from dwd.base.formats.bucket_owners import OWNERS, decode_owner
 from dwd.base.ids import Stamp
 from dwd.meta.core.control.commands import DocumentCommand
 from dwd.meta.core.control.queries import BucketDocument, BucketDocumentsAnswer
@@ -80,6 +81,7 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
     count = control.tx.row("SELECT count(*) FROM bucket_documents WHERE bucket = ?", (command.bucket,)) or (0,)
     if old is None and count[0] >= KINDS_MAX:
         raise Busy("meta.documents", f"a bucket has at most {KINDS_MAX} documents")
+    _apply_owner_change(control, command)
     if command.document:
         control.tx.run(
             "INSERT OR REPLACE INTO bucket_documents VALUES (?, ?, ?, ?)", (*key, command.document, at.stamp)
@@ -92,6 +94,20 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
         control.tx.run("UPDATE buckets SET epoch = ? WHERE name = ?", (epoch, command.bucket))
     control.touched.add(Part.BUCKETS)
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=epoch)
+
+
+def changes_owner(reader: Reader, command: DocumentCommand) -> bool:
+    return command.kind == OWNERS and has_version(reader, gates.REPLICATED_RECORDS)
+
+
+def _apply_owner_change(control: Control, command: DocumentCommand) -> None:
+    if not changes_owner(control.tx, command):
+        return
+    owner = decode_owner(command.document)
+    if control.tx.row("SELECT 1 FROM users WHERE name = ?", (owner,)) is None:
+        raise NotFound("meta.no_such_user", f"there is no user {owner}")
+    control.tx.run("UPDATE buckets SET owner = ? WHERE name = ?", (owner, command.bucket))
+    control.touched.add(Part.QUOTAS)
 
 
 def _check_object_lock_rules(control: Control, command: DocumentCommand) -> None:

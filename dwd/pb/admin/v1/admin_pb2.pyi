@@ -1951,6 +1951,60 @@ class CreateBucketRequest(_message.Message):
 Global___CreateBucketRequest: _TypeAlias = CreateBucketRequest  # noqa: Y015
 
 @_typing.final
+class SetBucketOwnerRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    owner: _builtins.str
+    """A user's name, or a directory login."""
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        owner: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "owner", b"owner"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___SetBucketOwnerRequest: _TypeAlias = SetBucketOwnerRequest  # noqa: Y015
+
+@_typing.final
+class BucketOwnerChange(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    OWNER_FIELD_NUMBER: _builtins.int
+    FORMER_OWNER_FIELD_NUMBER: _builtins.int
+    NOTES_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    owner: _builtins.str
+    former_owner: _builtins.str
+    @_builtins.property
+    def notes(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What to check after the change."""
+
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        owner: _builtins.str = ...,
+        former_owner: _builtins.str = ...,
+        notes: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "former_owner", b"former_owner", "notes", b"notes", "owner", b"owner"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___BucketOwnerChange: _TypeAlias = BucketOwnerChange  # noqa: Y015
+
+@_typing.final
 class GetBucketRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -2474,6 +2528,7 @@ class User(_message.Message):
     LDAP_SUSPENDED_FIELD_NUMBER: _builtins.int
     IAM_API_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    LDAP_LOGIN_WITHHELD_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     admin: _builtins.bool
     enabled: _builtins.bool
@@ -2488,6 +2543,8 @@ class User(_message.Message):
     """Why the directory bars the user. It is empty if it does not."""
     iam_api: _builtins.bool
     """If true, the user's keys may call the IAM API."""
+    ldap_login_withheld: _builtins.bool
+    """If true, ${ldap:username} has no value, because somebody else had the login."""
     @_builtins.property
     def keys(self) -> _containers.RepeatedCompositeFieldContainer[Global___AccessKey]: ...
     @_builtins.property
@@ -2519,10 +2576,11 @@ class User(_message.Message):
         ldap_suspended: _builtins.str = ...,
         iam_api: _builtins.bool = ...,
         details: Global___IamDetails | None = ...,
+        ldap_login_withheld: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "details", b"details", "enabled", b"enabled", "groups", b"groups", "iam_api", b"iam_api", "keys", b"keys", "ldap_login", b"ldap_login", "ldap_suspended", b"ldap_suspended", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["admin", b"admin", "created_unix_ms", b"created_unix_ms", "details", b"details", "enabled", b"enabled", "groups", b"groups", "iam_api", b"iam_api", "keys", b"keys", "ldap_login", b"ldap_login", "ldap_login_withheld", b"ldap_login_withheld", "ldap_suspended", b"ldap_suspended", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets", "policies", b"policies", "roles", b"roles"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -2730,11 +2788,14 @@ class SetUserRequest(_message.Message):
     NO_NEW_BUCKETS_FIELD_NUMBER: _builtins.int
     MINIO_COMPATIBLE_FIELD_NUMBER: _builtins.int
     IAM_API_FIELD_NUMBER: _builtins.int
+    INHERIT_LOGIN_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     enabled: _builtins.bool
     no_new_buckets: _builtins.bool
     minio_compatible: _builtins.bool
     iam_api: _builtins.bool
+    inherit_login: _builtins.bool
+    """If true, ${ldap:username} passes to this person from those who had the login before."""
     def __init__(
         self,
         *,
@@ -2743,10 +2804,11 @@ class SetUserRequest(_message.Message):
         no_new_buckets: _builtins.bool | None = ...,
         minio_compatible: _builtins.bool | None = ...,
         iam_api: _builtins.bool | None = ...,
+        inherit_login: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_iam_api", b"_iam_api", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "iam_api", b"iam_api", "minio_compatible", b"minio_compatible", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_iam_api", b"_iam_api", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "iam_api", b"iam_api", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "_iam_api", b"_iam_api", "_minio_compatible", b"_minio_compatible", "_no_new_buckets", b"_no_new_buckets", "enabled", b"enabled", "iam_api", b"iam_api", "inherit_login", b"inherit_login", "minio_compatible", b"minio_compatible", "name", b"name", "no_new_buckets", b"no_new_buckets"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
     _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015

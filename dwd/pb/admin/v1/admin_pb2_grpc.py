@@ -80,6 +80,11 @@ class AdminStub:
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.GetBucketRequest.SerializeToString,
                 response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.FromString,
                 _registered_method=True)
+        self.SetBucketOwner = channel.unary_unary(
+                '/dwd.admin.v1.Admin/SetBucketOwner',
+                request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.SetBucketOwnerRequest.SerializeToString,
+                response_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.BucketOwnerChange.FromString,
+                _registered_method=True)
         self.DeleteBucket = channel.unary_unary(
                 '/dwd.admin.v1.Admin/DeleteBucket',
                 request_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.DeleteBucketRequest.SerializeToString,
@@ -220,6 +225,13 @@ class AdminServicer:
 
     def GetBucket(self, request, context):
         """Returns one bucket with its usage.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def SetBucketOwner(self, request, context):
+        """Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -369,6 +381,11 @@ def add_AdminServicer_to_server(servicer, server):
                     servicer.GetBucket,
                     request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.GetBucketRequest.FromString,
                     response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.SerializeToString,
+            ),
+            'SetBucketOwner': grpc.unary_unary_rpc_method_handler(
+                    servicer.SetBucketOwner,
+                    request_deserializer=dwd_dot_admin_dot_v1_dot_admin__pb2.SetBucketOwnerRequest.FromString,
+                    response_serializer=dwd_dot_admin_dot_v1_dot_admin__pb2.BucketOwnerChange.SerializeToString,
             ),
             'DeleteBucket': grpc.unary_unary_rpc_method_handler(
                     servicer.DeleteBucket,
@@ -695,6 +712,33 @@ class Admin:
             '/dwd.admin.v1.Admin/GetBucket',
             dwd_dot_admin_dot_v1_dot_admin__pb2.GetBucketRequest.SerializeToString,
             dwd_dot_admin_dot_v1_dot_admin__pb2.Bucket.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def SetBucketOwner(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/dwd.admin.v1.Admin/SetBucketOwner',
+            dwd_dot_admin_dot_v1_dot_admin__pb2.SetBucketOwnerRequest.SerializeToString,
+            dwd_dot_admin_dot_v1_dot_admin__pb2.BucketOwnerChange.FromString,
             options,
             channel_credentials,
             insecure,

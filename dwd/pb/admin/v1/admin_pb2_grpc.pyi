@@ -50,6 +50,8 @@ class AdminStub:
     CreateBucket: _grpc.UnaryUnaryMultiCallable[_admin_pb2.CreateBucketRequest, _admin_pb2.Bucket]
     GetBucket: _grpc.UnaryUnaryMultiCallable[_admin_pb2.GetBucketRequest, _admin_pb2.Bucket]
     """Returns one bucket with its usage."""
+    SetBucketOwner: _grpc.UnaryUnaryMultiCallable[_admin_pb2.SetBucketOwnerRequest, _admin_pb2.BucketOwnerChange]
+    """Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer."""
     DeleteBucket: _grpc.UnaryUnaryMultiCallable[_admin_pb2.DeleteBucketRequest, _admin_pb2.DeleteBucketReply]
     ListBuckets: _grpc.UnaryUnaryMultiCallable[_admin_pb2.ListBucketsRequest, _admin_pb2.ListBucketsReply]
     PutObject: _grpc.StreamUnaryMultiCallable[_admin_pb2.PutObjectRequest, _admin_pb2.Object]
@@ -88,6 +90,8 @@ class AdminAsyncStub(AdminStub):
     CreateBucket: _aio.UnaryUnaryMultiCallable[_admin_pb2.CreateBucketRequest, _admin_pb2.Bucket]  # type: ignore[assignment]
     GetBucket: _aio.UnaryUnaryMultiCallable[_admin_pb2.GetBucketRequest, _admin_pb2.Bucket]  # type: ignore[assignment]
     """Returns one bucket with its usage."""
+    SetBucketOwner: _aio.UnaryUnaryMultiCallable[_admin_pb2.SetBucketOwnerRequest, _admin_pb2.BucketOwnerChange]  # type: ignore[assignment]
+    """Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer."""
     DeleteBucket: _aio.UnaryUnaryMultiCallable[_admin_pb2.DeleteBucketRequest, _admin_pb2.DeleteBucketReply]  # type: ignore[assignment]
     ListBuckets: _aio.UnaryUnaryMultiCallable[_admin_pb2.ListBucketsRequest, _admin_pb2.ListBucketsReply]  # type: ignore[assignment]
     PutObject: _aio.StreamUnaryMultiCallable[_admin_pb2.PutObjectRequest, _admin_pb2.Object]  # type: ignore[assignment]
@@ -177,6 +181,14 @@ class AdminServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_admin_pb2.Bucket, _abc.Awaitable[_admin_pb2.Bucket]]:
         """Returns one bucket with its usage."""
+
+    @_abc_1.abstractmethod
+    def SetBucketOwner(
+        self,
+        request: _admin_pb2.SetBucketOwnerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_admin_pb2.BucketOwnerChange, _abc.Awaitable[_admin_pb2.BucketOwnerChange]]:
+        """Gives a bucket to another user, with the former owner's objects and ACL grants. Every region must answer."""
 
     @_abc_1.abstractmethod
     def DeleteBucket(

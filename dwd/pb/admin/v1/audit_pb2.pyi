@@ -44,6 +44,7 @@ class AuditRecord(_message.Message):
     DETAIL_FIELD_NUMBER: _builtins.int
     NODE_FIELD_NUMBER: _builtins.int
     HASH_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
     sequence: _builtins.int
     """The sequence number. It increases by one with each record."""
     unix_ms: _builtins.int
@@ -73,6 +74,8 @@ class AuditRecord(_message.Message):
     node: _builtins.str
     """The ID of the node that recorded the event."""
     hash: _builtins.str
+    login: _builtins.str
+    """The current login of `user`, if that is a person of the directory. It is not part of the record."""
     def __init__(
         self,
         *,
@@ -96,10 +99,11 @@ class AuditRecord(_message.Message):
         detail: _builtins.str = ...,
         node: _builtins.str = ...,
         hash: _builtins.str = ...,
+        login: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "address", b"address", "after", b"after", "before", b"before", "bucket", b"bucket", "certificate", b"certificate", "code", b"code", "credential", b"credential", "detail", b"detail", "door", b"door", "hash", b"hash", "kind", b"kind", "node", b"node", "outcome", b"outcome", "purpose", b"purpose", "request_id", b"request_id", "sequence", b"sequence", "target", b"target", "unix_ms", b"unix_ms", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["action", b"action", "address", b"address", "after", b"after", "before", b"before", "bucket", b"bucket", "certificate", b"certificate", "code", b"code", "credential", b"credential", "detail", b"detail", "door", b"door", "hash", b"hash", "kind", b"kind", "login", b"login", "node", b"node", "outcome", b"outcome", "purpose", b"purpose", "request_id", b"request_id", "sequence", b"sequence", "target", b"target", "unix_ms", b"unix_ms", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

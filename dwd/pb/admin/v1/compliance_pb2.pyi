@@ -558,6 +558,7 @@ class AccessGrant(_message.Message):
     STATE_FIELD_NUMBER: _builtins.int
     REVIEWED_BY_FIELD_NUMBER: _builtins.int
     REVIEW_NOTE_FIELD_NUMBER: _builtins.int
+    LOGIN_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     bucket: _builtins.str
     person: _builtins.str
@@ -573,6 +574,8 @@ class AccessGrant(_message.Message):
     """Either "active" or "ended". Emergency access can also be "unreviewed", "justified" or "unjustified"."""
     reviewed_by: _builtins.str
     review_note: _builtins.str
+    login: _builtins.str
+    """The login of `person`, if that is a user from the directory."""
     def __init__(
         self,
         *,
@@ -589,10 +592,11 @@ class AccessGrant(_message.Message):
         state: _builtins.str = ...,
         reviewed_by: _builtins.str = ...,
         review_note: _builtins.str = ...,
+        login: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "from_unix_ms", b"from_unix_ms", "given_by", b"given_by", "id", b"id", "person", b"person", "prefix", b"prefix", "purpose", b"purpose", "reason", b"reason", "review_note", b"review_note", "reviewed_by", b"reviewed_by", "role", b"role", "state", b"state", "until_unix_ms", b"until_unix_ms"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "from_unix_ms", b"from_unix_ms", "given_by", b"given_by", "id", b"id", "login", b"login", "person", b"person", "prefix", b"prefix", "purpose", b"purpose", "reason", b"reason", "review_note", b"review_note", "reviewed_by", b"reviewed_by", "role", b"role", "state", b"state", "until_unix_ms", b"until_unix_ms"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

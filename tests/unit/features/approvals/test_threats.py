@@ -34,7 +34,7 @@ Approvals/GrantApproval Audit/AddAnchor Audit/RotateAuditKey Audit/SealAudit Bac
 Browsing/DeleteListedObject Browsing/RestoreObjectVersion Browsing/UnshareObject BucketAccess/SetNewBuckets
 BucketConfiguration/SetBucketConfiguration BucketConfiguration/SetBucketPolicy Bulk/CompleteUpload Bulk/OpenUpload
 Bulk/PutPart ClusterFile/SetBucketSetting Compliance/AddGrant Compliance/AssignKey Compliance/CloseBreakGlass
-Compliance/ConfirmTotp Compliance/EnrollTotp
+Compliance/ConfirmTotp Compliance/EnrollTotp Admin/SetBucketOwner
 Compliance/EnableFramework Compliance/OpenBreakGlass Compliance/ReviewBreakGlass Compliance/RevokeGrant
 Compliance/RunSelfTests Conflicts/ResolveConflict Conflicts/SetConflictStrategy Consensus/ApplyRecovery
 Consensus/ChangeMembers Consensus/CompactGroup Consensus/TransferLeadership Console/CreateLink

@@ -48,6 +48,8 @@ from tests.support.features.diagnosis import (
 QUIET = [
     ("audit-gap", DOWN),
     ("failover-not-ready", sound(readiness=())),
+    ("implicit-rights", sound(rights=[])),
+    ("reused-login", sound(logins={})),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),
     ("undelivered-alerts", sound(alerts=Alerting(channels=1))),
     ("failed-over", second("nodes", failed_over=True, in_maintenance=True)),

@@ -38,6 +38,8 @@ from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import read_current_bucket
+from dwd.objects.iam.directory import SIGN_ON_PREFIX, has_directory
+from dwd.objects.iam.logins import read_login
 from dwd.pb.admin.v1 import compliance_pb2 as pb
 from dwd.pb.admin.v1 import compliance_pb2_grpc
 
@@ -92,6 +94,8 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
         secret = await second_factors(self._context).begin(str(peer))
         cluster, token = view.topology().cluster, view.api_token(peer.name)
         account = token.name if token else peer.name
+        if federation := view.federation():  # some apps replace an entry that has the same name
+            account += f"@{federation.own.name}"
         uri = build_generator(secret).get_provisioning_uri(account, cluster.name if cluster else None)
         return pb.TotpSecret(secret=base64.b32encode(secret).decode(), uri=uri)
 
@@ -139,7 +143,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
 
     async def OpenBreakGlass(self, request: pb.GrantRequest, context: Context) -> pb.AccessGrant:
         by = self._identify_caller(context)
-        spec = _parse_grant(request, request.person or by, Purpose.EMERGENCY, by)
+        spec = _parse_grant(request, request.person or by.removeprefix(SIGN_ON_PREFIX), Purpose.EMERGENCY, by)
         return self._describe_grant(await self._access.break_glass(spec, request.seconds))
 
     async def ListBreakGlass(self, request: pb.ListGrantsRequest, context: Context) -> pb.ListGrantsReply:
@@ -177,6 +181,7 @@ class ComplianceServicer(compliance_pb2_grpc.ComplianceServicer):
             id=grant.id,
             bucket=grant.bucket,
             person=grant.person,
+            login=read_login(self._context.meta.view, grant.person),
             role=grant.role,
             purpose=grant.purpose,
             prefix=grant.prefix,
@@ -322,7 +327,8 @@ async def _find_unmet_prerequisites(context: FeatureContext, scope: Scope) -> As
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
     if CheckId.UNIQUE_USER in checks and not parts.access.holders.read_cached():
-        yield "no key is assigned to a person, so all keys are rejected: run `dwctl compliance key assign`"
+        keys = "all keys of local users" if has_directory(context.meta.view) else "all keys"
+        yield f"no key is assigned to a person, so {keys} are rejected: run `dwctl compliance key assign`"
     if CheckId.PURPOSE in checks and not parts.access.grants.read_cached(scope.bucket and f"{scope.bucket}/"):
         yield "no grants exist, so no one can access the objects: run `dwctl compliance grant add`"
     federation = context.meta.view.federation()

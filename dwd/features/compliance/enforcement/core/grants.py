@@ -121,6 +121,8 @@ class Need:
     effect: Effect
     key: str
     purpose: str
+    directory_user: str = ""
+    """The caller's user, if it is from the directory. Its grants also count for a key that is assigned to a name."""
 
 
 def choose_grant(need: Need, grants: Sequence[Grant], emergencies: Callable[[], Sequence[Grant]]) -> Grant:

@@ -18,6 +18,7 @@ from dwd.meta.core.control.iam.entities import (
     CREATED,
     ISSUER,
     KEYS,
+    LDAP_LOGIN,
     VERSION,
     Attributes,
     Entity,
@@ -84,6 +85,15 @@ def list_names(reader: Reader, kind: Entity, attribute: str = CREATED) -> list[s
     """Returns the names of the entities of one kind that have the attribute."""
     statement = "SELECT name FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
     return [name for (name,) in reader.rows(statement, (attribute, kind))] if is_supported(reader) else []
+
+
+def group_users_by_login(reader: Reader) -> dict[str, list[str]]:
+    """Returns the directory's users by their case-folded login."""
+    statement = "SELECT name, value FROM iam WHERE attribute = ? AND kind = ? ORDER BY 1"
+    users: dict[str, list[str]] = {}
+    for name, login in reader.rows(statement, (LDAP_LOGIN, Entity.USER)) if is_supported(reader) else ():
+        users.setdefault(login.casefold(), []).append(name)
+    return users
 
 
 def list_with_prefix(reader: Reader, prefix: str) -> list[tuple[Entity, str]]:

@@ -5,6 +5,7 @@ Each resource has an account, a CRDT map of its state. The account is updated in
 
 from __future__ import annotations
 
+from dwd.base.formats.bucket_owners import decode_owner
 from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import RegionId
 from dwd.base.replication import SEEDED
@@ -101,13 +102,18 @@ def record_local_change(control: Control, command: commands.ControlCommand, at: 
                 control, AccountKind.BUCKET, command.name, {AT_REST: _encode_at_rest(control, command.name)}, at
             )
         case SetBucketDocument() if _is_replicated_as_document(control, command):
-            _edit_account(
-                control, AccountKind.BUCKET, command.bucket, _encode_document(command.kind, command.document), at
-            )
+            _record_document(control, command, at)
         case commands.FinishDeleteBucket():
             _record_bucket_deletion(control, command.name, at)
         case _:
             _record_named_key_change(control, command, at)
+
+
+def _record_document(control: Control, command: SetBucketDocument, at: At) -> None:
+    changes = _encode_document(command.kind, command.document)
+    if documents.changes_owner(control.tx, command):
+        changes[OWNER] = decode_owner(command.document)
+    _edit_account(control, AccountKind.BUCKET, command.bucket, changes, at)
 
 
 def _record_named_key_change(control: Control, command: commands.ControlCommand, at: At) -> None:

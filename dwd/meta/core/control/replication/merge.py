@@ -12,6 +12,7 @@ from __future__ import annotations
 import re
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.crdt.clock import covers
 from dwd.base.crdt.notes import Notes, merge_notes
 from dwd.base.errors import Conflict, InvalidArgument
@@ -41,7 +42,7 @@ from dwd.meta.core.control.replication.commands import Account, AccountKind, Mer
 from dwd.meta.core.control.replication.local_changes import NOTIFICATION, REGIONAL_DOCUMENTS
 from dwd.meta.core.control.rows import BucketState, Standing
 from dwd.meta.core.control.state import Control, Part, check_name
-from dwd.meta.core.tx import At
+from dwd.meta.core.tx import At, has_version
 
 _FORMS = {
     accounts.QUOTA: re.compile(r"[0-9]{1,19} [0-9]{1,19}"),
@@ -201,11 +202,24 @@ def update_bucket_row(control: Control, bucket: Account, at: At) -> None:
         " WHERE name = ?1 AND (compression, encryption, named_key) != (?2, ?3, ?4)",
         (name, int(compression), int(encryption), named_key),
     )
+    if has_version(tx, gates.REPLICATED_RECORDS):
+        _update_owner(control, bucket, at)
     if tx.changes() != before:
         tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
         control.touched.add(Part.BUCKETS)
     if by_entries:
         protections.update_classification(control, name, at)
+
+
+def _update_owner(control: Control, bucket: Account, at: At) -> None:
+    """Applies the latest change of the owner, and removes a deleted user who was kept only as that bucket's owner."""
+    tx, owner = control.tx, bucket.notes.values(OWNER)[-1]
+    if (row := tx.row("SELECT owner FROM buckets WHERE name = ? AND owner != ?", (bucket.name, owner))) is None:
+        return
+    tx.run("INSERT OR IGNORE INTO users VALUES (?, 0, ?, ?)", (owner, Standing.DISABLED, at.stamp))
+    tx.run("UPDATE buckets SET owner = ? WHERE name = ?", (owner, bucket.name))
+    former = accounts.find(tx, AccountKind.USER, row[0])
+    _update_user_row(control, former, former, at)
 
 
 def merge_buckets(control: Control, command: MergeBuckets, at: At) -> None:

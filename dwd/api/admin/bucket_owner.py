@@ -1,0 +1,88 @@
+"""Changes the owner of a bucket. No object is rewritten: `BucketRules.transfer` passes objects on as they are read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.api.admin import users
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.points import SYSTEM_BUCKETS
+from dwd.base import gates
+from dwd.base.errors import InvalidArgument, NotFound, VersionRefused
+from dwd.base.formats.bucket_owners import OWNERS, encode_owners, list_former_owners
+from dwd.base.ids import CONTROL_GROUP
+from dwd.base.notifications import KIND as NOTIFICATION
+from dwd.meta.core.command_versions import version_needed_error
+from dwd.meta.core.control.commands import NO_QUOTA, Holder
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.view import ControlView
+from dwd.net.middleware.current import record_audit_change
+from dwd.objects.access.acl import Canned, canned_acl
+from dwd.objects.access.decide import transfer_grants
+from dwd.objects.access.stored_format import ACL, POLICY, encode_acl, parse_bucket_rules
+from dwd.objects.iam.logins import read_login
+from dwd.runtime.turns import run_in_steps
+
+
+async def change_owner(context: AdminContext, bucket: str, owner: str) -> str:
+    """Gives the bucket to a user, and returns its previous owner. It is safe to repeat after a failure.
+
+    Raises NotFound, InvalidArgument, Conflict on a concurrent change, and the errors of `require_owner_changes`.
+    """
+    meta = context.meta
+    await users.read_user(context, owner)
+    await meta.refresh_view(deadline=context.deadline())
+    documents, row = meta.view.documents(bucket), meta.view.bucket(bucket)
+    if row is None:
+        raise NotFound("objects.no_such_bucket", f"bucket {bucket[:63]!r} not found", hint="see `dwctl bucket list`")
+    if row.owner == owner:
+        return owner
+    if any(is_system(meta.view, bucket) for is_system in await SYSTEM_BUCKETS.load_active(context)):
+        raise InvalidArgument("bucket.managed", f"the cluster manages bucket {bucket}", hint="name another bucket")
+    await require_owner_changes(context)
+    changes = {ACL: await _transfer_acl(row, documents[ACL], owner)} if ACL in documents else {}
+    changes[OWNERS] = encode_owners({*list_former_owners(documents), row.owner}, owner)
+    for kind, document in changes.items():
+        await meta.set_bucket_document(
+            bucket, kind, document, fenced=False, replaces=documents.get(kind, b""), deadline=context.deadline()
+        )
+    record_audit_change("owner", row.owner, owner)
+    await meta.refresh_view(deadline=context.deadline())
+    return row.owner
+
+
+async def require_owner_changes(context: AdminContext) -> None:
+    """Checks that no node or region would keep the former owner. Raises Conflict, VersionRefused or Unavailable."""
+    meta, needed = context.meta, gates.REPLICATED_RECORDS
+    if meta.version(CONTROL_GROUP) < needed:
+        raise version_needed_error("changing a bucket's owner", needed)
+    if federation := meta.view.federation():
+        from dwd.regions.failover.lag_limit import list_older_regions  # noqa: PLC0415  # only regions load it
+
+        links = context.regions.links
+        if older := await list_older_regions(meta, links, federation, needed, deadline=context.deadline()):
+            message = f"changing a bucket's owner needs release 1.5, but it is not finalized in {', '.join(older)}"
+            raise VersionRefused("iam.unsupported", message, hint="upgrade there, and run `dwctl upgrade finalize`")
+
+
+def list_consequences(view: ControlView, bucket: str, former: str, owner: str) -> Iterator[str]:
+    """Yields what an admin should check after the change."""
+    documents = view.documents(bucket)
+    if login := read_login(view, owner):
+        yield f"{login} is from the directory, and needs a policy to use the bucket"
+    if former == owner:
+        return
+    if POLICY in documents:
+        yield f"the bucket policy stays, and may still let {former} in: see `dwctl access who {bucket}`"
+    if NOTIFICATION in documents:
+        yield "notifications still go to the same webhooks"
+    if "logging" in documents:
+        yield f"access logs are now written as {owner}, who must own the target bucket or be allowed by its policy"
+    if view.quota(Holder.USER, owner) != NO_QUOTA or view.federal_quota(Holder.USER, owner) != NO_QUOTA:
+        yield f"the bucket now counts toward a quota: see `dwctl user quota {owner}`"
+
+
+async def _transfer_acl(row: BucketRow, document: bytes, owner: str) -> bytes:
+    rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, {ACL: document}))
+    acl = transfer_grants(rules.acl, frozenset({row.owner}), owner)
+    return b"" if acl == canned_acl(Canned.PRIVATE, owner, owner) else encode_acl(acl)

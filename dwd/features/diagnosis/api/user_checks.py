@@ -1,0 +1,63 @@
+"""Adds the checks of `dwctl doctor` for users who can do more, or less, than their policies suggest."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.features.context import FeatureContext
+from dwd.features.diagnosis.core.check import DoctorFinding, FeatureChecks, advice, check, warning
+from dwd.features.diagnosis.core.facts import Facts
+from dwd.meta.core.control.iam.details import INLINE
+from dwd.meta.core.control.iam.entities import Entity, is_ldap_user
+from dwd.objects.access.keys import LDAP_USERNAME
+from dwd.objects.iam.directory import explain_suspension
+from dwd.objects.iam.implicit_rights import ImplicitRight, find_implicit_rights
+from dwd.objects.iam.logins import WITHHELD, read_login
+from dwd.objects.iam.stored_policies import read_stored_policies
+
+RIGHTS, LOGINS = "rights", "logins"
+
+
+async def _gather_rights(context: FeatureContext) -> list[ImplicitRight]:
+    view = context.meta.view
+    holders = view.list_iam_holders(Entity.POLICY.reference(""), Entity.GROUP.reference(""), INLINE)
+    users = [name for kind, name in holders if kind is Entity.USER and not is_ldap_user(name)]
+    return [right async for right in find_implicit_rights(view, users)] if users else []
+
+
+async def _gather_withheld_logins(context: FeatureContext) -> dict[str, str]:
+    view = context.meta.view
+    users = [user for user in view.iam_names(Entity.USER, WITHHELD) if not explain_suspension(view, user)]
+    if users and [name async for _, name, policy in read_stored_policies(view) if LDAP_USERNAME in policy.keys]:
+        return {user: read_login(view, user) for user in users}
+    return {}
+
+
+@check(
+    "implicit-rights",
+    "A user can do more than their policies say",
+    "A policy such as readonly adds rights. It does not take away those that every user or owner has.",
+    RIGHTS,
+)
+def check_implicit_rights(facts: Facts) -> Iterator[DoctorFinding]:
+    for right in facts.of_features.get(RIGHTS, ()):
+        yield advice(f"user {right.user}", right.description, right.remedy)
+
+
+@check(
+    "reused-login",
+    "A directory login has passed to another person",
+    "Policies with ldap:username give that person nothing, because the folders may hold somebody else's files.",
+    LOGINS,
+)
+def check_reused_logins(facts: Facts) -> Iterator[DoctorFinding]:
+    for user, login in facts.of_features.get(LOGINS, {}).items():
+        command = f"dwctl user set {user} --inherit-login # first move the former holder's files away"
+        yield warning(f"user {user}", f"somebody else had the login {login}", command)
+
+
+CHECKS = FeatureChecks(
+    checks=(check_implicit_rights, check_reused_logins),
+    after="policy-keys",
+    sources={RIGHTS: _gather_rights, LOGINS: _gather_withheld_logins},
+)
