@@ -278,7 +278,9 @@ METHODS: Mapping[str, Assessor] = {
     "Keys/PutVaultKey": _assess_vault_key,
     "Keys/SetNamedKey": lambda _, call: _threat_if(not call.enabled, Threat(f"disable encryption key {call.name}")),
     "Ldap/DeleteLdap": lambda *_: Threat("disconnect the LDAP directory", treatment=URGENT),
-    "Ldap/SetLdap": lambda _, call: _threat_if(call.secret, Threat("set the LDAP directory", treatment=URGENT)),
+    "Ldap/SetLdap": lambda _, call: _threat_if(
+        call.secret or call.keep_secret or call.rebind, Threat("set the LDAP directory", treatment=URGENT)
+    ),
     "Ldap/SetLdapSignOn": lambda *_: Threat("change the operator roles of LDAP groups", treatment=URGENT),
     "Operators/AddOperator": _assess_operator,
     "Operators/RevokeOperator": lambda _, call: Threat(f"revoke operator {call.name}", treatment=URGENT),

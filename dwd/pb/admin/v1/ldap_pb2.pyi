@@ -93,6 +93,8 @@ class LdapStatus(_message.Message):
     RULES_OUTDATED_FIELD_NUMBER: _builtins.int
     SYNC_ERROR_FIELD_NUMBER: _builtins.int
     FAILING_SINCE_UNIX_MS_FIELD_NUMBER: _builtins.int
+    WARNINGS_FIELD_NUMBER: _builtins.int
+    MOVED_GROUPS_FIELD_NUMBER: _builtins.int
     configured: _builtins.bool
     rules_outdated: _builtins.bool
     """True if the roles must be set again, because another region changed the settings."""
@@ -105,6 +107,14 @@ class LdapStatus(_message.Message):
     def rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """The operator roles in this region, as ROLE:DN."""
 
+    @_builtins.property
+    def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """What a change could not check, or found amiss. GetLdap leaves it empty."""
+
+    @_builtins.property
+    def moved_groups(self) -> _containers.RepeatedCompositeFieldContainer[Global___LdapMovedGroup]:
+        """As of the last check, and at most 200."""
+
     def __init__(
         self,
         *,
@@ -114,14 +124,41 @@ class LdapStatus(_message.Message):
         rules_outdated: _builtins.bool = ...,
         sync_error: _builtins.str = ...,
         failing_since_unix_ms: _builtins.int = ...,
+        warnings: _abc.Iterable[_builtins.str] | None = ...,
+        moved_groups: _abc.Iterable[Global___LdapMovedGroup] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured", b"configured", "failing_since_unix_ms", b"failing_since_unix_ms", "rules", b"rules", "rules_outdated", b"rules_outdated", "settings", b"settings", "sync_error", b"sync_error"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["configured", b"configured", "failing_since_unix_ms", b"failing_since_unix_ms", "moved_groups", b"moved_groups", "rules", b"rules", "rules_outdated", b"rules_outdated", "settings", b"settings", "sync_error", b"sync_error", "warnings", b"warnings"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___LdapStatus: _TypeAlias = LdapStatus  # noqa: Y015
+
+@_typing.final
+class LdapMovedGroup(_message.Message):
+    """A group that was moved or renamed. Its mappings still apply to it."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MAPPED_DN_FIELD_NUMBER: _builtins.int
+    DN_FIELD_NUMBER: _builtins.int
+    mapped_dn: _builtins.str
+    """The DN in the settings."""
+    dn: _builtins.str
+    def __init__(
+        self,
+        *,
+        mapped_dn: _builtins.str = ...,
+        dn: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["dn", b"dn", "mapped_dn", b"mapped_dn"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LdapMovedGroup: _TypeAlias = LdapMovedGroup  # noqa: Y015
 
 @_typing.final
 class GetLdapRequest(_message.Message):
@@ -145,22 +182,38 @@ class SetLdapRequest(_message.Message):
     SETTINGS_FIELD_NUMBER: _builtins.int
     SECRET_FIELD_NUMBER: _builtins.int
     VERIFY_FIELD_NUMBER: _builtins.int
+    KEEP_SECRET_FIELD_NUMBER: _builtins.int
+    REBIND_FIELD_NUMBER: _builtins.int
+    VERIFY_GROUPS_FIELD_NUMBER: _builtins.int
     secret: _builtins.str
     """The lookup password. It may be empty if only mappings change."""
     verify: _builtins.bool
-    """If true, the settings are tried before they are saved."""
+    """If true, the directory must answer, and newly mapped groups must exist."""
+    keep_secret: _builtins.bool
+    """If true, `secret` may be empty unless a server is added, or the TLS settings change."""
     @_builtins.property
     def settings(self) -> Global___LdapSettings: ...
+    @_builtins.property
+    def rebind(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Mapped DNs whose mappings pass to the group that has the DN now. It implies `verify`."""
+
+    @_builtins.property
+    def verify_groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """Mapped DNs to check as if their mappings were new."""
+
     def __init__(
         self,
         *,
         settings: Global___LdapSettings | None = ...,
         secret: _builtins.str = ...,
         verify: _builtins.bool = ...,
+        keep_secret: _builtins.bool = ...,
+        rebind: _abc.Iterable[_builtins.str] | None = ...,
+        verify_groups: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["settings", b"settings"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["secret", b"secret", "settings", b"settings", "verify", b"verify"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keep_secret", b"keep_secret", "rebind", b"rebind", "secret", b"secret", "settings", b"settings", "verify", b"verify", "verify_groups", b"verify_groups"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
