@@ -12,19 +12,22 @@ from dataclasses import replace
 
 from dwd.base.errors import PermissionDenied
 from dwd.base.frozen import fast_dataclass
+from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.queries import ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
+from dwd.meta.view import ControlView
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, Decision, ObjectRules, Reason, Request, decide_access
 from dwd.objects.access.facts import NOTHING_SAID, Said, build_condition_context
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.prefixes import allows_all
-from dwd.objects.access.principals import Principal
-from dwd.objects.access.stored_format import OWNERSHIP, POLICY, decode_object
+from dwd.objects.access.principals import ACCOUNT, DELETED, Principal
+from dwd.objects.access.stored_format import OWNERSHIP, POLICY
 from dwd.objects.context import Context, bucket_row, require_object, require_region_not_removed
 from dwd.objects.core.headers import decode_headers, initiator_of
+from dwd.objects.iam.generations import read_generation, read_object_rules
 from dwd.objects.values import Caller, ObjectHeaders
 
 EXPECTED_OWNER = "x-amz-expected-bucket-owner"
@@ -57,6 +60,8 @@ class BucketAccess:
 
     In such a bucket, a caller needs only read permission to learn that a key is missing.
     """
+    view: ControlView | None = None
+    """It tells a user from earlier users of the same name. Decisions about an existing object or upload need it."""
 
     def require(self, action: Action, key: str | None = None, *, version: str = "", said: Said = NOTHING_SAID) -> None:
         """Authorizes an action on the bucket or on `key`, ignoring the owner, ACL and tags of any existing object.
@@ -75,7 +80,7 @@ class BucketAccess:
         if self.rules is None:
             return
         if upload is not None:
-            self._enforce(action, key, decode_headers(upload.headers), initiator=initiator_of(upload.headers))
+            self._enforce(action, key, decode_headers(upload.headers), initiator=self._find_initiator(upload))
         elif not self.decide(Action.PUT_OBJECT, key).allowed:
             self._enforce(action, key)
 
@@ -112,7 +117,7 @@ class BucketAccess:
         """Returns the owner of an object or upload."""
         if self.rules is None or self.rules.ownership is Ownership.ENFORCED:
             return self.row.owner
-        return self.rules.transfer(decode_object(headers.access, self.row.owner)).owner
+        return read_object_rules(self.view, headers.access, self.rules).owner
 
     def choose_recorded_initiator(self, headers: ObjectHeaders) -> str:
         """Returns the user to record as the initiator of a new multipart upload.
@@ -142,13 +147,18 @@ class BucketAccess:
             action, said = OF_VERSIONS.get(action, action), {**said, "s3:versionid": (version,)}
         object_rules, tags = None, None
         if headers is not None:
-            object_rules = self.rules.transfer(decode_object(headers.access, self.row.owner))
+            object_rules = read_object_rules(self.view, headers.access, self.rules)
             object_rules = replace(object_rules, owner=initiator) if initiator else object_rules
             tags = headers.tags
         request = build_access_request(
             self.caller, action, self.row.name, key, owner=self.row.owner, said=said, found=object_rules, tags=tags
         )
         return decide_access(request, self.rules)
+
+    def _find_initiator(self, upload: UploadRow) -> str:
+        name = initiator_of(upload.headers)
+        generation = read_generation(self.view, name) if name and self.view else ""
+        return DELETED + name if generation and stamp_ms(upload.initiated) < int(generation) else name
 
     def _enforce(
         self,
@@ -225,12 +235,13 @@ async def load_bucket_access(
         caller=add_node_facts(context, caller),
         rules=await context.rules.load_rules(row),
         is_minio_compatible=context.rules.is_minio_compatible,
+        view=context.meta.view,
     )
 
 
 def require_expected_owner(caller: Caller, row: BucketRow, header: str = EXPECTED_OWNER) -> None:
-    """Raises PermissionDenied if the request's `header` names someone other than the bucket's owner."""
-    if caller.facts.headers.get(header, row.owner) != row.owner:
+    """Raises PermissionDenied if the request's `header` names someone other than the bucket's owner or its account."""
+    if caller.facts.headers.get(header, row.owner) not in {row.owner, ACCOUNT}:
         raise PermissionDenied("objects.access_denied", f"the owner of bucket {row.name} is not the expected owner")
 
 

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, NotFound
 from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason
-from dwd.objects.access.document import mentions_sessions, read_policy
+from dwd.objects.access.document import mentions_sessions, read_new_policy
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
@@ -54,9 +55,11 @@ async def set_policy(
     context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
-    parsed_policy = await run_in_steps(read_policy(document, bucket))
+    parsed_policy = await run_in_steps(read_new_policy(document, bucket))
     await _require_principals_exist(context, parsed_policy, deadline=deadline)
     require_username_support(context.meta, parsed_policy)
+    if any(statement.principals.signed_in for statement in parsed_policy.statements):
+        require_control_version(context, gates.ACCOUNT_DENIALS)
     if mentions_sessions(document):
         require_control_version(context, VERSION)
     block = read_public_access_block(context.rules.documents(bucket))
@@ -196,12 +199,7 @@ async def _require_policy_access(
 
 async def _require_principals_exist(context: Context, parsed_policy: Policy, *, deadline: float) -> None:
     """Raises InvalidArgument access.malformed_policy unless every listed user and role exists."""
-    named = {
-        name
-        for statement in parsed_policy.statements
-        for name in statement.principals.users - statement.principals.accounts
-    }
-    for name in sorted(named):
+    for name in parsed_policy.list_required_principals():
         is_role = name.startswith(ROLE) and context.meta.view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE))
         if not is_role and not await is_user(context, name, deadline=deadline):
             raise policy_error(

@@ -26,6 +26,7 @@ from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS, OPTIONS_VERS
 from dwd.objects.documents import cached_document, require_control_version
 from dwd.objects.encryption import Encryption, EncryptionMode, KmsOptions
 from dwd.objects.grantees import is_ignored_acl, refuse_former_owners, resolve_requested_acl
+from dwd.objects.iam.generations import record_generations
 from dwd.objects.values import Caller, ObjectHeaders
 
 
@@ -103,7 +104,8 @@ async def _apply_ownership(
     if requested_acl is not None:
         refuse_former_owners(rules, requested_acl)
         acl = await resolve_requested_acl(context, rules, requested_acl, owner, deadline=deadline)
-    return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=acl), rules.owner))
+    stored = record_generations(context.meta.view, ObjectRules(owner=owner, acl=acl), rules.owner)
+    return replace(headers, access=encode_access(stored, rules.owner))
 
 
 def _choose_owner(caller: Caller, rules: BucketRules, acl: AclSpec | None) -> str:

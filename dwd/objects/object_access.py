@@ -16,13 +16,13 @@ from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Decision, ObjectRules, decide_cluster_access
 from dwd.objects.access.facts import NOTHING_SAID, Said, list_absent_keys
 from dwd.objects.access.ownership import Ownership
-from dwd.objects.access.stored_format import decode_object
 from dwd.objects.access_port import OwnedAcl
 from dwd.objects.authorisation import BucketAccess, add_node_facts, build_access_request, load_bucket_access
 from dwd.objects.consistency import read_at_consistency_level
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.grantees import is_ignored_acl, refuse_former_owners, resolve_requested_acl
+from dwd.objects.iam.generations import read_object_rules, record_generations
 from dwd.objects.new_objects import encode_access, is_owner_full_control
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.objects.version_ids import latest_version_selector, resolve_requested_version
@@ -39,7 +39,7 @@ async def get_object_acl(
     row = access.authorize_object(Action.GET_OBJECT_ACL, key, answer, version=version)
     rules = await context.rules.load_rules(access.row)
     enforced = rules.ownership is Ownership.ENFORCED
-    object_rules = rules.transfer(decode_object("" if enforced else decode_headers(row.headers).access, rules.owner))
+    object_rules = read_object_rules(context.meta.view, "" if enforced else decode_headers(row.headers).access, rules)
     return OwnedAcl(owner=object_rules.owner, acl=object_rules.acl)
 
 
@@ -55,7 +55,7 @@ async def set_acl(
     if rules.ownership is Ownership.ENFORCED and is_owner_full_control(wish, rules.owner):
         return  # already in effect; clients that copy ACLs with objects send this
     before = decode_headers(row.headers)
-    owner = rules.transfer(decode_object(before.access, rules.owner)).owner
+    owner = read_object_rules(context.meta.view, before.access, rules).owner
     if not is_ignored_acl(context, bucket, rules.ownership, wish):
         refuse_former_owners(rules, wish)
         new_acl = await resolve_requested_acl(context, rules, wish, owner, deadline=deadline)
@@ -67,9 +67,10 @@ async def set_acl(
     def replace_acl(headers: ObjectHeaders) -> ObjectHeaders:
         nonlocal before
         before = headers
-        if rules.transfer(decode_object(headers.access, rules.owner)).owner != owner:
+        if read_object_rules(context.meta.view, headers.access, rules).owner != owner:
             raise Conflict("objects.object_replaced", "the object was overwritten concurrently")
-        return replace(headers, access=encode_access(ObjectRules(owner=owner, acl=new_acl), rules.owner))
+        stored = record_generations(context.meta.view, ObjectRules(owner=owner, acl=new_acl), rules.owner)
+        return replace(headers, access=encode_access(stored, rules.owner))
 
     await update_headers(
         context, caller, bucket, key, replace_acl, version=version, action=Action.PUT_OBJECT_ACL, deadline=deadline
@@ -94,7 +95,7 @@ async def explain(
         policies = [caller.rights.attached, *caller.rights.limits] if caller.rights else []
     else:
         row, headers = await bucket_row(context, bucket, deadline=deadline), None
-        access = BucketAccess(row=row, caller=caller, rules=await context.rules.load_rules(row))
+        access = BucketAccess(row=row, caller=caller, rules=await context.rules.load_rules(row), view=context.meta.view)
         if action.targets_object:
             query = HeadObject(bucket=bucket, key=key, version=latest_version_selector(row))
             stored = (await context.meta.read(query, deadline=deadline)).object

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import shutil
@@ -16,7 +17,7 @@ import pytest
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
-from tests.support.fakes.iam import Provider, policy
+from tests.support.fakes.iam import Provider, oidc_provider, policy
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 ROLE = "arn:aws:iam::000000000000:role/etl"
@@ -52,6 +53,60 @@ def upload(node: Node, client: str, environment: dict[str, str], key: str) -> su
     return subprocess.run(
         command, env=own, cwd=CLIENTS / "javascript", capture_output=True, text=True, timeout=120, check=False
     )
+
+
+def test_provider_commands_change_only_the_given_options(node: Node, tmp_path: Path) -> None:
+    (tmp_path / "jwks").write_text(json.dumps({"keys": [Provider().public]}))
+    node.dwctl(
+        "oidc", "set", "fixed", "--issuer=http://127.0.0.1:1", "--audience=a", f"--jwks-file={tmp_path}/jwks"
+    ).good()
+    assert node.dwctl("oidc", "set", "fixed", "--audience=b").good().json["audiences"] == ["b"]
+
+
+async def test_sign_on_changes_only_the_given_options(node: Node, tmp_path: Path) -> None:
+    def change(option: str) -> tuple[list[str], list[str], bool]:
+        settings = node.dwctl("oidc", "sign-on", "corp", option).good().json["sign_on"]
+        return (
+            settings["scopes"],
+            settings["second_factors"],
+            "client_secret" in node.dwctl("export", "sign_on").good().out,
+        )
+
+    async with oidc_provider() as provider:
+        (
+            await asyncio.to_thread(node.dwctl, "oidc", "set", "corp", f"--issuer={provider.issuer}", "--audience=a")
+        ).good()
+    (tmp_path / "secret").write_text("only-for-this-test")
+    options = "--client-id=dwd", "--role=admin:sub=a", "--scope=groups", "--second-factor=amr=mfa"
+    node.dwctl("oidc", "sign-on", "corp", *options, f"--secret-file={tmp_path}/secret").good()
+    assert change("--role=admin:sub=b") == (["groups"], ["amr=mfa"], True)
+    assert change("--second-factor=") == (["groups"], [], True)
+    assert change("--secret-file=") == (["groups"], [], False)
+
+
+def test_reused_key_id_is_not_assigned_to_the_former_person(node: Node, tmp_path: Path) -> None:
+    for person in ("carol", "dave"):
+        (tmp_path / "secret").write_text(f"secret-of-{person}")
+        node.dwctl("key", "create", "ann", "--id=scanner", f"--secret-file={tmp_path}/secret").good()
+        assert node.dwctl("compliance", "key", "assign", "scanner", person).good().json["person"] == person
+        node.dwctl("key", "delete", "scanner", "--yes").good()
+
+
+def test_reused_name_gets_its_grant_from_a_cluster_file_but_not_from_a_restore(node: Node, tmp_path: Path) -> None:
+    s3, file = client_at(node.s3_settings(), f"http://{node.s3}"), tmp_path / "cluster.json"
+    bucket = {"owner": "ann", "policy": policy(("Allow", "GetObject", "pay/*"), Principal={"AWS": "temp"})}
+    file.write_text(json.dumps({"users": {"temp": {}}, "buckets": {"pay": bucket}}))
+    node.dwctl("apply", "-f", str(file), "--yes").good()
+    recipient = node.dwctl("backup", "keygen", f"{tmp_path}/key").good().json["recipient"]
+    node.dwctl("backup", "repo", "add", "vault", f"{tmp_path}/vault", "--recipient", recipient).good()
+    node.dwctl("backup", "policy", "set", "all", "--repo", "vault").good()
+    node.dwctl("backup", "run", "all").good()
+    node.dwctl("user", "delete", "temp", "--yes").good()
+    node.dwctl("apply", "-f", str(file), "--yes").good()
+    assert '"temp"' in s3.get_bucket_policy(Bucket="pay")["Policy"]
+    s3.delete_bucket(Bucket="pay")
+    node.dwctl("restore", "vault", "--bucket=pay", "--yes").good()
+    assert '"deleted~temp"' in s3.get_bucket_policy(Bucket="pay")["Policy"]
 
 
 def test_real_clients_assume_a_role_by_their_settings_alone(node: Node, tmp_path: Path) -> None:

@@ -106,7 +106,11 @@ def test_opentofu_applies_changes_and_destroys_through_different_nodes(cluster: 
     tofu(1, "plan", "-detailed-exitcode")
     assert "0 added, 8 changed, 0 destroyed" in tofu(2, "apply", "-auto-approve", "-var=team=sales")
     tofu(0, "plan", "-detailed-exitcode", "-var=team=sales")
-    assert "15 destroyed" in tofu(1, "destroy", "-auto-approve", "-var=team=sales")
+    shutil.copy(Path(__file__).with_name("returned_values.tf"), tmp_path)
+    assert "7 added, 0 changed" in tofu(1, "apply", "-auto-approve", "-var=team=sales")
+    tofu(2, "plan", "-detailed-exitcode", "-var=team=sales")
+    connect(cluster, "s3").create_multipart_upload(Bucket="values", Key="abandoned")
+    assert "22 destroyed" in tofu(1, "destroy", "-auto-approve", "-var=team=sales")
     assert "Reports" not in export(cluster)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -13,6 +13,9 @@ from dwctl.tables import table
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.user_files import read_keys, read_secret
 
+if TYPE_CHECKING:
+    from dwd.pb.admin.v1 import iam_pb2
+
 app = typer.Typer(no_args_is_help=True)
 NameArgument = Annotated[str, typer.Argument(help="Your name for the provider.")]
 
@@ -22,20 +25,27 @@ def set_(
     client: Client,
     sink: Output,
     name: NameArgument,
-    issuer: Annotated[str, typer.Option(metavar="URL", help="The claim iss of its tokens.")],
-    audience: Annotated[list[str], typer.Option(help="An accepted value of the claim aud; repeatable.")],
+    issuer: Annotated[str, typer.Option(metavar="URL", help="The claim iss of its tokens.")] = "",
+    audience: Annotated[list[str] | None, typer.Option(help="An accepted value of the claim aud; repeatable.")] = None,
     ca_file: Annotated[str | None, typer.Option(help="The CA of the provider's certificate, in PEM.")] = None,
     jwks_file: Annotated[
         str | None, typer.Option(help="The provider's public keys, if nodes cannot fetch them. They are not updated.")
     ] = None,
 ) -> None:
-    """Add a provider, or replace its settings. The cluster checks that it can get the provider's keys."""
+    """Add a provider, or change the given settings. An empty file name or a new issuer removes the CA or the keys."""
+    if not (issuer and audience):
+        old = _fetch_provider(client, name)
+        if not old.issuer:
+            raise typer.BadParameter("a new provider needs --issuer and --audience")
+        issuer, audience = issuer or old.issuer, audience or list(old.audiences)
     request = client.iam_pb.OidcProvider(
         name=name,
         issuer=issuer,
         audiences=audience,
-        authority=read_public_keys(ca_file),
-        key_set=read_public_keys(jwks_file),
+        authority=read_public_keys(ca_file or None),
+        key_set=read_public_keys(jwks_file or None),
+        keep_authority=ca_file is None,
+        keep_key_set=jwks_file is None,
     )
     provider = client.change(client.iam.PutOidcProvider, request)
     sink.print_result(
@@ -62,17 +72,25 @@ def sign_on(
         typer.Option(metavar="CLAIM=VALUE", help="Require amr=mfa, acr=gold or the like; repeat for alternatives."),
     ] = None,
 ) -> None:
-    """Let operators sign in through a provider. A change signs out everybody who came through it."""
-    if off == bool(client_id or role or scope or secret_file or second_factor) or not (off or (client_id and role)):
+    """Let operators sign in through a provider. A change signs out everybody who came through it.
+
+    Omitted options keep their values. An empty --scope, --secret-file or --second-factor removes that setting.
+    """
+    has_settings = bool(client_id or role or scope or second_factor) or secret_file is not None
+    request = client.iam_pb.SignOn(name=name)
+    if has_settings and not off:
+        old = _fetch_provider(client, name).sign_on
+        request.client_id, request.keep_client = client_id or old.client_id, secret_file is None
+        request.rules.extend(role or old.rules)
+        request.scopes.extend(filter(None, scope or old.scopes))
+        request.second_factors.extend(filter(None, second_factor or old.second_factors))
+    if off == has_settings or not (off or (request.client_id and request.rules)):
         raise InvalidArgument("dwctl.usage", "either --client-id with --role, or --off is required", hint="see --help")
-    request = client.iam_pb.SignOn(
-        name=name, client_id=client_id, rules=role, scopes=scope, second_factors=second_factor
-    )
-    if secret_file is not None:
+    if secret_file:
         with convert_file_errors(secret_file):
             request.client_secret = read_secret(secret_file)
     reply = client.change(client.iam.SetSignOn, request)
-    if second_factor and not reply.sign_on.second_factors:
+    if request.second_factors and not reply.sign_on.second_factors:
         client.change(client.iam.SetSignOn, client.iam_pb.SignOn(name=name))
         message = f"this node is too old to require a second factor, so single sign-on through {name} is now off"
         raise Conflict("meta.version_needed", message, hint="upgrade the cluster, or omit --second-factor")
@@ -97,6 +115,12 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     confirm(f"Delete provider {name}?", yes=yes, name=name)
     client.change(client.iam.DeleteOidcProvider, client.iam_pb.IamName(name=name))
     sink.print_result({"deleted": name}, f"deleted provider {name}")
+
+
+def _fetch_provider(client: Client, name: str) -> iam_pb2.OidcProvider:
+    """Returns the provider's settings, which are empty if it does not exist."""
+    providers = client.ask(client.iam.ListOidcProviders, client.iam_pb.ListIamRequest()).providers
+    return next((provider for provider in providers if provider.name == name), client.iam_pb.OidcProvider())
 
 
 def read_public_keys(file: str | None) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import replace
 
+from dwd.api.admin import name_reuse
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import VersionRefused
 from dwd.base.ids import CONTROL_GROUP
@@ -16,8 +17,9 @@ from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION, co
 from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, build_edit
 from dwd.meta.core.control.iam.table import not_found_error
 from dwd.meta.replicated.release_1_4 import require_ordinary
-from dwd.objects.access.document import read_policy
+from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
+from dwd.objects.access.principals import ROLE
 from dwd.objects.iam.logins import require_username_support
 from dwd.runtime.turns import run_in_steps
 
@@ -75,6 +77,14 @@ async def commit_iam_edits(
     require_iam_support(context)
     for edit in edits:
         require_ordinary(edit.kind, edit.name)
+    for role in [edit for edit in edits if edit.kind is Entity.ROLE]:
+        if role.verb is Verb.DELETE:
+            await name_reuse.prepare_deletion(context, ROLE + role.name)
+        elif role.verb is Verb.CREATE:
+            await name_reuse.prepare_creation(context, ROLE + role.name)
+            reference = Entity.ROLE.reference(role.name)  # a merge can leave users whom a deleted role trusted
+            trusted = context.meta.view.iam_names(Entity.USER, reference)
+            edits = (*build_link_edits(Entity.USER, trusted, reference, present=False), *edits)
     await context.meta.control(ChangeIam(edits=edits, key=key, user=user), deadline=context.deadline())
     await context.meta.refresh_view(deadline=context.deadline())
 
@@ -119,7 +129,7 @@ async def validate_policy(document: str, context: AdminContext | None = None) ->
     """
     text = document.strip()
     blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file
-    policy = await run_in_steps(read_policy((text[:1] + blank_lines + text[1:]).encode(), None))
+    policy = await run_in_steps(read_new_policy((text[:1] + blank_lines + text[1:]).encode(), None))
     if context is not None and policy.has_extended_syntax and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
         raise version_needed_error("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
     if context is not None:

@@ -61,7 +61,9 @@ def decode_details(attributes: Attributes) -> Details:
     )
 
 
-async def plan_details(kind: Entity, wanted: Details, attributes: Attributes) -> dict[str, str]:
+async def plan_details(
+    kind: Entity, wanted: Details, attributes: Attributes, context: AdminContext | None = None
+) -> dict[str, str]:
     """Returns the changes that give an entity with these attributes the wanted details. Raises InvalidArgument."""
     current, defaults = decode_details(attributes), asdict(Details())
     for name, value in asdict(wanted).items():
@@ -73,16 +75,16 @@ async def plan_details(kind: Entity, wanted: Details, attributes: Attributes) ->
     accepted = {attributes.get(DOCUMENT), *current.inline_policies.values(), *current.versions.values()}
     for key, document in new.items():
         if key.startswith((stored.INLINE, stored.POLICY_VERSION)) and document not in accepted:
-            changes[key] = await validate_document(document)
+            changes[key] = await validate_document(document, context)
     dated = stored.select_prefixed(attributes, stored.VERSION_CREATED).keys()
     gone = sorted(dated - {wanted.default_version, *wanted.versions})
     return changes | {stored.VERSION_CREATED + version: "" for version in gone}
 
 
-async def validate_document(document: str) -> str:
+async def validate_document(document: str, context: AdminContext | None = None) -> str:
     """Validates a policy, and returns it as given, except for leading whitespace. Raises InvalidArgument."""
     check_policy_size(len(document.encode()))
-    await iam.validate_policy(document)
+    await iam.validate_policy(document, context)
     text = document.lstrip()
     return text if text.rstrip(" \t\r\n").endswith("}") else text.rstrip()
 
@@ -96,7 +98,7 @@ async def set_details(context: AdminContext, kind: Entity, name: str, wanted: De
     """Replaces an entity's details. Raises InvalidArgument, NotFound, or the errors of `require_details_support`."""
     await iam.require_details_support(context)
     attributes = context.meta.view.iam_attributes(kind, name)
-    changes = await plan_details(kind, wanted, attributes)
+    changes = await plan_details(kind, wanted, attributes, context)
     await iam.commit_iam_edits(context, iam.build_checked_edit(kind, name, changes, attributes))
 
 

@@ -41,5 +41,7 @@ SYSTEM_BUCKETS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPo
 """Predicates that return whether only the cluster itself writes to a bucket."""
 DIRECTORY_GROUPS: ExtensionPoint[Callable[[AdminContext], list[tuple[str, Attributes, list[Role]]]]] = ExtensionPoint()
 """Hooks that list each mapped directory group, with the user attributes and the operator roles that it gives."""
+KEY_IMPORTS: ExtensionPoint[Callable[[AdminContext, str], Awaitable[None]]] = ExtensionPoint()
+"""Hooks that forget what is known about a deleted access key, before another key is imported with its ID."""
 PERSONAL_KEYS: ExtensionPoint[Callable[[ControlView, str], bool]] = ExtensionPoint()
 """Predicates that return whether an access key is assigned to a person."""

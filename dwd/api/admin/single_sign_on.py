@@ -127,7 +127,7 @@ class SingleSignOn:
         attributes = await iam.read_entity(self._context, Entity.PROVIDER, name)
         if attributes.get(KEYS):
             message = f"provider {name} has fixed keys and is never contacted"
-            raise InvalidArgument("sign_on.arguments", message, hint="add it again without --jwks-file")
+            raise InvalidArgument("sign_on.arguments", message, hint="run `dwctl oidc set NAME --jwks-file=`")
         settings = SignOn(
             issuer=attributes[ISSUER],
             client_id=client_id,

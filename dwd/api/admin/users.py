@@ -6,9 +6,10 @@ import secrets
 from collections.abc import AsyncIterator, Generator
 from dataclasses import field
 
-from dwd.api.admin import iam
+from dwd.api.admin import iam, name_reuse
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.deleted_keys import DeletedKeys, is_revoked, require_ordinary_key
+from dwd.api.admin.points import KEY_IMPORTS
 from dwd.base import gates
 from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
@@ -95,7 +96,11 @@ async def create_user(context: AdminContext, name: str, *, admin: bool, no_new_b
     USER_NAME.check(name)
     if no_new_buckets:
         require_restrictable_user(context, admin=admin)
-    await context.meta.control(CreateUser(name=name, admin=admin), deadline=context.deadline())
+    command = CreateUser(name=name, admin=admin)
+    if attributes := await name_reuse.prepare_creation(context, name):
+        await iam.commit_iam_edits(context, build_edit(Entity.USER, name, attributes), user=command)
+    else:
+        await context.meta.control(command, deadline=context.deadline())
     return await set_user(context, name, enabled=None, no_new_buckets=no_new_buckets or None)
 
 
@@ -164,6 +169,7 @@ async def delete_user(context: AdminContext, name: str) -> None:
     require_ordinary(Entity.USER, name)
     await context.meta.refresh_view(deadline=context.deadline())
     if not context.meta.view.buckets(name):
+        await name_reuse.prepare_deletion(context, name)
         for key in (await context.meta.read(ListAccessKeys(user=name), deadline=context.deadline())).keys:
             await DeletedKeys(context).add(key, revoke=True)
         await logins.retire_logins(context.meta, context.clock, name)
@@ -243,6 +249,8 @@ async def create_access_key(
     if given is not None:
         check_imported_key(given)
         await require_unused_key_id(context, given.id)
+        for forget in await KEY_IMPORTS.load_active(context):
+            await forget(context, given.id)
     if expires_unix_ms and expires_unix_ms <= context.clock.unix_ms():
         message = f"the key would have expired at {format_time(max(expires_unix_ms, 0))}"
         raise InvalidArgument("key.expired", message, hint="choose a time in the future")

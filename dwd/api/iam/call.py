@@ -79,7 +79,7 @@ class Call:
 
     async def update(self, entity: Stored, attributes: Attributes | None = None, **details: Any) -> None:
         """Changes attributes and fields of `Details` in one step."""
-        changes = await plan_details(entity.kind, replace(entity.details, **details), entity.attributes)
+        changes = await plan_details(entity.kind, replace(entity.details, **details), entity.attributes, self.context)
         await self.commit(entity.build_edit({**changes, **(attributes or {})}))
 
     def read_page_size(self) -> int:

@@ -86,7 +86,7 @@ async def create(kind: Entity, call: Call) -> Result:
     else:
         access.require_changeable(call.view, kind, name)  # a merge can leave references to a deleted entity
         if kind is Entity.POLICY:
-            attributes[DOCUMENT] = await validate_document(given.require("PolicyDocument"))
+            attributes[DOCUMENT] = await validate_document(given.require("PolicyDocument"), context)
         await call.commit(iam.build_create_edit(context, kind, name, attributes))
     return {kind.label.title(): describe(call, kind, name, with_tags=True)}
 

@@ -83,7 +83,8 @@ async def list_attachments(call: Call) -> Result:
 async def create_version(call: Call) -> Result:
     policy = call.find_changeable(Entity.POLICY)
     version, now = f"v{_find_last_number(policy) + 1}", call.context.clock.unix_ms()
-    versions = _read_versions(policy) | {version: await validate_document(call.parameters.require("PolicyDocument"))}
+    document = await validate_document(call.parameters.require("PolicyDocument"), call.context)
+    versions = _read_versions(policy) | {version: document}
     default = version if call.parameters.is_true("SetAsDefault") else policy.details.default_version
     await _store_versions(call, policy, versions, default, {VERSION_CREATED + version: str(now)})
     fields = {"VersionId": version, "IsDefaultVersion": version == default, "CreateDate": iso_date(now)}

@@ -1,7 +1,7 @@
 """Classifies data, enforces the controls of a compliance framework, and reports to auditors."""
 
 from dwd.api.admin.kinds.declaration import KINDS
-from dwd.api.admin.points import NOT_ROLLED_BACK, PERSONAL_KEYS, SETTINGS_CHECKS
+from dwd.api.admin.points import KEY_IMPORTS, NOT_ROLLED_BACK, PERSONAL_KEYS, SETTINGS_CHECKS
 from dwd.api.plugins.access import ADMIN, ADMINS, AUDIT, EVERYBODY, OPERATE, READ, RUNNING, Access
 from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_records
 from dwd.api.points import CALLER_SESSION_LIMITS, CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
@@ -114,6 +114,10 @@ FEATURE = Feature(
     settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),
     admin_only=("classes.", "compliance."),
     extensions=(
+        KEY_IMPORTS.add(
+            "dwd.features.compliance.enforcement.grant_store:forget_assignment",
+            when=lambda context: context.meta.view.has_records("compliance.holder"),
+        ),
         PERSONAL_KEYS.add("dwd.features.compliance.enforcement.grant_store:is_assigned"),
         KINDS.add("dwd.features.compliance.kinds:KINDS"),
         SETTINGS_CHECKS.add("dwd.features.compliance.enforcement.floors:require_compliant"),

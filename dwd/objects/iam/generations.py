@@ -12,7 +12,7 @@ from dataclasses import replace
 from dwd.meta.core.control.iam.entities import GENERATION, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.acl import Grant, Permission
-from dwd.objects.access.decide import ObjectRules
+from dwd.objects.access.decide import BucketRules, ObjectRules
 from dwd.objects.access.principals import DELETED
 from dwd.objects.access.stored_format import decode_object
 
@@ -33,17 +33,17 @@ def record_generations(view: ControlView, rules: ObjectRules, bucket_owner: str)
     return replace(rules, acl=(*rules.acl, *marks)) if marks else rules
 
 
-def read_object_rules(view: ControlView | None, text: str, bucket_owner: str) -> ObjectRules:
+def read_object_rules(view: ControlView | None, text: str, bucket: BucketRules) -> ObjectRules:
     """Decodes an object's rules without what belonged to earlier users of a name. Raises Corrupt.
 
     The bucket's owner keeps what is stored under its name, because a restore may have created that user again.
     """
-    rules = decode_object(text, bucket_owner)
+    rules = bucket.transfer(decode_object(text, bucket.owner))
     if not text or view is None:
         return rules
 
     def is_current(name: str) -> bool:
-        if name == bucket_owner:
+        if name == bucket.owner:
             return True
         if name.startswith(_MARK):
             return False

@@ -33,7 +33,7 @@ from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
-from dwd.objects.access.document import read_policy
+from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.patterns import Pattern, split_pattern
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import parse_role_name
@@ -132,7 +132,7 @@ class SessionIssuer:
         if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
-            parsed = await run_in_steps(read_policy(policy.encode(), None))
+            parsed = await run_in_steps(read_new_policy(policy.encode(), None))
             require_username_support(self._meta, parsed)
             if parsed.has_extended_syntax and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
                 raise version_needed_error("this session policy", EXTENDED_VERSION)

@@ -243,9 +243,9 @@ class AdminMethods(ABC):
         'Calls Admin/CreateBucket.\n\nowner: The user who owns the bucket. Empty means the first administrator.\n\nprofile: The fault-tolerance profile. Empty means the cluster\'s default.\n\nencryption: Either "off" or "on". Empty means the cluster\'s default.'
         return self._call('admin', 'Admin', 'CreateBucket', {'name': name, 'owner': owner, 'profile': profile, 'tier': tier, 'criticality': criticality, 'allow_fallback': allow_fallback, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
-    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None) -> iam_pb2.IamGroup:
-        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.'
-        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies}, changing=True)
+    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, implicit_rights: Iterable[str] | None = None) -> iam_pb2.IamGroup:
+        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\nimplicit_rights: After a change: what the affected users may do without any policy.'
+        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'implicit_rights': implicit_rights}, changing=True)
 
     def create_iam_role(self, *, name: str | None = None, policies: Iterable[str] | None = None, users: Iterable[str] | None = None, provider: str | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
         'Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider).\n\nclaims: Required with a provider.\n\nseconds_max: From 900 to 43,200. 0 means 3,600.'

@@ -37,5 +37,7 @@ async def plan_fields(context: AdminContext, kind: Entity, name: str, entry: Ent
     await iam.require_details_support(context)
     for field, value in fields.items():
         with attribute_errors_to(field):
-            await plan_details(kind, Details(**{"default_version": wanted.default_version, field: value}), attributes)
+            await plan_details(
+                kind, Details(**{"default_version": wanted.default_version, field: value}), attributes, context
+            )
     return [Call("Iam/SetIamDetails", {"kind": kind.label, "name": name, "details": asdict(wanted)})]

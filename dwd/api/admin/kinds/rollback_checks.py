@@ -163,7 +163,7 @@ SECOND_FACTOR = RollbackCheck(
     when="a second factor",
     find=_list_providers_with_second_factor,
     message="earlier releases would not require a second factor from {}",
-    hint="run `dwctl oidc sign-on` without --second-factor",
+    hint="run `dwctl oidc sign-on NAME --second-factor=`",
 )
 REVOKED_LINK = RollbackCheck(
     version=RENEWAL_VERSION,

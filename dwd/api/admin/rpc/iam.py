@@ -174,6 +174,11 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             entities.AUTHORITY: request.authority,
             entities.KEYS: request.key_set,
         }
+        await self._refresh_view()
+        stored = self._context.meta.view.iam_attributes(Entity.PROVIDER, request.name)
+        for key, is_kept in ((entities.AUTHORITY, request.keep_authority), (entities.KEYS, request.keep_key_set)):
+            if is_kept and not attributes[key] and stored.get(entities.ISSUER) == request.issuer:
+                attributes[key] = stored.get(key, "")
         await require_usable_provider(oidc.Provider.from_attributes(attributes))
         await iam.put_entity(self._context, Entity.PROVIDER, request.name, attributes)
         return self._describe_provider(request.name)
@@ -187,13 +192,18 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def SetSignOn(self, request: pb.SignOn, context: Context) -> pb.OidcProvider:
         sign_on, name, by = SingleSignOn(self._context), request.name, str(peer_of(context))
         if request.client_id or request.rules or request.second_factors:
+            secret = request.client_secret
+            if request.keep_client and not secret:
+                await self._refresh_view()
+                if (old := sign_on.providers().get(name)) and old.settings.client_id == request.client_id:
+                    secret = sign_on.provider(name).client_secret
             await sign_on.enable(
                 name,
                 request.client_id,
                 list(request.rules),
                 list(request.scopes),
                 by=by,
-                client_secret=request.client_secret,
+                client_secret=secret,
                 **({"second_factors": request.second_factors} if request.second_factors else {}),
             )
         else:

@@ -19,7 +19,7 @@ from dwd.api.admin.deleted_keys import is_revoked
 from dwd.api.admin.settings.needed_versions import find_needed_version
 from dwd.base.errors import InvalidArgument, SafetyRefused
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
-from dwd.base.ids import CONTROL_GROUP
+from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.replication import REPLICATION, SEEDED
 from dwd.base.settings.keys import Level, Scope
@@ -52,16 +52,19 @@ from dwd.meta.core.control.commands import (
     SetUserState,
 )
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, VERSIONING
-from dwd.meta.core.control.iam.entities import Entity, build_edit
+from dwd.meta.core.control.iam.entities import CREATED, Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, BucketRow, NamedKeyRow, Standing, UserRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.control.settings.compatible import build_setting_commands
 from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.data_keys import NAMED_PURPOSE, OpenedKeys, new_key
 from dwd.net.keys.vault import is_in_vault
+from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.objects.documents import FENCED
+from dwd.objects.iam.generations import read_generation
 
 TOKEN_LEFT_MS_MIN = 60_000
 _FIRST = (VERSIONING, OBJECT_LOCK)
@@ -161,6 +164,8 @@ class Settings:
             if self._view.user(saved.owner) is None and not owner_known:
                 self.notes.append(f"user {saved.owner}, the owner of bucket {name}, is created without access keys")
                 yield CreateUser(name=saved.owner)
+            elif self._is_newer(saved.owner):
+                self.notes.append(f"bucket {name} goes to a later user named {saved.owner}: check its owner")
             yield CreateBucket(
                 name=name,
                 owner=saved.owner,
@@ -189,7 +194,21 @@ class Settings:
             # A bucket inherits the classes of its name and a plain object lock. What was saved adds to those.
             inherited = kind == CLASSIFICATION or (kind == OBJECT_LOCK and present.get(kind) == ENABLED)
             if kind in documents and (kind not in present or (inherited and present[kind] != documents[kind])):
-                yield SetBucketDocument(bucket=name, kind=kind, document=documents[kind], fenced=kind in FENCED)
+                document = documents[kind]
+                if kind in {POLICY, ACL}:
+                    document = remove_grants(kind, document, lambda who: who != saved.owner and self._is_newer(who))
+                if document != documents[kind]:
+                    self.notes.append(f"the {kind} of bucket {name} grants nothing to users and roles created later")
+                yield SetBucketDocument(bucket=name, kind=kind, document=document, fenced=kind in FENCED)
+
+    def _is_newer(self, name: str) -> bool:
+        """Returns whether this cluster has given the name to another user or role since the recovery point."""
+        if name.startswith(ROLE):
+            created = self._view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE)).get(CREATED, "")
+        else:
+            created = read_generation(self._view, name)
+        saved = self._source.view
+        return bool(created) and saved.manifest.cluster == self._dr.cluster and int(created) > stamp_ms(saved.stamp)
 
     def require_owner(self, row: BucketRow, origin: str, owner: str) -> None:
         """Raises SafetyRefused if the bucket's name now belongs to a user other than `owner`.

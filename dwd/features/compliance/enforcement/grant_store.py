@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
+from dwd.api.admin.context import AdminContext
 from dwd.base import subjects
 from dwd.base.clock import Clock
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
@@ -52,6 +53,15 @@ REASON_CHARACTERS_MIN = 10
 def is_assigned(view: ControlView, credential: str) -> bool:
     path = f"compliance.holder/{credential}"
     return any(row.path == path for row in view.records(path))
+
+
+async def forget_assignment(context: AdminContext, credential: str) -> None:
+    """Removes the assignment of a deleted access key, if the sweep has not done so yet."""
+    meta = context.meta
+    await meta.refresh_view(deadline=context.deadline())
+    exists = meta.view.access_key(credential).key or meta.view.api_token(credential)
+    if not exists and is_assigned(meta.view, credential):
+        await GrantStore(meta=meta, clock=context.clock, ring=context.keyring()).holders.remove(credential)
 
 
 class GrantStore:

@@ -167,6 +167,7 @@ class IamPolicy(_message.Message):
     ROLES_FIELD_NUMBER: _builtins.int
     ABSENT_KEYS_FIELD_NUMBER: _builtins.int
     DETAILS_FIELD_NUMBER: _builtins.int
+    IMPLICIT_RIGHTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     document: _builtins.str
     """The policy in JSON, as it was submitted."""
@@ -187,6 +188,10 @@ class IamPolicy(_message.Message):
     def details(self) -> _admin_pb2.IamDetails:
         """Only GetIamPolicy returns them."""
 
+    @_builtins.property
+    def implicit_rights(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """After a change: what the affected users may do without any policy."""
+
     def __init__(
         self,
         *,
@@ -198,10 +203,11 @@ class IamPolicy(_message.Message):
         roles: _abc.Iterable[_builtins.str] | None = ...,
         absent_keys: _abc.Iterable[_builtins.str] | None = ...,
         details: _admin_pb2.IamDetails | None = ...,
+        implicit_rights: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["details", b"details"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["absent_keys", b"absent_keys", "built_in", b"built_in", "details", b"details", "document", b"document", "groups", b"groups", "implicit_rights", b"implicit_rights", "name", b"name", "roles", b"roles", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -290,6 +296,7 @@ class IamGroup(_message.Message):
     USERS_FIELD_NUMBER: _builtins.int
     POLICIES_FIELD_NUMBER: _builtins.int
     INLINE_POLICIES_FIELD_NUMBER: _builtins.int
+    IMPLICIT_RIGHTS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     @_builtins.property
     def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -299,6 +306,10 @@ class IamGroup(_message.Message):
     def inline_policies(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Their names. Only SetIamDetails changes them."""
 
+    @_builtins.property
+    def implicit_rights(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """After a change: what the affected users may do without any policy."""
+
     def __init__(
         self,
         *,
@@ -306,10 +317,11 @@ class IamGroup(_message.Message):
         users: _abc.Iterable[_builtins.str] | None = ...,
         policies: _abc.Iterable[_builtins.str] | None = ...,
         inline_policies: _abc.Iterable[_builtins.str] | None = ...,
+        implicit_rights: _abc.Iterable[_builtins.str] | None = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["inline_policies", b"inline_policies", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["implicit_rights", b"implicit_rights", "inline_policies", b"inline_policies", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -532,6 +544,8 @@ class OidcProvider(_message.Message):
     AUTHORITY_FIELD_NUMBER: _builtins.int
     KEY_SET_FIELD_NUMBER: _builtins.int
     SIGN_ON_FIELD_NUMBER: _builtins.int
+    KEEP_AUTHORITY_FIELD_NUMBER: _builtins.int
+    KEEP_KEY_SET_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     issuer: _builtins.str
     """The claim iss of its tokens. Its discovery document is fetched from there."""
@@ -539,6 +553,10 @@ class OidcProvider(_message.Message):
     """CA certificates in PEM, if the system's do not cover the provider."""
     key_set: _builtins.str
     """A JSON Web Key Set. With it, the provider is never contacted."""
+    keep_authority: _builtins.bool
+    """If `authority` is empty and the issuer is the same, the stored value stays."""
+    keep_key_set: _builtins.bool
+    """The same for `key_set`."""
     @_builtins.property
     def audiences(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """A token must name one of these in its claim aud."""
@@ -556,12 +574,21 @@ class OidcProvider(_message.Message):
         authority: _builtins.str = ...,
         key_set: _builtins.str = ...,
         sign_on: Global___SignOn | None = ...,
+        keep_authority: _builtins.bool | None = ...,
+        keep_key_set: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["sign_on", b"sign_on"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority", "_keep_key_set", b"_keep_key_set", "keep_authority", b"keep_authority", "keep_key_set", b"keep_key_set", "sign_on", b"sign_on"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["audiences", b"audiences", "authority", b"authority", "issuer", b"issuer", "key_set", b"key_set", "name", b"name", "sign_on", b"sign_on"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority", "_keep_key_set", b"_keep_key_set", "audiences", b"audiences", "authority", b"authority", "issuer", b"issuer", "keep_authority", b"keep_authority", "keep_key_set", b"keep_key_set", "key_set", b"key_set", "name", b"name", "sign_on", b"sign_on"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__keep_authority: _TypeAlias = _typing.Literal["keep_authority"]  # noqa: Y015
+    _WhichOneofArgType__keep_authority: _TypeAlias = _typing.Literal["_keep_authority", b"_keep_authority"]  # noqa: Y015
+    _WhichOneofReturnType__keep_key_set: _TypeAlias = _typing.Literal["keep_key_set"]  # noqa: Y015
+    _WhichOneofArgType__keep_key_set: _TypeAlias = _typing.Literal["_keep_key_set", b"_keep_key_set"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_authority) -> _WhichOneofReturnType__keep_authority | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_key_set) -> _WhichOneofReturnType__keep_key_set | None: ...
 
 Global___OidcProvider: _TypeAlias = OidcProvider  # noqa: Y015
 
@@ -575,12 +602,15 @@ class SignOn(_message.Message):
     SCOPES_FIELD_NUMBER: _builtins.int
     CLIENT_SECRET_FIELD_NUMBER: _builtins.int
     SECOND_FACTORS_FIELD_NUMBER: _builtins.int
+    KEEP_CLIENT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     """The name of the provider."""
     client_id: _builtins.str
     """A client with PKCE. Without a client ID and rules, single sign-on is disabled."""
     client_secret: _builtins.str
     """Only for a confidential client. It is never returned."""
+    keep_client: _builtins.bool
+    """If `client_secret` is empty and the client ID is the same, the stored secret stays."""
     @_builtins.property
     def rules(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Each has the form ROLE:CLAIM=PATTERN."""
@@ -602,14 +632,20 @@ class SignOn(_message.Message):
         scopes: _abc.Iterable[_builtins.str] | None = ...,
         client_secret: _builtins.str | None = ...,
         second_factors: _abc.Iterable[_builtins.str] | None = ...,
+        keep_client: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "client_secret", b"client_secret"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "_keep_client", b"_keep_client", "client_secret", b"client_secret", "keep_client", b"keep_client"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "client_id", b"client_id", "client_secret", b"client_secret", "name", b"name", "rules", b"rules", "scopes", b"scopes", "second_factors", b"second_factors"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret", "_keep_client", b"_keep_client", "client_id", b"client_id", "client_secret", b"client_secret", "keep_client", b"keep_client", "name", b"name", "rules", b"rules", "scopes", b"scopes", "second_factors", b"second_factors"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__client_secret: _TypeAlias = _typing.Literal["client_secret"]  # noqa: Y015
     _WhichOneofArgType__client_secret: _TypeAlias = _typing.Literal["_client_secret", b"_client_secret"]  # noqa: Y015
+    _WhichOneofReturnType__keep_client: _TypeAlias = _typing.Literal["keep_client"]  # noqa: Y015
+    _WhichOneofArgType__keep_client: _TypeAlias = _typing.Literal["_keep_client", b"_keep_client"]  # noqa: Y015
+    @_typing.overload
     def WhichOneof(self, oneof_group: _WhichOneofArgType__client_secret) -> _WhichOneofReturnType__client_secret | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__keep_client) -> _WhichOneofReturnType__keep_client | None: ...
 
 Global___SignOn: _TypeAlias = SignOn  # noqa: Y015
 

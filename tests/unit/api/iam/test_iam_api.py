@@ -14,12 +14,14 @@ import pytest
 from botocore.exceptions import ClientError
 from botocore.handlers import json_decode_policies
 
+from dwd.api.admin.iam import put_entity
 from dwd.api.admin.kinds.rollback_checks import IAM_DETAILS
 from dwd.api.console.page import Arguments
 from dwd.api.iam import entities
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.base.errors import Conflict
 from dwd.meta.core.control.commands import CreateUser
+from dwd.meta.core.control.iam.entities import Entity
 from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, oidc_provider, policy, serving
 from tests.support.fakes.meta_nodes import soon
 
@@ -110,6 +112,20 @@ async def test_protected_users_cannot_be_changed_directly_or_through_groups(worl
     ] == [DENIED] * 8
     assert await iam.delete_access_key(UserName="owner", AccessKeyId=boss.key) == MISSING
     assert "_sts" not in str(await iam.list_users())
+
+
+async def test_role_that_a_directory_person_may_assume_can_be_deleted(world: World, iam: Iam) -> None:
+    await world.context.meta.control(CreateUser(name=PERSON), deadline=soon())
+    await world.admin("CreateIamRole", name="job", users=[PERSON])
+    await iam.delete_role(RoleName="job")
+    assert await iam.get_role(RoleName="job") == MISSING
+
+
+async def test_stored_policy_that_is_now_refused_can_get_a_new_version(world: World, iam: Iam) -> None:
+    old, arn = policy(("Deny", "*", "one/${aws:username}")).replace("2012", "2008"), ARN + "policy/old"
+    await put_entity(world.context, Entity.POLICY, "old", {"document": old})
+    assert await iam.create_policy_version(PolicyArn=arn, PolicyDocument=old) == MALFORMED
+    assert "PolicyVersion" in await iam.create_policy_version(PolicyArn=arn, PolicyDocument=READ, SetAsDefault=True)
 
 
 async def test_inline_policies_and_default_versions_decide_access(world: World, iam: Iam) -> None:

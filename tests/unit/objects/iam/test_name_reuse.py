@@ -1,0 +1,158 @@
+"""A user or role inherits nothing from an earlier one of its name, and a policy that is accepted has an effect."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from dwd.api.admin.kinds.iam import PolicyEntry
+from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument
+from dwd.base.work import run_to_completion
+from dwd.meta.core.control.commands import DeleteUser
+from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.document import read_new_policy, read_policy
+from dwd.objects.access.policy_errors import POLICY_BYTES_MAX
+from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, policy
+from tests.support.fakes.meta_nodes import soon
+
+ACCOUNT = "000000000000"
+ARN = f"arn:aws:iam::{ACCOUNT}:"
+READ, NO_READ = ("Allow", "GetObject", "one/*"), ("Deny", "GetObject", "one/*")
+ANN = {"AWS": f"{ARN}user/finance/ann"}
+
+
+@pytest.fixture
+async def world(tmp_path: Path):
+    async with iam_world(tmp_path) as world:
+        yield world
+
+
+async def replace_user(world: World, name: str) -> Client:
+    await world.admin("DeleteUser", name=name)
+    return await world.user(name)
+
+
+def build_condition(operator: str, key: str, value: str) -> dict[str, Any]:
+    return {"Principal": "*", "Condition": {operator: {f"aws:{key}": value}}}
+
+
+@pytest.mark.parametrize(
+    ("rule", "more", "is_grant"),
+    [
+        (READ, {"Principal": ANN}, True),
+        (READ, {"Principal": {"CanonicalUser": ["bob", "ann"]}}, True),
+        (READ, {"Principal": {"AWS": "arn:aws:iam::ann:root"}}, True),
+        (READ, {"Principal": {"AWS": [f"{ARN}role/ann", f"{ARN}user/ann/bob", "anna", "job"]}}, False),
+        (NO_READ, {"Principal": ANN}, False),
+        (NO_READ, {"NotPrincipal": ANN}, True),
+        (READ, build_condition("StringEquals", "username", "ann"), True),
+        (READ, build_condition("StringNotEquals", "username", "ann"), False),
+        (NO_READ, build_condition("StringNotLike", "userId", "job:*"), True),
+        (NO_READ, build_condition("StringLike", "userId", "job:*"), False),
+        (READ, build_condition("ArnLike", "PrincipalArn", "arn:aws:sts::*:assumed-role/job/*"), True),
+    ],
+)
+def test_deleted_name_is_marked_only_where_it_gains_access(rule: Any, more: Any, is_grant: bool) -> None:
+    old = policy(rule, **more).encode()
+    new = remove_grants("policy", old, {"ann", "role/job"}.__contains__)
+    assert (new != old) == is_grant
+    assert json.loads(new.replace(b"deleted~", b"", 1)) == json.loads(old)
+    run_to_completion(read_new_policy(new, "one"))
+
+
+def test_largest_policy_stays_readable_after_a_deletion() -> None:
+    short = policy(READ, Principal=ANN, Sid="").replace(" ", "")
+    full = short.replace('""', json.dumps("x" * (POLICY_BYTES_MAX - len(short))))
+    new = remove_grants("policy", full.encode(), lambda _: True)
+    assert run_to_completion(read_policy(new, "one")).list_required_principals() == []
+
+
+@pytest.mark.parametrize(
+    "document",
+    [
+        policy(NO_READ, Principal={"AWS": []}),
+        policy(("Deny", "GetObject", "one/${aws:username}/*"), Principal="*").replace("2012", "2008"),
+        policy(("Deny", "GetObject", "one/${aws:SourceIdentity}/*"), Principal="*"),
+        policy(NO_READ, **build_condition("StringEquals", "ResourceTag/secret", "yes")),
+    ],
+)
+def test_rule_without_effect_is_refused_but_still_opens_if_stored(document: str) -> None:
+    assert run_to_completion(read_policy(document.encode(), "one")).statements
+    with pytest.raises(InvalidArgument):
+        run_to_completion(read_new_policy(document.encode(), "one"))
+
+
+def test_cluster_file_refuses_policy_text_with_a_repeated_key() -> None:
+    with pytest.raises(ValueError, match="'Statement' is repeated"):
+        PolicyEntry.model_validate({"document": '{"Statement": [], "Statement": []}'})
+
+
+@pytest.mark.slow
+async def test_new_user_gets_no_grant_of_a_bucket_policy_and_keeps_its_deny(world: World) -> None:
+    owner, ann = await world.key("owner"), await world.user("ann")
+    document = policy(READ, ("Deny", "PutObject", "one/*"), Principal={"AWS": ["ann", "owner"]})
+    await owner.call("put_bucket_policy", Bucket="one", Policy=document)
+    with pytest.raises(AlreadyExists):
+        await world.user("ann")
+    with pytest.raises(Conflict):
+        await world.admin("DeleteUser", name="owner")
+    assert (await owner.call("get_bucket_policy", Bucket="one"))["Policy"] == document
+    ann = await replace_user(world, "ann")
+    await world.admin("AttachIamPolicy", name="writeonly", users=["ann"])
+    marked = (await owner.call("get_bucket_policy", Bucket="one"))["Policy"]
+    await owner.call("put_bucket_policy", Bucket="one", Policy=marked)
+    assert [await ann.get("one/a/k"), await ann.put("one/k"), await ann.put("two/k")] == [DENIED, DENIED, OK]
+    await owner.call("put_bucket_policy", Bucket="one", Policy=document)
+    assert await ann.get("one/a/k") == OK
+    await world.context.meta.control(DeleteUser(name="ann"), deadline=soon())  # as release 1.4 does
+    assert await (await world.user("ann")).get("one/a/k") == DENIED
+
+
+@pytest.mark.slow
+async def test_new_user_gets_no_acl_object_or_upload(world: World) -> None:
+    owner, ann = await world.key("owner"), await world.user("ann")
+    await owner.call("delete_bucket_ownership_controls", Bucket="one")
+    await owner.call("put_bucket_acl", Bucket="one", GrantWrite="id=ann")
+
+    async def probe(client: Client, upload: str) -> set[str]:
+        parts = await client.code("list_parts", Bucket="two", Key="big", UploadId=upload)
+        return {await client.put("one/own"), await client.get("one/own"), await client.get("one/a/k"), parts}
+
+    for _ in range(2):
+        await world.admin("AttachIamPolicy", name="writeonly", users=["ann"])
+        await owner.call("put_object_acl", Bucket="one", Key="a/k", GrantRead="id=ann")
+        grants = (await owner.call("get_object_acl", Bucket="one", Key="a/k"))["Grants"]
+        assert [grant["Grantee"]["ID"] for grant in grants] == ["ann"]
+        upload = (await ann.call("create_multipart_upload", Bucket="two", Key="big"))["UploadId"]
+        assert await probe(ann, upload) == {OK}
+        ann = await replace_user(world, "ann")
+        assert await probe(ann, upload) == {DENIED}
+
+
+@pytest.mark.slow
+async def test_new_role_gets_no_grant(world: World) -> None:
+    owner, ann, arn = await world.key("owner"), await world.user("ann"), f"{ARN}role/job"
+    await world.admin("CreateIamRole", name="job", users=["ann"])
+    await owner.call("put_bucket_policy", Bucket="one", Policy=policy(READ, Principal={"AWS": arn}))
+    for expected in (OK, DENIED):
+        assert await (await ann.session("assume_role", RoleArn=arn, RoleSessionName="run")).get("one/a/k") == expected
+        await world.admin("DeleteIamRole", name="job")
+        await world.admin("CreateIamRole", name="job", users=["ann"])
+
+
+@pytest.mark.slow
+async def test_account_can_be_denied_and_expected_as_owner_but_gains_nothing(world: World) -> None:
+    owner, ann = await world.key("owner"), await world.user("ann")
+
+    async def put_policy(rule: Any, name: str, element: str = "Principal") -> str:
+        document = policy(rule, **{element: {"AWS": name}})
+        return await owner.code("put_bucket_policy", Bucket="one", Policy=document, ExpectedBucketOwner=ACCOUNT)
+
+    for name in (f"{ARN}root", ACCOUNT):
+        assert [await put_policy(NO_READ, name), await owner.get("one/a/k")] == [OK, DENIED]
+        assert [await put_policy(NO_READ, name, "NotPrincipal"), await owner.get("one/a/k")] == [OK, DENIED]
+        assert [await put_policy(READ, name), await ann.get("one/a/k")] == [OK, DENIED]
+    assert await put_policy(NO_READ, "arn:aws:iam::123456789012:root") == "MalformedPolicy"
