@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from pathlib import Path
+from uuid import NAMESPACE_X500, uuid5
 
 import apsw
 import pytest
@@ -44,12 +45,19 @@ from tests.support.fakes.iam import policy
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 STAFF = ("ann", "bob", "cat", "dan", "eve", "fay", "gus", "hal", "ida", "jon", "kim")
+
+
+def fix_id(entry: str) -> str:
+    """Gives the entry the same ID on every server, as replication does."""
+    return f"{entry.rstrip()}\nentryUUID: {uuid5(NAMESPACE_X500, entry)}\n\n"
+
+
 ENTRIES = "".join(
     [
         *map(person, (*STAFF, "guest", "boss")),
         group("team", *map(person_dn, STAFF)),
-        group("staff", group_dn("team")),
-        group("admins", *map(person_dn, ("ann", "bob", "boss"))),
+        fix_id(group("staff", group_dn("team"))),
+        fix_id(group("admins", *map(person_dn, ("ann", "bob", "boss")))),
     ]
 )
 CLIENT_PYTHON = Path(__file__).parents[2] / ".venv-s3/bin/python"
@@ -127,7 +135,9 @@ def test_commands_explain_a_sign_in_and_refuse_mistakes(site: Site, slapd: Slapd
         "group base": dwctl("ldap", "attach", group_dn("typo"), "--policy=readonly"),
         "not found": dwctl("ldap", "attach", group_dn("team"), "--policy=typo"),
         "dwctl ldap": dwctl("key", "enable", "ldap/lookup"),
-        "the CA": site.connect(f"--server={slapd.tls_url}"),
+        "the CA": site.connect(f"--server={slapd.tls_url}", "--ca-file="),
+        "not a group": dwctl("ldap", "sign-on", f"--role=admin:{person_dn('ann')}"),
+        "give it again": dwctl("ldap", "set", f"--server={slapd.url}"),
     }.items():
         assert (bool(refused.code), text in refused.out + refused.err) == (True, True), refused
 
@@ -137,6 +147,49 @@ def test_missing_group_is_reported_until_it_is_detached(site: Site) -> None:
     site.wait_for_error("cn=gone")
     site.do("ldap", "detach", group_dn("GONE"), "--policy=readonly")
     site.wait_for_error("^$")
+
+
+def test_set_changes_only_what_it_is_given(site: Site) -> None:
+    filtered = site.do("ldap", "set", "--user-filter=(!(uid=gus))")["settings"]
+    assert site.do("ldap", "set", f"--password-file={site.root}/lookup")["settings"] == filtered
+    assert site.assume("gus")["Code"] == "AccessDenied"
+    assert site.do("ldap", "set", "--user-filter=")["settings"] == filtered | {"user_filter": ""}
+
+
+def test_deny_and_role_stay_with_their_group_until_it_is_rebound(site: Site, slapd: Slapd) -> None:
+    temps, file, admins = group_dn("temps"), site.root / "temps.json", f"admin:{group_dn('admins')}"
+    member, other = map(site.sign_in, ("gus", "hal"))
+    slapd.apply(group("temps", person_dn("gus")))
+    settings = site.do("ldap", "show")["settings"]
+
+    def apply(dn: str):
+        sections = {
+            "policies": {"out": {"document": json.loads(policy(("Deny", "*", "bkt")))}},
+            "ldap": {"default": settings | {"policies": [*settings["policies"], f"out:{dn}"]}},
+            "ldap_sign_on": {"default": {"rules": [admins, f"auditor:{temps}"]}},
+        }
+        file.write_text(json.dumps(sections))
+        return site.cluster.dwctl("apply", "-f", str(file), "--yes")
+
+    assert "not a group" in (refused := apply(person_dn("gus"))).out + refused.err
+    apply(temps).good()
+    site.wait_for_end(member)
+    slapd.apply(
+        f"dn: {temps}\nchangetype: modrdn\nnewrdn: cn=hired\ndeleteoldrdn: 1\n\n" + group("temps", person_dn("hal"))
+    )
+    assert apply(temps).good().json["changes"] == []
+    until("the move is shown", lambda: site.do("ldap", "show")["moved_groups"])
+    assert [site.allows(site.sign_in(name)) for name in ("gus", "hal")] == [False, True]
+    assert "no operator role" in site.log_in("hal").err
+    slapd.apply(f"dn: {group_dn('hired')}\nchangetype: delete\n")
+    site.wait_for_error("another group")
+    assert [site.allows(site.sign_in(name)) for name in ("gus", "hal")] == [False, True]
+    assert "--rebind" in site.cluster.dwctl("ldap", "attach", temps, "--policy=out").err
+    site.do("ldap", "set", f"--rebind={temps}")
+    until("the Deny has passed on", lambda: site.allows(member) and not site.allows(other))
+    assert site.log_in("hal").good().json["role"] == "auditor"
+    site.do("ldap", "detach", temps, "--policy=out")
+    site.do("ldap", "sign-on", f"--role={admins}")
 
 
 def test_mapped_dwd_group_applies_and_an_admins_own_policy_stays(site: Site) -> None:
@@ -241,7 +294,7 @@ def test_stale_replica_neither_revives_nor_destroys(site: Site, slapd: Slapd, tm
     newcomer, disabled, deleted = map(site.create_key, ("gus", "hal", "ida"))
     sessions = [site.sign_in(name) for name in ("gus", "hal", "ida")]
     with run_slapd(tmp_path, ENTRIES.replace(person("gus"), "")) as stale:
-        site.connect(f"--server={slapd.url}", f"--server={stale.url}").good()
+        site.connect(f"--server={slapd.url}", f"--server={stale.url}", "--ca-file=").good()
         slapd.set_disabled("hal")
         slapd.apply(f"dn: {person_dn('ida')}\nchangetype: delete\n")
         site.wait_for_end(sessions[2])

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import sys
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -19,7 +20,7 @@ from dwd.base.units import format_duration
 from dwd.base.user_files import read_secret
 
 if TYPE_CHECKING:
-    from dwd.pb.admin.v1.ldap_pb2 import LdapSettings, LdapStatus
+    from dwd.pb.admin.v1.ldap_pb2 import LdapStatus
 
 app = typer.Typer(no_args_is_help=True)
 DnArgument = Annotated[str, typer.Argument(help="The DN of a group in the directory.")]
@@ -36,42 +37,62 @@ def set_(
     client: Client,
     sink: Output,
     server: Annotated[
-        list[str], typer.Option(metavar="URL", help="ldaps://HOST, or ldap://HOST for StartTLS; repeatable.")
-    ],
-    bind_dn: Annotated[str, typer.Option(metavar="DN", help="The lookup account.")],
-    password_file: Annotated[str, typer.Option(help="File with its password; - reads standard input.")],
-    user_base: Annotated[str, typer.Option(metavar="DN", help="Where to search for people.")],
-    group_base: Annotated[str, typer.Option(metavar="DN", help="Where to search for groups; default: the same.")] = "",
-    user_filter: Annotated[str, typer.Option(help="An LDAP filter that people must also match.")] = "",
-    login_attribute: Annotated[str, typer.Option(help="Holds the login name; default: uid or sAMAccountName.")] = "",
+        list[str] | None, typer.Option(metavar="URL", help="ldaps://HOST, or ldap://HOST for StartTLS; repeatable.")
+    ] = None,
+    bind_dn: Annotated[str | None, typer.Option(metavar="DN", help="The lookup account.")] = None,
+    password_file: Annotated[str | None, typer.Option(help="File with its password; - reads standard input.")] = None,
+    user_base: Annotated[str | None, typer.Option(metavar="DN", help="Where to search for people.")] = None,
+    group_base: Annotated[
+        str | None, typer.Option(metavar="DN", help="Where to search for groups; default: the same.")
+    ] = None,
+    user_filter: Annotated[str | None, typer.Option(help="An LDAP filter that people must also match.")] = None,
+    login_attribute: Annotated[
+        str | None, typer.Option(help="Holds the login name; default: uid or sAMAccountName.")
+    ] = None,
     ca_file: Annotated[str | None, typer.Option(help="The CA of the servers' certificates, in PEM.")] = None,
-    plaintext: Annotated[bool, typer.Option("--plaintext", help="Send passwords without TLS.")] = False,
+    plaintext: Annotated[bool | None, typer.Option(help="Whether to send passwords without TLS.")] = None,
     sync_every: Annotated[
-        str, typer.Option(metavar="DURATION", help="The pause between checks of all people.")
-    ] = "60s",
+        str | None, typer.Option(metavar="DURATION", help="The pause between checks of all people; at first 60s.")
+    ] = None,
     verify: VerifyOption = True,
+    rebind: Annotated[
+        list[str] | None,
+        typer.Option(metavar="DN", help="Pass this DN's mappings to the group that has it now; repeatable."),
+    ] = None,
 ) -> None:
-    """Connect the directory, or replace its settings. Mapped groups are kept."""
-    seconds, secret = parse_duration(sync_every), read_password(password_file)
-    if not 0 < seconds < 2**31:
+    """Connect the directory, or change the given settings. An empty value clears a setting."""
+    seconds = None if sync_every is None else parse_duration(sync_every)
+    if seconds is not None and not 0 < seconds < 2**31:
         raise InvalidArgument("dwctl.usage", "--sync-every must be between 1s and 1h", hint="try 60s")
-    old = client.ask(client.ldap.GetLdap, client.ldap_pb.GetLdapRequest()).settings
-    settings = client.ldap_pb.LdapSettings(
-        servers=server,
-        bind_dn=bind_dn,
-        user_base=user_base,
-        group_base=group_base,
-        user_filter=user_filter,
-        login_attribute=login_attribute,
-        authority=read_public_keys(ca_file),
-        plaintext=plaintext,
-        sync_seconds=seconds,
-        policies=old.policies,
-        groups=old.groups,
+    secret = None if password_file is None else read_password(password_file)
+    options: dict[str, Any] = {
+        "servers": server or None,
+        "bind_dn": bind_dn,
+        "user_base": user_base,
+        "group_base": group_base,
+        "user_filter": user_filter,
+        "login_attribute": login_attribute,
+        "authority": ca_file and read_public_keys(ca_file),
+        "plaintext": plaintext,
+        "sync_seconds": seconds,
+    }
+    given = {name: value for name, value in options.items() if value is not None}
+    old = client.ask(client.ldap.GetLdap, client.ldap_pb.GetLdapRequest())
+    if not (old.configured or (server and bind_dn and password_file and user_base)):
+        message = "a new directory needs --server, --bind-dn, --password-file and --user-base"
+        raise InvalidArgument("dwctl.usage", message, hint="see --help")
+    request = client.ldap_pb.SetLdapRequest(
+        settings=client.ldap_pb.LdapSettings(
+            **{field.name: value for field, value in old.settings.ListFields()} | given
+        ),
+        secret=secret,
+        keep_secret=secret is None and bool(given.keys() - {"sync_seconds"}),
+        verify=verify,
+        rebind=rebind,
     )
-    request = client.ldap_pb.SetLdapRequest(settings=settings, secret=secret, verify=verify)
     status = client.change(client.ldap.SetLdap, request)
-    sink.print_result(as_document(status), "saved the directory\nnext: dwctl ldap attach DN --policy NAME")
+    details = _format_status(status) if old.configured else "next: dwctl ldap attach DN --policy NAME"
+    _print_change(sink, status, f"saved the directory\n{details}")
 
 
 @app.command(epilog="Example: dwctl ldap attach cn=staff,dc=corp --policy readonly")
@@ -84,11 +105,11 @@ def attach(
     verify: VerifyOption = True,
 ) -> None:
     """Give policies or dwd groups to the members of a directory group, including nested groups."""
-    settings = _read_settings(client, policy or group)
+    settings = _read_status(client, policy or group).settings
     settings.policies.extend(f"{name}:{dn}" for name in policy or ())
     settings.groups.extend(f"{name}:{dn}" for name in group or ())
-    status = client.change(client.ldap.SetLdap, client.ldap_pb.SetLdapRequest(settings=settings, verify=verify))
-    sink.print_result(as_document(status), f"attached to {dn}\nnext: dwctl ldap test NAME")
+    request = client.ldap_pb.SetLdapRequest(settings=settings, verify=verify, verify_groups=[dn])
+    _print_change(sink, client.change(client.ldap.SetLdap, request), f"attached to {dn}\nnext: dwctl ldap test NAME")
 
 
 @app.command(epilog="Example: dwctl ldap detach cn=staff,dc=corp --policy readonly")
@@ -96,13 +117,15 @@ def detach(
     client: Client, sink: Output, dn: DnArgument, policy: PoliciesOption = None, group: GroupsOption = None
 ) -> None:
     """Take policies or dwd groups away from the members of a directory group."""
-    settings = _read_settings(client, policy or group)
+    old = _read_status(client, policy or group)
+    settings, moves = old.settings, {moved.mapped_dn: moved.dn for moved in old.moved_groups}
     for rules, names in ((settings.policies, policy), (settings.groups, group)):
         for name in dict.fromkeys(names or ()):
-            kept = [rule for rule in rules if not rule.startswith(f"{name}:") or rule.lower() != f"{name}:{dn}".lower()]
-            if len(kept) == len(rules):
+            mapped = [rule.removeprefix(f"{name}:") for rule in rules if rule.startswith(f"{name}:")]
+            current = [text for text in mapped if _fold_dn(moves.get(text, text)) == _fold_dn(dn)]
+            if not (matches := current or [text for text in mapped if _fold_dn(text) == _fold_dn(dn)]):
                 raise NotFound("ldap.not_attached", f"{name} is not attached to {dn}", hint="see `dwctl ldap show`")
-            rules[:] = kept
+            rules[:] = sorted(set(rules) - {f"{name}:{text}" for text in matches})
     status = client.change(client.ldap.SetLdap, client.ldap_pb.SetLdapRequest(settings=settings))
     sink.print_result(as_document(status), f"detached from {dn}")
 
@@ -120,7 +143,7 @@ def sign_on(
     if off == bool(role):
         raise InvalidArgument("dwctl.usage", "either --role or --off is required", hint="see --help")
     status = client.change(client.ldap.SetLdapSignOn, client.ldap_pb.SetLdapSignOnRequest(rules=role))
-    sink.print_result(as_document(status), f"operators {'cannot' if off else 'can'} sign in through the directory")
+    _print_change(sink, status, f"operators {'cannot' if off else 'can'} sign in through the directory")
 
 
 @app.command(epilog="Example: dwctl ldap show")
@@ -164,13 +187,23 @@ def read_password(file: str) -> str:
         return read_secret(file, whole=True).rstrip("\r\n")
 
 
-def _read_settings(client: Client, names: list[str] | None) -> LdapSettings:
+def _fold_dn(dn: str) -> str:
+    return re.sub(r" *([,=+]) *", r"\1", dn.strip().lower())
+
+
+def _print_change(sink: Output, status: LdapStatus, text: str) -> None:
+    sink.print_result(as_document(status), text)
+    for warning in status.warnings:
+        sink.note(f"warning: {warning}")
+
+
+def _read_status(client: Client, names: list[str] | None) -> LdapStatus:
     if not names:
         raise InvalidArgument("dwctl.usage", "--policy or --group is required", hint="see --help")
     status = client.ask(client.ldap.GetLdap, client.ldap_pb.GetLdapRequest())
     if not status.configured:
         raise NotFound("ldap.not_configured", "no directory is configured", hint="see `dwctl ldap set --help`")
-    return status.settings
+    return status
 
 
 def _format_status(status: LdapStatus) -> str:
@@ -186,6 +219,7 @@ def _format_status(status: LdapStatus) -> str:
     ]
     for label, rules in (("policy", settings.policies), ("group", settings.groups), ("role", status.rules)):
         rows += [(label, rule.replace(":", " for ", 1)) for rule in rules]
+    rows += [("moved", f"{moved.mapped_dn} is now {moved.dn}") for moved in status.moved_groups]
     if status.rules_outdated:
-        rows.append(("role", "none, since another region changed the settings; run `dwctl ldap sign-on` again"))
+        rows.append(("role", "outdated, since another region changed the settings; run `dwctl ldap sign-on` again"))
     return "\n".join(f"{label:<9}{text}" for label, text in rows if text)

@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict
+from collections.abc import Sequence
+from dataclasses import asdict, replace
 
 from dwd.api.admin.rpc.base import Context
-from dwd.base.errors import InvalidArgument, Unavailable
-from dwd.base.units import join_first_few
+from dwd.base.errors import InvalidArgument, NotFound
 from dwd.features.context import FeatureContext
-from dwd.features.ldap.explain import FAILED, SignInExplainer, probe_server
-from dwd.features.ldap.reader import DirectoryReader
+from dwd.features.ldap.explain import FAILED, SignInExplainer
+from dwd.features.ldap.groups import compute_dn_key
 from dwd.features.ldap.rights import RightsMapper, entity_exists
-from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT, LdapSettings, check_settings
+from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT, LdapSettings, check_role_rules, check_settings
 from dwd.features.ldap.sign_in import get_sign_in, is_valid_login
 from dwd.features.ldap.store import LdapConfig, LdapStore
+from dwd.features.ldap.verification import Findings, verify_config
 from dwd.meta.core.control.iam.table import not_found_error
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import ldap_pb2 as pb
@@ -36,16 +37,31 @@ class LdapServicer:
         except ValueError:
             raise InvalidArgument("config.invalid", "the sync interval is too long", hint="try 60s") from None
         old, password = self._store.find(), request.secret
-        if not password and old and old.settings.compute_fingerprint() == settings.compute_fingerprint():
+        is_same = old is not None and old.settings.compute_fingerprint() == settings.compute_fingerprint()
+        if not password and old and (is_same or request.keep_secret):
+            if not settings.may_keep_password(old.settings):
+                message = "the stored password is not sent to a new server, or with other TLS settings"
+                raise InvalidArgument("config.invalid", message, hint="give it again with --password-file")
             password = old.password
         check_settings(settings, password)
         for kind, name, _ in set(settings.list_grants()) - set(old.settings.list_grants() if old else ()):
             if not entity_exists(self._context.meta.view, kind, name):
                 raise not_found_error(kind, name)
-        if request.verify:
-            await self._verify(LdapConfig(settings=settings, password=password), old)
+        config = self._store.preview(settings, password)
+        rebound = _select_mapped(config, request.rebind)
+        released = set(map(compute_dn_key, rebound))
+        config = replace(config, group_ids={key: uuid for key, uuid in config.group_ids.items() if key not in released})
+        added = config.list_added_groups(old) | rebound | _select_mapped(config, request.verify_groups)
+        findings, is_strict = Findings(), request.verify or bool(rebound)
+        if is_strict or added:
+            has_new_groups = is_strict and old is not None and _locate_groups(old.settings) != _locate_groups(settings)
+            checked = config.list_mapped_groups() if has_new_groups else added
+            findings = await verify_config(
+                self._context.clock, config, checked, must_answer=is_strict, must_exist=is_strict
+            )
         await self._store.save(settings, password)
-        return self._describe()
+        await self._store.bind_groups(findings.survey, overwrite=rebound)
+        return self._describe(findings.warnings)
 
     async def DeleteLdap(self, request: pb.DeleteLdapRequest, context: Context) -> pb.LdapStatus:
         await self._store.refresh()
@@ -55,8 +71,15 @@ class LdapServicer:
 
     async def SetLdapSignOn(self, request: pb.SetLdapSignOnRequest, context: Context) -> pb.LdapStatus:
         await self._store.refresh()
+        check_role_rules(request.rules)
+        findings, added = Findings(), set[str]()
+        if request.rules:
+            config = replace(old := self._store.require(), role_rules=tuple(request.rules))
+            added = config.list_added_groups(old)
+            findings = await verify_config(self._context.clock, config, added)
         await self._store.set_role_rules(request.rules, by=str(peer_of(context)))
-        return self._describe()
+        await self._store.bind_groups(findings.survey, overwrite=added)
+        return self._describe(findings.warnings)
 
     async def TestLdap(self, request: pb.TestLdapRequest, context: Context) -> pb.TestLdapReply:
         if not is_valid_login(login := request.name.strip()):
@@ -68,31 +91,34 @@ class LdapServicer:
         steps = [pb.LdapStep(**asdict(step)) async for step in explainer.explain(login, password)]
         return pb.TestLdapReply(steps=steps, allowed=all(step.result != FAILED for step in steps))
 
-    async def _verify(self, config: LdapConfig, old: LdapConfig | None) -> None:
-        client, hint = (
-            get_sign_in(self._context).client,
-            "correct that, or pass --no-verify to save the settings anyway",
-        )
-        try:
-            await client.run(config, probe_server)
-            missing = set(await client.run(config, DirectoryReader.list_missing_groups))
-        except Unavailable as error:
-            raise InvalidArgument("ldap.unusable", error.message, hint=hint) from None
-        if old and old.settings.compute_fingerprint() == config.settings.compute_fingerprint():
-            missing -= old.list_mapped_groups()
-        if missing:
-            message = f"not found below the group base: {join_first_few(sorted(missing))}"
-            raise InvalidArgument("ldap.no_group", message, hint=hint)
-
-    def _describe(self) -> pb.LdapStatus:
+    def _describe(self, warnings: Sequence[str] = ()) -> pb.LdapStatus:
         if (config := self._store.find()) is None:
             return pb.LdapStatus()
-        failure = self._store.find_failure()
+        failure, sign_on = self._store.find_failure(), self._store.find_sign_on()
+        moves, dns = self._store.read_regional().moves, sorted(config.list_mapped_groups())
         return pb.LdapStatus(
             configured=True,
             settings=pb.LdapSettings(**dict(config.settings)),
             rules=config.role_rules,
-            rules_outdated=self._store.find_sign_on() is not None and not config.role_rules,
+            rules_outdated=sign_on is not None and sign_on.rules != config.role_rules,
             sync_error=failure.message if failure else "",
             failing_since_unix_ms=failure.since_unix_ms if failure else 0,
+            warnings=warnings,
+            moved_groups=[
+                pb.LdapMovedGroup(mapped_dn=dn, dn=new) for dn in dns if (new := moves.get(compute_dn_key(dn)))
+            ],
         )
+
+
+def _locate_groups(settings: LdapSettings) -> tuple[object, ...]:
+    """Returns the settings that decide which groups are visible."""
+    return settings.servers, settings.bind_dn, settings.group_base or settings.user_base
+
+
+def _select_mapped(config: LdapConfig, dns: Sequence[str]) -> set[str]:
+    """Returns the DNs as the settings spell them. Raises NotFound."""
+    mapped = {compute_dn_key(dn): dn for dn in config.list_mapped_groups()}
+    for dn in dns:
+        if compute_dn_key(dn) not in mapped:
+            raise NotFound("ldap.not_attached", f"nothing is attached to {dn!r:.200}", hint="see `dwctl ldap show`")
+    return {mapped[compute_dn_key(dn)] for dn in dns}

@@ -6,19 +6,18 @@ password to a server that nobody configured.
 
 from __future__ import annotations
 
-import os
-import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from dwd.base.errors import Unavailable
 from dwd.features.ldap.accounts import Values
 from dwd.features.ldap.settings import LdapSettings
-from dwd.runtime import portable
+from dwd.features.ldap.transport import open_socket
 
 try:
     import ldap
     import ldap.controls
+    import ldap.controls.ppolicy
     import ldap.dn
 except ImportError:
     ldap = None
@@ -26,9 +25,7 @@ except ImportError:
 CONNECT_SECONDS, SEARCH_SECONDS = 3, 10
 PAGE_ENTRIES, ENTRIES_MAX = 500, 500_000
 _HINTS = {
-    "SERVER_DOWN": "check the address, and with TLS the CA and the name in the certificate",
-    "CONNECT_ERROR": "check the CA, and the name in the server's certificate",
-    "PROTOCOL_ERROR": "the server may not offer StartTLS",
+    "SERVER_DOWN": "check the address, and whether the port expects TLS",
     "INVALID_CREDENTIALS": "check the lookup account and its password",
     "INSUFFICIENT_ACCESS": "check the lookup account's rights",
     "NO_SUCH_OBJECT": "check the bases, and the lookup account's rights",
@@ -36,6 +33,10 @@ _HINTS = {
     "REFERRAL": "referrals are not followed: name a server that holds the bases",
     "STRONG_AUTH_REQUIRED": "the server requires TLS",
 }
+
+
+class Truncated(Unavailable):
+    """A search exceeded one of the server's limits. A narrower one may succeed."""
 
 
 def is_installed() -> bool:
@@ -59,22 +60,27 @@ def normalize_dn(dn: str) -> str:
     )
 
 
+def build_rdn_filter(dn: str) -> str:
+    """Returns a filter that the entry with this DN matches, and few others. It is empty for an invalid DN."""
+    try:
+        name, value, _ = ldap.dn.str2dn(dn)[0][0]
+    except (ldap.LDAPError, ValueError, TypeError, IndexError):
+        return ""
+    return f"({name}={escape(value)})"
+
+
 class Connection:
     """Methods raise Unavailable. `is_abandoned` tells long searches that nobody waits for them any more."""
 
     def __init__(self, settings: LdapSettings, server: str, is_abandoned: Callable[[], bool]) -> None:
         self.server, self._settings, self._is_abandoned = server, settings, is_abandoned
         with _translate_errors("connecting"):
-            self._ldap = ldap.initialize(server)
+            with open_socket(settings, server, CONNECT_SECONDS) as opened:
+                self._ldap = ldap.initialize(server.replace("ldaps:", "ldap:", 1), fileno=opened.fileno())
+                opened.detach()  # libldap closes it
             self._ldap.set_option(ldap.OPT_REFERRALS, 0)
             self._ldap.set_option(ldap.OPT_DEREF, ldap.DEREF_NEVER)
             self._ldap.set_option(ldap.OPT_RESTART, 1)
-            self._ldap.set_option(ldap.OPT_NETWORK_TIMEOUT, CONNECT_SECONDS)
-            self._ldap.set_option(ldap.OPT_TIMEOUT, CONNECT_SECONDS)
-            if (transport := settings.choose_transport(server)) != "plaintext":
-                self._configure_tls()
-            if transport == "StartTLS":
-                self._ldap.start_tls_s()
 
     def close(self) -> None:
         with suppress(ldap.LDAPError):
@@ -89,19 +95,28 @@ class Connection:
         if not (dn and password):  # the bind would succeed as an anonymous one
             return "the password is empty"
         refusals = (ldap.INVALID_CREDENTIALS, ldap.INAPPROPRIATE_AUTH, ldap.CONSTRAINT_VIOLATION)
+        policy = ldap.controls.ppolicy.PasswordPolicyControl()
         with _translate_errors("checking a password"):
             try:
-                self._ldap.result3(self._ldap.simple_bind(dn, password), timeout=SEARCH_SECONDS)
+                message = self._ldap.simple_bind(dn, password, serverctrls=[policy])
+                *_, controls = self._ldap.result3(message, timeout=SEARCH_SECONDS)
             except (*refusals, ldap.UNWILLING_TO_PERFORM) as error:
                 return _describe_error(error)
+        if any(control.controlType == policy.controlType and control.error is not None for control in controls):
+            return "the password must be changed first"
         return ""
 
     def read(self, dn: str, attributes: Sequence[str]) -> Values | None:
         """Returns an entry's attributes, or None if this server does not show the entry."""
+        entry = self.find(dn, attributes, "(objectClass=*)")
+        return entry[1] if entry else None
+
+    def find(self, dn: str, attributes: Sequence[str], query: str) -> tuple[str, Values] | None:
+        """Returns the server's spelling of the DN and the attributes, if the entry is shown and matches the filter."""
         hidden = (ldap.NO_SUCH_OBJECT, ldap.INSUFFICIENT_ACCESS, ldap.REFERRAL, ldap.INVALID_DN_SYNTAX)
         with _translate_errors(f"reading {dn}"), suppress(*hidden):
-            entries, _ = self._receive(self._ldap.search_ext(dn, ldap.SCOPE_BASE, attrlist=list(attributes)))
-            return entries[0][1] if entries else None
+            entries, _ = self._receive(self._ldap.search_ext(dn, ldap.SCOPE_BASE, query, list(attributes)))
+            return entries[0] if entries else None
         return None
 
     def has_match(self, base: str, query: str) -> bool:
@@ -132,19 +147,6 @@ class Connection:
             (dn, {name.lower(): value for name, value in values.items()}) for dn, values in entries if dn is not None
         ], cookie
 
-    def _configure_tls(self) -> None:
-        self._ldap.set_option(ldap.OPT_CONNECT_ASYNC, 1)  # without it, no timeout applies to the handshake
-        self._ldap.set_option(ldap.OPT_X_TLS_REQUIRE_CERT, ldap.OPT_X_TLS_DEMAND)
-        if self._ldap.get_option(ldap.OPT_X_TLS_PACKAGE) == "GnuTLS":  # it ignores the minimum version
-            self._ldap.set_option(ldap.OPT_X_TLS_CIPHER_SUITE, "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1")
-        self._ldap.set_option(ldap.OPT_X_TLS_PROTOCOL_MIN, ldap.OPT_X_TLS_PROTOCOL_TLS1_2)
-        # libldap reads CAs only from files.
-        with os.fdopen(portable.create_memory_file("ldap-ca"), "wb", buffering=0) as file:
-            file.write(self._settings.authority.encode())
-            own, system = f"/proc/self/fd/{file.fileno()}", ssl.get_default_verify_paths().cafile
-            self._ldap.set_option(ldap.OPT_X_TLS_CACERTFILE, system if system and not self._settings.authority else own)
-            self._ldap.set_option(ldap.OPT_X_TLS_NEWCTX, 0)
-
 
 @contextmanager
 def _translate_errors(action: str) -> Iterator[None]:
@@ -153,10 +155,14 @@ def _translate_errors(action: str) -> Iterator[None]:
     except (ldap.LDAPError, OSError, ValueError) as error:
         hint = _HINTS.get(type(error).__name__)
         message = f"{action} failed: {_describe_error(error)}" + (f" ({hint})" if hint else "")
+        if isinstance(error, ldap.SIZELIMIT_EXCEEDED | ldap.ADMINLIMIT_EXCEEDED):
+            raise Truncated("ldap.unavailable", message) from None
         raise Unavailable("ldap.unavailable", message) from None
 
 
 def _describe_error(error: Exception) -> str:
+    if isinstance(error, OSError) and error.strerror:
+        return error.strerror
     details = error.args[0] if error.args and isinstance(error.args[0], dict) else {}
     text = ", ".join(str(details[key]) for key in ("desc", "info") if details.get(key)) or type(error).__name__.lower()
     return "".join(filter(str.isprintable, f"{text:.200}"))

@@ -14,6 +14,7 @@ from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.rights import RightsMapper
 from dwd.features.ldap.store import LdapConfig
+from dwd.features.ldap.verification import list_warnings
 from dwd.runtime.concurrency import run_all
 
 OK, WARNING, FAILED, SKIPPED = "ok", "warning", "failed", "skipped"
@@ -60,8 +61,12 @@ class SignInExplainer:
 
     async def _explain_person(self, login: str, password: str | None) -> AsyncIterator[Step]:
         client, config = self._client, self._config
-        if missing := await client.run(config, DirectoryReader.list_missing_groups):
-            yield Step("mappings", WARNING, f"not found below the group base: {join_first_few(missing)}")
+        try:
+            warnings = await client.run(config, list_warnings)
+        except Unavailable as error:
+            warnings = [f"the periodic check cannot read the groups: {error.message}"]
+        for warning in warnings:
+            yield Step("mappings", WARNING, warning)
         accounts, names = await client.run(
             config, lambda reader: (reader.find_by_login(login), reader.login_attributes)
         )
@@ -87,7 +92,7 @@ class SignInExplainer:
         if no_access:
             yield Step("S3 access", FAILED if role is None else SKIPPED, no_access)
         else:
-            grants = self._mapper.list_grants(mapped)
+            grants = self._mapper.list_grants(mapped) + self._mapper.list_kept_denials(account.user, mapped)
             yield Step("S3 access", OK, ", ".join(f"{kind.label} {name}" for kind, name in grants))
         yield Step("operator", SKIPPED, "no role") if role is None else Step("operator", OK, role.name.lower())
 

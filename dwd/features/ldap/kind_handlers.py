@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
 from importlib.util import find_spec
+from typing import Any
 
 from dwd.api.admin.kinds.fields import require_version, wrap_secret
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Names, Reference, Secret, reveal_secret
 from dwd.api.admin.kinds.iam import build_policy_references
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, check_settings, split_rule
-from dwd.features.ldap.store import LdapStore
+from dwd.features.ldap.store import LdapConfig, LdapStore
 from dwd.meta.core.control.iam.entities import LDAP_VERSION
 
 _DEFAULT = "default"
@@ -38,9 +40,7 @@ class LdapHandler(Handler[LdapEntry]):
 
     def normalize(self, name: str, wanted: LdapEntry, current: LdapEntry | None) -> LdapEntry:
         """Keeps the stored password only if it goes to the same servers, as safely as before."""
-        is_same = all(
-            getattr(current, key, None) == getattr(wanted, key) for key in ("servers", "authority", "plaintext")
-        )
+        is_same = current is not None and wanted.may_keep_password(current)
         return super().normalize(name, wanted, current if is_same else None)
 
     def list_references(self, _name: str, entry: LdapEntry) -> Iterable[Reference]:
@@ -54,6 +54,8 @@ class LdapHandler(Handler[LdapEntry]):
         check_settings(wanted, secret := reveal_secret(wanted.secret))
         if find_spec("ldap") is None:
             self.warnings.append("nobody can sign in through LDAP until the nodes have the extra dwd[ldap]")
+        elif self.may_call("Ldap/SetLdap"):
+            await _verify(self, LdapStore(self.context).preview(wanted, secret))
         return [Call("Ldap/SetLdap", {"settings": wanted.model_dump(exclude={"secret"}), "secret": secret})]
 
     async def plan_removal(self, _name: str, _current: LdapEntry) -> list[Call]:
@@ -74,7 +76,18 @@ class LdapSignOnHandler(Handler[LdapSignOnEntry]):
         if not wanted.rules:
             raise InvalidField("rules", "at least one rule is required", hint="add one, or remove the entry")
         check_role_rules(wanted.rules)
+        store, planned = LdapStore(self.context), self.planned.get("ldap", {}).get(_DEFAULT)
+        config = store.preview(planned, reveal_secret(planned.secret)) if planned else store.find()
+        if config and self.may_call("Ldap/SetLdapSignOn"):
+            await _verify(self, replace(config, role_rules=wanted.rules))
         return [Call("Ldap/SetLdapSignOn", {"rules": wanted.rules})]
 
     async def plan_removal(self, _name: str, _current: LdapSignOnEntry) -> list[Call]:
         return [Call("Ldap/SetLdapSignOn", {})]
+
+
+async def _verify(handler: Handler[Any], config: LdapConfig) -> None:
+    from dwd.features.ldap.verification import verify_config  # noqa: PLC0415 - it loads the LDAP library
+
+    added = config.list_added_groups(LdapStore(handler.context).find())
+    handler.warnings += (await verify_config(handler.context.clock, config, added)).warnings

@@ -36,5 +36,5 @@ KINDS = (
         handler="dwd.features.ldap.kind_handlers:LdapSignOnHandler",
         after=("ldap",),
     ),
-    Kind(name="ldap_status", records={"ldap.status": TEMPORARY}),
+    Kind(name="ldap_status", records={"ldap.status": TEMPORARY, "ldap.regional": TEMPORARY}),
 )

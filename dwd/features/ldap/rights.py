@@ -2,6 +2,8 @@
 
 Invariant: nothing here deletes a user, key or bucket, or undoes what an admin has set. A user is only suspended, so a
 wrong answer from the directory is repaired by the next right one.
+
+Invariant: a group that cannot be read allows nothing, and its Deny stays with everybody who may be a member.
 """
 
 from __future__ import annotations
@@ -11,10 +13,14 @@ from collections.abc import Collection
 
 from dwd.api.admin.single_sign_on import RANKED_ROLES
 from dwd.api.admin.tokens import ROLES
+from dwd.base.errors import InvalidArgument
 from dwd.base.units import DAY_MS
+from dwd.base.work import run_to_completion
 from dwd.features.ldap.accounts import Account, format_ldap_time
+from dwd.features.ldap.groups import Memberships
 from dwd.features.ldap.settings import split_rule
 from dwd.features.ldap.store import LdapConfig
+from dwd.meta.core.control.iam.details import INLINE, select_prefixed
 from dwd.meta.core.control.iam.entities import (
     BUILT_IN_POLICIES,
     FROM_LDAP,
@@ -29,6 +35,9 @@ from dwd.meta.core.control.iam.entities import (
 from dwd.meta.core.control.iam.table import REFERENCES_MAX
 from dwd.meta.core.control.rows import Standing, TokenRole
 from dwd.meta.view import ControlView
+from dwd.objects.access.document import read_policy
+from dwd.objects.iam.logins import plan_login
+from dwd.objects.iam.policies import read_policy_document
 
 MISSING = "the account is not in the directory"
 UNMAPPED = "none of the account's groups is mapped to a policy"
@@ -46,6 +55,7 @@ class RightsMapper:
     def __init__(self, view: ControlView, config: LdapConfig) -> None:
         self._view, self._role_rules = view, [split_rule(rule) for rule in config.role_rules]
         self._servers = len(config.settings.servers)
+        self._effects: dict[tuple[Entity, str], set[str]] = {}
         self._grants = defaultdict[str, list[tuple[Entity, str]]](list)
         for kind, name, dn in config.settings.list_grants():
             self._grants[dn].append((kind, name))
@@ -63,9 +73,26 @@ class RightsMapper:
     def list_grants(self, groups: Collection[str]) -> list[tuple[Entity, str]]:
         return sorted({grant for dn in groups for grant in self._grants.get(dn, ())})
 
+    def list_kept_denials(self, user: str, groups: Collection[str]) -> list[tuple[Entity, str]]:
+        """Returns the grants with a Deny whose groups cannot be read, unless the person is known to lack them."""
+        if not (isinstance(groups, Memberships) and groups.unknown):
+            return []
+        old = self._read(user)
+        is_known = LDAP_LOGIN in old and LDAP_SUSPENDED not in old
+        return [
+            (kind, name)
+            for kind, name in sorted(set(self.list_grants(groups.unknown)) - set(self.list_grants(groups)))
+            if (not is_known or old.get(kind.reference(name)) == FROM_LDAP) and "Deny" in self._read_effects(kind, name)
+        ]
+
     def explain_no_access(self, user: str, groups: Collection[str]) -> str:
         """Returns why the groups give no S3 access. Grants apply together or not at all, as one may hold a Deny."""
-        grants = self.list_grants(groups)
+        if not (grants := self.list_grants(groups)):
+            return UNMAPPED
+        for kind, name in self.list_kept_denials(user, groups):
+            if "Allow" in self._read_effects(kind, name):
+                return f"the {kind.label} {name} has a Deny, and its directory group cannot be read"
+            grants.append((kind, name))
         for kind, name in grants:
             if not entity_exists(self._view, kind, name):
                 return f"the mapped {kind.label} {name} does not exist"
@@ -74,13 +101,15 @@ class RightsMapper:
         for kind in (Entity.POLICY, Entity.GROUP):
             if len(kind.list_referenced(wanted)) > REFERENCES_MAX[kind]:
                 return f"more than {REFERENCES_MAX[kind]} {kind.label} mappings apply to the account"
-        return "" if grants else UNMAPPED
+        return ""
 
     def plan_suspension(self, user: str, account: Account | None) -> Attributes:
         """Returns the attribute changes for an account that is missing, disabled or expired."""
         if account is None:
             return self._drop_unchanged(user, {LDAP_SUSPENDED: MISSING})
         disabled_at = max(account.changed, self._read(user).get(LDAP_DISABLED_AT, "0"))
+        if not account.changed and STALE_BEFORE not in self._read(user):  # only a new value ends the sessions
+            disabled_at = f"{int(disabled_at) + 1:014}"
         wanted = {LDAP_SUSPENDED: account.refusal, LDAP_DISABLED_AT: disabled_at, STALE_BEFORE: disabled_at}
         return self._drop_unchanged(user, wanted)
 
@@ -90,11 +119,12 @@ class RightsMapper:
             return {}
         old, reason = self._read(account.user), self.explain_no_access(account.user, groups)
         wanted = {key: "" for key, value in old.items() if value == FROM_LDAP and ":" in key}
-        for kind, name in () if reason else self.list_grants(groups):
+        for kind, name in () if reason else self.list_grants(groups) + self.list_kept_denials(account.user, groups):
             wanted[kind.reference(name)] = old.get(kind.reference(name), FROM_LDAP)
         if LDAP_LOGIN not in old:
             wanted[NO_NEW_BUCKETS] = YES
         wanted |= {LDAP_LOGIN: account.login, LDAP_SUSPENDED: reason, STALE_BEFORE: ""}
+        wanted |= plan_login(self._view, account.user, account.login)
         return self._drop_unchanged(account.user, wanted)
 
     def is_stale(self, account: Account) -> bool:
@@ -111,6 +141,15 @@ class RightsMapper:
             return True
         return len(enabled) == len(copies) and not all(map(self.is_stale, enabled))
 
+    def _read_effects(self, kind: Entity, name: str) -> set[str]:
+        """Returns the effects of all statements that a policy or dwd group brings."""
+        if (kind, name) not in self._effects:
+            group = self._view.iam_attributes(kind, name) if kind is Entity.GROUP else {kind.reference(name): YES}
+            documents = [read_policy_document(self._view, policy) for policy in Entity.POLICY.list_referenced(group)]
+            documents += select_prefixed(group, INLINE).values()
+            self._effects[kind, name] = {effect for text in documents if text for effect in _list_effects(text)}
+        return self._effects[kind, name]
+
     def _drop_unchanged(self, user: str, wanted: Attributes) -> Attributes:
         old = self._read(user)
         return {key: value for key, value in wanted.items() if old.get(key, "") != value}
@@ -121,3 +160,11 @@ class RightsMapper:
 
 def entity_exists(view: ControlView, kind: Entity, name: str) -> bool:
     return (kind is Entity.POLICY and name in BUILT_IN_POLICIES) or bool(view.iam_attributes(kind, name))
+
+
+def _list_effects(document: str) -> list[str]:
+    try:
+        statements = run_to_completion(read_policy(document.encode(), None)).statements
+    except InvalidArgument:  # a later release has written it, and requests take it for a Deny
+        return ["Deny"]
+    return ["Allow" if statement.allows else "Deny" for statement in statements]

@@ -57,6 +57,13 @@ class LdapSettings(Entry):
         trusted = self.model_dump(exclude={"policies", "groups", "sync_seconds"}, exclude_defaults=True)
         return hashlib.sha256(json.dumps(trusted, sort_keys=True).encode()).hexdigest()
 
+    def may_keep_password(self, old: LdapSettings) -> bool:
+        """Returns whether the stored password would go to the same servers, as safely as before."""
+        return set(self.servers) <= set(old.servers) and (self.authority, self.plaintext) == (
+            old.authority,
+            old.plaintext,
+        )
+
     def choose_transport(self, server: str) -> str:
         """Returns "TLS", "StartTLS" or "plaintext". Loopback addresses need no TLS, unless a CA is given."""
         scheme, host = _parse_server(server)
@@ -108,7 +115,7 @@ def _check_servers(settings: LdapSettings) -> None:
         raise InvalidField("servers", f"a directory has 1 to {SERVERS_MAX} servers", hint="list them in order")
     transports = set(map(settings.choose_transport, settings.servers))
     if settings.plaintext and (settings.authority or "TLS" in transports):
-        raise InvalidField("plaintext", "plaintext excludes ldaps:// and a CA", hint="omit it to use TLS")
+        raise InvalidField("plaintext", "plaintext excludes ldaps:// and a CA", hint="turn it off: --no-plaintext")
     if settings.authority:
         try:
             new_client_context(settings.authority.encode())

@@ -2,28 +2,64 @@
 
 The settings and the lookup password are one replicated record, so both change atomically.
 
+The IDs of mapped groups are a record of their own, so that the periodic check never overwrites an admin's settings.
+
 Operator roles are not replicated. They are bound to a fingerprint of the settings, so that the admin of another region
-cannot become an operator here by naming another server.
+cannot become an operator here by naming another server. For the same reason, each region keeps the IDs of their groups.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
-from dataclasses import field
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import field, replace
 from functools import lru_cache
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.kinds.fields import require_version
 from dwd.api.admin.single_sign_on import SignOn, SingleSignOn
+from dwd.base import gates
 from dwd.base.errors import NotFound
 from dwd.base.frozen import frozen
+from dwd.base.ids import CONTROL_GROUP
+from dwd.features.ldap.accounts import ID_ATTRIBUTES
+from dwd.features.ldap.groups import Survey, compute_dn_key
 from dwd.features.ldap.settings import LdapSettings, check_role_rules, split_rule
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.entities import LDAP_VERSION
 from dwd.meta.records import Records
-from dwd.meta.replicated.records import DEFAULT, ReplicatedRecords
+from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.objects.iam.directory import DIRECTORY, SIGN_ON_NAME, StoredDirectory
+
+REGIONAL_RECORDS = "ldap.regional"
+MOVES_MAX = 200
+"""How many new DNs are kept for display. Mappings follow their groups regardless."""
+
+
+@frozen
+class Identities:
+    id_attribute: str = ""
+    """It is chosen once, because people's user names derive from it."""
+    group_ids: dict[str, str] = field(default_factory=dict)
+    """The groups that have policies or dwd groups, by `compute_dn_key`."""
+
+
+@frozen
+class RegionalGroups:
+    role_ids: dict[str, str] = field(default_factory=dict)
+    """The groups that have operator roles, by `compute_dn_key`."""
+    moves: dict[str, str] = field(default_factory=dict)
+    """The last known DNs of the groups that were moved or renamed, by `compute_dn_key`."""
+
+
+IDENTITIES = RecordKind(
+    name="ldap.identities",
+    shape=Identities,
+    merge=lambda earlier, later: Identities(
+        id_attribute=earlier.id_attribute or later.id_attribute, group_ids=earlier.group_ids | later.group_ids
+    ),
+    since=gates.LDAP_IDENTITIES,
+)
 
 
 @frozen
@@ -32,6 +68,16 @@ class LdapConfig:
     password: str = field(repr=False)
     role_rules: tuple[str, ...] = ()
     """The rules ROLE:DN that are in force in this region."""
+    id_attribute: str = ""
+    """If it is empty, each connection finds out which attribute the server shows."""
+    group_ids: Mapping[str, str] = field(default_factory=dict, hash=False)
+    """The ID that each mapped DN is bound to, by `compute_dn_key`."""
+
+    def list_added_groups(self, old: LdapConfig | None) -> set[str]:
+        """Returns the DNs of the mappings that `old` lacks."""
+        grants = set(self.settings.list_grants()) - set(old.settings.list_grants() if old else ())
+        roles = set(self.role_rules) - set(old.role_rules if old else ())
+        return {dn for _, _, dn in grants} | {split_rule(rule)[1] for rule in roles}
 
     def list_mapped_groups(self) -> set[str]:
         return {split_rule(rule)[1] for rule in (*self.settings.policies, *self.settings.groups, *self.role_rules)}
@@ -50,17 +96,64 @@ class LdapStore:
         self._context, self._meta = context, context.meta
         self._sign_ons = Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock)
         self._failures = Records("ldap.status", SyncFailure, meta=context.meta, clock=context.clock)
+        self._regional = Records(REGIONAL_RECORDS, RegionalGroups, meta=context.meta, clock=context.clock)
+        self._identities = ReplicatedRecords(IDENTITIES, meta=context.meta, clock=context.clock)
 
     def find(self) -> LdapConfig | None:
         stored, password = DIRECTORY.find_with_secret(self._meta.view, self._context.keyring(), DEFAULT)
         if stored is None:
             return None
         settings, sign_on = _decode_settings(stored.settings), self.find_sign_on()
+        shared, own = self._read_identities(), self.read_regional().role_ids
+        rules = sign_on.rules if sign_on and sign_on.issuer == settings.compute_fingerprint() else ()
+        ids = _keep_mapped(own, sign_on.rules if sign_on else ()) | _keep_mapped(
+            shared.group_ids, (*settings.policies, *settings.groups)
+        )
+        rebound_elsewhere = {key for key, uuid in own.items() if ids.get(key) != uuid}
         return LdapConfig(
             settings=settings,
             password=password.decode(),
-            role_rules=sign_on.rules if sign_on and sign_on.issuer == settings.compute_fingerprint() else (),
+            role_rules=tuple(rule for rule in rules if _compute_rule_key(rule) not in rebound_elsewhere),
+            id_attribute=shared.id_attribute,
+            group_ids=ids,
         )
+
+    def preview(self, settings: LdapSettings, password: str) -> LdapConfig:
+        """Returns the configuration that saving these settings would give."""
+        if old := self.find():
+            return replace(old, settings=settings, password=password)
+        return LdapConfig(settings=settings, password=password, id_attribute=self._read_identities().id_attribute)
+
+    def read_regional(self) -> RegionalGroups:
+        return next((record.value for record in self._regional.read_local(self._meta.view)), RegionalGroups())
+
+    async def bind_groups(self, survey: Survey, *, overwrite: Collection[str] = ()) -> None:
+        """Binds the mapped DNs that are unbound or in `overwrite`, and forgets those that are no longer mapped."""
+        if not self._stores_identities() or (config := self.find()) is None:
+            return
+        grants, sign_on = (*config.settings.policies, *config.settings.groups), self.find_sign_on()
+        seen = {compute_dn_key(dn): group for dn, group in survey.groups.items()}
+        ids = {key: group.id for key, group in seen.items() if group.id}
+        forced = {key: ids.get(key, "") for key in map(compute_dn_key, overwrite) if key in seen}
+
+        def update_shared(old: Identities | None) -> Identities:
+            old = old or Identities()
+            group_ids = _keep_mapped(ids | old.group_ids | forced, grants)
+            return Identities(id_attribute=old.id_attribute or survey.id_attribute, group_ids=group_ids)
+
+        def update_regional(old: RegionalGroups | None) -> RegionalGroups:
+            old, roles = old or RegionalGroups(), sign_on.rules if sign_on else ()
+            moves = old.moves | {key: group.dn if group.has_moved else "" for key, group in seen.items() if group.dn}
+            return RegionalGroups(
+                role_ids=_keep_mapped(ids | old.role_ids | forced, roles),
+                moves=dict(sorted(_keep_mapped(moves, (*grants, *roles)).items())[:MOVES_MAX]),
+            )
+
+        if update_shared(shared := self._read_identities()) != shared:
+            await self._identities.update(DEFAULT, update_shared)
+        if update_regional(regional := self.read_regional()) != regional:
+            await self._regional.update(DEFAULT, update_regional)
+            await self.refresh()
 
     def require(self) -> LdapConfig:
         if (config := self.find()) is None:
@@ -88,6 +181,9 @@ class LdapStore:
     async def delete(self, *, by: str) -> None:
         await self.set_role_rules((), by=by)
         await self._open_directory().remove(DEFAULT)
+        if self._stores_identities():
+            await self._regional.remove(DEFAULT)
+            await self._identities.remove(DEFAULT)
 
     async def set_role_rules(self, rules: Sequence[str], *, by: str) -> None:
         """Replaces the operator roles. Removing a rule signs out all operators from the directory."""
@@ -107,6 +203,14 @@ class LdapStore:
         elif old and not message:
             await self._failures.remove("failure")
 
+    def _stores_identities(self) -> bool:
+        return self._meta.version(CONTROL_GROUP) >= gates.LDAP_IDENTITIES
+
+    def _read_identities(self) -> Identities:
+        """Until an upgrade is finalized, some nodes may know only entryUUID."""
+        default = Identities(id_attribute="" if self._stores_identities() else ID_ATTRIBUTES[0])
+        return IDENTITIES.find(self._meta.view, DEFAULT) or default
+
     def _open_directory(self) -> ReplicatedRecords[StoredDirectory]:
         return ReplicatedRecords(DIRECTORY, meta=self._meta, clock=self._context.clock, ring=self._context.keyring())
 
@@ -115,6 +219,14 @@ class LdapStore:
         if sign_on != self.find_sign_on():
             await self._sign_ons.put(SIGN_ON_NAME, sign_on)
             await self.refresh()
+
+
+def _compute_rule_key(rule: str) -> str:
+    return compute_dn_key(split_rule(rule)[1])
+
+
+def _keep_mapped(by_key: Mapping[str, str], rules: Sequence[str]) -> dict[str, str]:
+    return {key: by_key[key] for key in map(_compute_rule_key, rules) if by_key.get(key)}
 
 
 @lru_cache(maxsize=1)

@@ -2,6 +2,7 @@
 
 A pass first suspends the accounts that are gone or disabled, which needs no groups. It compares the others with one
 bulk read of the mapped groups. That read may be outdated, so whoever differs is looked up again as at a sign-in.
+If the bulk read fails, everybody is looked up that way.
 """
 
 from __future__ import annotations
@@ -24,9 +25,10 @@ from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
+from dwd.features.ldap.groups import Survey
 from dwd.features.ldap.guessing import REFUSED
 from dwd.features.ldap.reader import DirectoryReader, Parents
-from dwd.features.ldap.rights import MISSING, STALE_BEFORE, RightsMapper
+from dwd.features.ldap.rights import MISSING, STALE_BEFORE, RightsMapper, entity_exists
 from dwd.features.ldap.settings import SYNC_SECONDS_DEFAULT
 from dwd.features.ldap.store import LdapConfig, LdapStore
 from dwd.meta.core.control.iam.entities import (
@@ -99,6 +101,8 @@ class SyncWorker:
                 _log.debug("checked the directory", seconds=round(context.clock.monotonic() - started, 1))
             except DwError as error:
                 failure = error.message
+            if self._store.find() == config:
+                await self._store.bind_groups(sync.survey)
         if failure:
             _log.warning("cannot check all people against the directory", error=failure)
         await self._store.record_failure(failure)
@@ -119,21 +123,18 @@ class SyncPass:
     def __init__(self, context: FeatureContext, client: LdapClient, config: LdapConfig) -> None:
         self._context, self._client, self._config = context, client, config
         self._view, self._mapper = context.meta.view, RightsMapper(context.meta.view, config)
-        self.failure = ""
+        self.failure, self.survey = "", Survey()
 
     async def run(self) -> bool:
         """Returns false if changes remain for the next pass. Raises DwError."""
         await self._client.run(self._config, DirectoryReader.require_people)
         await self._check_operators()
-        parents, differing, stale = None, list[str](), list[str]()
-        try:
-            parents = await self._client.run(self._config, DirectoryReader.read_parents)
-            if missing := await self._client.run(self._config, DirectoryReader.list_missing_groups):
-                self.failure = f"mapped groups are missing, and count as empty: {join_first_few(missing)}"
-        except Unavailable as error:
-            self.failure = error.message
+        parents, differing, stale = await self._read_groups(), list[str](), list[str]()
         async for users in self._list_users():
-            answer = await self._client.run(self._config, partial(self._read_in_bulk, users, parents))
+            if parents is None:
+                answer = await self._look_up(users)
+            else:
+                answer = await self._client.run(self._config, partial(self._read_in_bulk, users, parents))
             ended = (user for user in users if user not in answer.accounts or answer.accounts[user].refusal)
             await self._commit({user: self._mapper.plan_suspension(user, answer.accounts.get(user)) for user in ended})
             differing += [user for user, changes in self._plan_updates(answer).items() if changes]
@@ -145,6 +146,24 @@ class SyncPass:
                 return False
             await self._commit(self._plan_updates(await self._look_up(differing[start : start + USERS_PER_LOOKUP])))
         return True
+
+    async def _read_groups(self) -> Parents | None:
+        """Reads the members of the mapped groups, and reports every mapping that cannot be applied."""
+
+        def read(reader: DirectoryReader) -> tuple[Survey, Parents, list[str]]:
+            parents = reader.read_parents()
+            return reader.survey_groups(), parents, reader.list_blind_spots(parents)
+
+        try:
+            self.survey, parents, problems = await self._client.run(self._config, read)
+        except Unavailable as error:
+            self.failure = error.message
+            return None
+        grants = self._config.settings.list_grants()
+        if gone := {f"{kind.label} {name}" for kind, name, _ in grants if not entity_exists(self._view, kind, name)}:
+            problems.append(f"mapped, but deleted: {join_first_few(sorted(gone))}")
+        self.failure = "; ".join(filter(None, (self.failure, self.survey.describe_problems(), *problems)))
+        return parents
 
     async def _confirm_enabled(self, users: Sequence[str]) -> list[str]:
         """Asks every server about accounts that look stale. Returns those that are enabled, and trusts them again."""
@@ -190,7 +209,7 @@ class SyncPass:
         """Reads each person's groups. If no server can tell them, it still reads the accounts."""
 
         def read(reader: DirectoryReader) -> _Answer:
-            return _read_people(reader, users, lambda account: reader.select_mapped(reader.search_groups(account)))
+            return _read_people(reader, users, reader.find_memberships)
 
         try:
             return await self._client.run(self._config, read)

@@ -37,14 +37,16 @@ def has_access(monkeypatch):
 
     monkeypatch.setattr(sync.SyncPass, "_commit", commit)
     monkeypatch.setattr(sync, "list_tokens", AsyncMock(return_value=[]))
-    monkeypatch.setattr(sync, "DirectoryReader", Mock(list_missing_groups=lambda _: []))
+    monkeypatch.setattr(sync, "DirectoryReader", Mock())
+    monkeypatch.setattr(sync.SyncPass, "_read_groups", AsyncMock(return_value={}))
+    monkeypatch.setattr("dwd.features.ldap.rights.plan_login", lambda *_: {})
 
     async def check(days=0, **copies):
         async def run(config, lookup):
             if not (up := [server for server in config.settings.servers if server in copies]):
                 raise Unavailable("ldap.unavailable", "down")
             reader = Mock(config=config, find_by_user=lambda _: {USER: copies[up[0]]})
-            reader.select_mapped.return_value = reader.resolve_mapped.return_value = {"cn=staff"}
+            reader.find_memberships.return_value = reader.resolve_mapped.return_value = {"cn=staff"}
             return lookup(reader)
 
         context.clock = Mock(unix_ms=lambda: (1 + days) * DAY_MS, monotonic=lambda: 0)

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import socket
+import threading
 from contextlib import closing
 from operator import attrgetter
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import Unavailable
-from dwd.features.ldap import connection
+from dwd.features.ldap import connection, transport
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.settings import LdapSettings
@@ -28,6 +30,7 @@ from tests.support.daemons.directories import (
     person_dn,
     run_slapd,
 )
+from tests.support.daemons.harness import until
 from tests.support.s3.certificate import self_signed
 
 pytestmark = pytest.mark.slow
@@ -74,6 +77,25 @@ async def test_next_server_is_used_when_one_is_silent(slapd: Slapd, monkeypatch,
     with socket.create_server(("127.0.0.1", 0)) as silent:
         first, authority = f"{scheme}://127.0.0.1:{silent.getsockname()[1]}", slapd.authority.read_text() if tls else ""
         assert await look_up(SERVER, first, slapd.url, authority=authority) == slapd.url
+
+
+async def test_every_address_of_a_name_is_tried_and_no_relay_is_left(slapd: Slapd, monkeypatch) -> None:
+    resolve = socket.getaddrinfo
+
+    def add_dead_address(host, *more, **options):
+        return (resolve("127.0.0.3", *more, **options) if options else []) + resolve(host, *more, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", add_dead_address)
+    for url in (slapd.url, slapd.tls_url):
+        assert await look_up(SERVER, url, authority=slapd.authority.read_text()) == url
+    until("the relays end", lambda: all(thread.name != "ldap-tls" for thread in threading.enumerate()))
+
+
+async def test_ca_for_outgoing_connections_is_trusted(slapd: Slapd, monkeypatch) -> None:
+    egress = SimpleNamespace(authority=slapd.authority.read_bytes())
+    monkeypatch.setattr("dwd.net.http.tls.get_egress_config", lambda: egress)
+    monkeypatch.setattr(transport, "_get_tls_context", transport._get_tls_context.__wrapped__)
+    assert await look_up(SERVER, slapd.tls_url) == slapd.tls_url
 
 
 async def test_names_stay_text_and_an_empty_password_is_no_anonymous_bind(slapd: Slapd) -> None:

@@ -11,9 +11,13 @@ import pytest
 
 from dwd.base.errors import Busy, InvalidArgument
 from dwd.features.ldap import sync
-from dwd.features.ldap.accounts import parse_account
+from dwd.features.ldap.accounts import Account, parse_account
+from dwd.features.ldap.groups import Memberships
 from dwd.features.ldap.guessing import GuessLimiter
+from dwd.features.ldap.rights import RightsMapper
 from dwd.features.ldap.settings import LdapSettings, check_settings
+from dwd.features.ldap.store import LdapConfig
+from tests.support.fakes.iam import policy
 
 VALID = {"servers": ["ldaps://dc1"], "bind_dn": "dwd@corp", "user_base": r"OU=Smith\, Jö, DC=corp"}
 
@@ -53,6 +57,12 @@ def test_plain_ldap_goes_only_to_loopback_unless_asked_for() -> None:
         ("accountexpires", b"9223372036854775807", b"130000000000000000"),
         ("accountexpires", b"0", b"1"),
         ("pwdaccountlockedtime", b"20200101000000Z", b"000001010000Z"),
+        ("pwdaccountlockedtime", b"20200101000000Z", b"00000101000000Z"),
+        ("suspended", b"false", b"true"),
+        ("ak-active", b"TRUE", b"FALSE"),
+        ("shadowexpire", b"99999", b"soon"),
+        ("pwdstarttime", b"2020010100Z", b"20990101000000Z"),
+        ("pwdendtime", b"20231114200000.0-0500", b"202311142300+02"),
         ("nsaccountlock", b"false", b"TRUE"),
         ("shadowexpire", b"-1", b"19000"),
         ("pwdendtime", b"20990101000000Z", b"20200101000000Z"),
@@ -62,6 +72,46 @@ def test_plain_ldap_goes_only_to_loopback_unless_asked_for() -> None:
 def test_account_ends_when_disabled_or_expired(name: str, active: bytes, ended: bytes) -> None:
     entries = ({"objectguid": [UUID(int=1).bytes_le], name: [value]} for value in (active, ended))
     assert [bool(parse_account("cn=a", entry, "uid", 1_700_000_000_000).refusal) for entry in entries] == [False, True]
+
+
+def build_mapper(monkeypatch, user: dict, *effects: str) -> RightsMapper:
+    monkeypatch.setattr("dwd.features.ldap.rights.plan_login", lambda *_: {})
+    entities = {
+        "ann": user,
+        "g": {"policy:p": "yes"},
+        "p": {"document": policy(*((effect, "*", "bkt") for effect in effects))},
+    }
+    settings = LdapSettings(**VALID, policies=["readonly:cn=staff"], groups=["g:cn=gone"])
+    return RightsMapper(Mock(iam_attributes=lambda _, name: entities[name]), LdapConfig(settings=settings, password=""))
+
+
+@pytest.mark.parametrize(
+    ("user", "effects", "expected"),
+    [
+        ({"ldap-login": "ann", "group:g": "ldap"}, ["Deny"], {"policy:readonly", "group:g"}),
+        ({"ldap-login": "ann", "group:g": "ldap"}, ["Allow"], {"policy:readonly"}),
+        ({"ldap-login": "ann", "group:g": "ldap"}, ["Allow", "Deny"], set()),
+        ({"ldap-login": "ann"}, ["Allow", "Deny"], {"policy:readonly"}),
+        ({"ldap-login": "ann", "ldap-suspended": "disabled"}, ["Deny"], {"policy:readonly", "group:g"}),
+        ({}, ["Deny"], {"policy:readonly", "group:g"}),
+    ],
+)
+def test_unreadable_group_allows_nothing_and_lifts_no_deny(monkeypatch, user, effects, expected) -> None:
+    groups = Memberships({"cn=staff"})
+    groups.unknown = frozenset({"cn=gone"})
+    after = user | build_mapper(monkeypatch, user, *effects).plan_update(
+        Account(user="ann", dn="", login="ann"), groups
+    )
+    assert {name for name, value in after.items() if value == "ldap"} == expected
+    assert bool(after.get("ldap-suspended")) == (not expected)
+
+
+def test_second_disabling_ends_sessions_when_change_times_are_hidden(monkeypatch) -> None:
+    user, account = {"ldap-disabled-at": "0"}, Account(user="ann", dn="", login="ann", refusal="disabled")
+    mapper = build_mapper(monkeypatch, user)
+    user |= mapper.plan_suspension("ann", account)
+    assert user["ldap-disabled-at"] != "0"
+    assert mapper.plan_suspension("ann", account) == {}
 
 
 def test_guesses_from_many_addresses_spare_the_usual_one_and_other_accounts() -> None:

@@ -1,0 +1,132 @@
+"""Mappings, and what is said when they cannot be checked, against a real slapd."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+
+from dwd.base.errors import InvalidArgument
+from dwd.features.ldap.client import LdapClient
+from dwd.features.ldap.groups import compute_dn_key
+from dwd.features.ldap.reader import DirectoryReader
+from dwd.features.ldap.settings import LdapSettings
+from dwd.features.ldap.store import LdapConfig
+from dwd.features.ldap.verification import verify_config
+from dwd.runtime.clock import SystemClock
+from tests.support.daemons.directories import (
+    BASE,
+    LOOKUP,
+    LOOKUP_WORD,
+    READ_ALL,
+    WORD,
+    Slapd,
+    group,
+    group_dn,
+    person,
+    person_dn,
+    run_slapd,
+)
+
+pytestmark = pytest.mark.slow
+STAFF, CLOCK = group_dn("staff"), SystemClock()
+ENTRIES = (
+    person("ann")
+    + person("bob")
+    + group("team", person_dn("ann"))
+    + group("staff", group_dn("team"), group_dn("temps"))
+)
+
+
+@pytest.fixture
+def slapd(tmp_path):
+    with run_slapd(tmp_path, ENTRIES) as server:
+        yield server
+
+
+def configure(slapd: Slapd, dn: str = STAFF, **more) -> LdapConfig:
+    fields = {"servers": [slapd.url], "bind_dn": LOOKUP, "user_base": BASE, "policies": [f"readonly:{dn}"]}
+    return LdapConfig(settings=LdapSettings(**fields | more), password=LOOKUP_WORD)
+
+
+async def look_up(config: LdapConfig, lookup):
+    with closing(LdapClient(CLOCK, threads=1, timeout_seconds=20)) as client:
+        return await client.run(config, lookup)
+
+
+async def read_warnings(config: LdapConfig) -> str:
+    return " ".join((await verify_config(CLOCK, config, ())).warnings)
+
+
+def list_members(reader: DirectoryReader) -> list[str]:
+    accounts, parents = reader.find_by_login("ann") + reader.find_by_login("bob"), reader.read_parents()
+    assert all(reader.find_memberships(account) == reader.resolve_mapped(account, parents) for account in accounts)
+    return [account.login for account in accounts if reader.find_memberships(account)]
+
+
+async def test_mapping_follows_its_group_and_never_passes_to_a_namesake(slapd: Slapd) -> None:
+    survey = (await verify_config(CLOCK, configure(slapd), [STAFF])).survey
+    config = replace(configure(slapd), group_ids={compute_dn_key(STAFF.upper()): survey.groups[STAFF].id})
+    slapd.apply(
+        f"dn: {STAFF}\nchangetype: modrdn\nnewrdn: cn=crew\ndeleteoldrdn: 1\n\n" + group("staff", person_dn("bob"))
+    )
+    assert await look_up(config, list_members) == ["ann"]
+    with pytest.raises(InvalidArgument, match="another group"):
+        await verify_config(CLOCK, config, [STAFF])
+    slapd.apply(f"dn: {group_dn('crew')}\nchangetype: delete\n")
+    assert await look_up(config, list_members) == []
+    assert await look_up(config, lambda reader: reader.select_mapped([]).unknown) == {STAFF}
+
+
+async def test_nested_groups_are_read_when_there_are_more_groups_than_a_search_returns(tmp_path) -> None:
+    with run_slapd(tmp_path, ENTRIES + "".join(group(f"g{n}", person_dn("bob")) for n in range(600))) as server:
+        assert await look_up(configure(server), list_members) == ["ann"]
+        assert await look_up(configure(server, group_dn("g599")), list_members) == ["bob"]
+
+
+async def test_what_cannot_bind_anybody_is_refused_or_reported(slapd: Slapd) -> None:
+    assert await read_warnings(configure(slapd)) == ""
+    assert "do not count: cn=team" in await read_warnings(configure(slapd, group_base=STAFF))
+    slapd.restart(f"include /etc/ldap/schema/dyngroup.schema\n{READ_ALL}")
+    slapd.apply(f"dn: {group_dn('temps')}\nobjectClass: groupOfURLs\ncn: temps\nmemberURL: ldap:///{BASE}??sub?\n")
+    assert "do not count: cn=temps" in await read_warnings(configure(slapd))
+    for dn, text in ((person_dn("bob"), "not a group"), (group_dn("temps"), "dynamic"), (group_dn("x"), "not found")):
+        with pytest.raises(InvalidArgument, match=text):
+            await verify_config(CLOCK, configure(slapd, dn), [dn])
+        assert text in await read_warnings(configure(slapd, dn))
+
+
+@pytest.mark.parametrize("attribute", ["pwdAccountLockedTime", "entryUUID", "modifyTimestamp"])
+async def test_hidden_attribute_is_named(slapd: Slapd, attribute: str) -> None:
+    slapd.restart(f"access to attrs={attribute} by * none\n{READ_ALL}")
+    assert attribute in await read_warnings(configure(slapd, servers=[slapd.url] * 2))
+
+
+async def test_global_catalog_is_reported(slapd: Slapd) -> None:
+    def pretend(reader: DirectoryReader) -> list[str]:
+        reader.is_active_directory = True
+        return reader.list_blind_spots({})
+
+    assert "accountExpires is hidden" in (await look_up(configure(slapd), pretend))[0]
+
+
+async def test_people_are_known_by_the_id_of_389_ds_unless_another_was_chosen(slapd: Slapd) -> None:
+    schema = "( 1.3.6.1.4.1.32473.1 NAME 'nsUniqueId' EQUALITY caseIgnoreMatch SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )"
+    slapd.restart(f"attributetype {schema}\naccess to attrs=entryUUID by * none\n{READ_ALL}")
+    slapd.modify(person_dn("ann"), "add", "objectClass", "extensibleObject")
+    slapd.modify(person_dn("ann"), "add", "nsUniqueId", "11111111-22223333-44445555-66666666")
+    user = "ldap-11111111-2222-3333-4444-555566666666"
+    assert (await look_up(configure(slapd), lambda reader: reader.find_by_user([user])))[user].login == "ann"
+    assert await look_up(configure(slapd), list_members) == ["ann"]
+    assert "only by their DN" in await read_warnings(configure(slapd))
+    assert "show no entryUUID" in await read_warnings(replace(configure(slapd), id_attribute="entryUUID"))
+
+
+async def test_temporary_password_is_refused(slapd: Slapd) -> None:
+    classes = "objectClass: device\nobjectClass: pwdPolicy"
+    slapd.apply(f"dn: cn=rule,{BASE}\n{classes}\ncn: rule\npwdAttribute: 2.5.4.35\npwdMustChange: TRUE\n")
+    slapd.modify(person_dn("ann"), "add", "pwdPolicySubentry", f"cn=rule,{BASE}")
+    slapd.modify(person_dn("ann"), "add", "pwdReset", "TRUE")
+    refusal = await look_up(configure(slapd), lambda reader: reader.check_password(*reader.find_by_login("ann"), WORD))
+    assert refusal == "the password must be changed first"
