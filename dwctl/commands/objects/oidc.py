@@ -12,6 +12,7 @@ from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
 from dwd.base.errors import Conflict, InvalidArgument
 from dwd.base.user_files import read_keys, read_secret
+from dwd.base.validation.second_factors import list_factor_warnings
 
 if TYPE_CHECKING:
     from dwd.pb.admin.v1 import iam_pb2
@@ -96,6 +97,8 @@ def sign_on(
         raise Conflict("meta.version_needed", message, hint="upgrade the cluster, or omit --second-factor")
     enabled = f"operators can sign in through {name}\nregister this redirect URI: CONSOLE/ui/sign-in/oidc/{name}"
     sink.print_result(as_document(reply), f"operators cannot sign in through {name}" if off else enabled)
+    for warning in list_factor_warnings(second_factor or ()):
+        sink.note(f"warning: {warning}")
 
 
 @app.command("list", epilog="Example: dwctl oidc list")

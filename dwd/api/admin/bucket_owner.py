@@ -53,7 +53,7 @@ async def change_owner(context: AdminContext, bucket: str, owner: str) -> str:
 
 async def require_owner_changes(context: AdminContext) -> None:
     """Checks that no node or region would keep the former owner. Raises Conflict, VersionRefused or Unavailable."""
-    meta, needed = context.meta, gates.REPLICATED_RECORDS
+    meta, needed = context.meta, gates.BUCKET_OWNERS
     if meta.version(CONTROL_GROUP) < needed:
         raise version_needed_error("changing a bucket's owner", needed)
     if federation := meta.view.federation():

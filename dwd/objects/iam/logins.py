@@ -72,8 +72,8 @@ def read_username(attributes: Attributes) -> str:
 
 def require_username_support(meta: MetaClient, policy: Policy) -> None:
     """Raises Conflict if the policy uses `ldap:username` while some node may be unable to read that."""
-    if LDAP_USERNAME in policy.keys and meta.version(CONTROL_GROUP) < gates.REPLICATED_RECORDS:
-        raise version_needed_error(f"a policy with {LDAP_USERNAME}", gates.REPLICATED_RECORDS)
+    if LDAP_USERNAME in policy.keys and meta.version(CONTROL_GROUP) < gates.LDAP_USERNAME:
+        raise version_needed_error(f"a policy with {LDAP_USERNAME}", gates.LDAP_USERNAME)
 
 
 def plan_login(view: ControlView, user: str, login: str) -> dict[str, str]:

@@ -124,14 +124,14 @@ EXTENDED_POLICY = RollbackCheck(
     hint="remove other services and s3:LocationConstraint from these policies, and replace these keys",
 )
 POLICY_WITH_LOGIN = RollbackCheck(
-    version=gates.REPLICATED_RECORDS,
+    version=gates.LDAP_USERNAME,
     when="`ldap:username`",
     find=_list_policies_with_login,
     message="earlier releases cannot read the policy document of {}",
     hint="remove ldap:username from these policies, and replace these keys",
 )
 TRANSFERRED_ACLS = RollbackCheck(
-    version=gates.REPLICATED_RECORDS,
+    version=gates.BUCKET_OWNERS,
     when="ACLs after a change of owner",
     find=_list_transferred_acls,
     message="earlier releases would give objects back to the former owners of the buckets {}",

@@ -97,7 +97,7 @@ def set_document(control: Control, command: DocumentCommand, at: At) -> Receipt:
 
 
 def changes_owner(reader: Reader, command: DocumentCommand) -> bool:
-    return command.kind == OWNERS and has_version(reader, gates.REPLICATED_RECORDS)
+    return command.kind == OWNERS and has_version(reader, gates.BUCKET_OWNERS)
 
 
 def _apply_owner_change(control: Control, command: DocumentCommand) -> None:

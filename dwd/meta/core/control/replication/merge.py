@@ -202,7 +202,7 @@ def update_bucket_row(control: Control, bucket: Account, at: At) -> None:
         " WHERE name = ?1 AND (compression, encryption, named_key) != (?2, ?3, ?4)",
         (name, int(compression), int(encryption), named_key),
     )
-    if has_version(tx, gates.REPLICATED_RECORDS):
+    if has_version(tx, gates.BUCKET_OWNERS):
         _update_owner(control, bucket, at)
     if tx.changes() != before:
         tx.run("UPDATE buckets SET epoch = ? WHERE name = ? AND state = ?", (at.index, name, BucketState.ACTIVE))
