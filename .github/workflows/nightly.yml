@@ -33,6 +33,9 @@ jobs:
             oathtool prometheus radosgw rclone restic rsyslog rsyslog-gnutls rsyslog-openssl tinyproxy-bin
           sudo apt-get install --yes --no-install-recommends faketime
           sudo apt-get install --yes --no-install-recommends ldap-utils libldap-dev libsasl2-dev samba-ad-dc slapd
+          # Ubuntu's profile keeps slapd out of the tests' temporary directories.
+          sudo apt-get install --yes --no-install-recommends apparmor-utils
+          if [ -e /etc/apparmor.d/usr.sbin.slapd ]; then sudo aa-disable /usr/sbin/slapd; fi
           sudo systemctl stop haproxy nginx prometheus
           pipx install sagemaker-pyspark==1.4.5
       - uses: mamba-org/setup-micromamba@v2
