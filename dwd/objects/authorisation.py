@@ -187,9 +187,10 @@ def build_access_request(
     """Builds the request that policies evaluate. `owner` is the bucket's owner."""
     principal, rights = Principal(user=caller.user, admin=caller.admin), caller.rights
     session = caller.session_keys or (rights.claims if rights else NOTHING_SAID)
-    if rights and rights.principal_keys:
-        said = {**said, **dict(rights.principal_keys)}
-    context = build_condition_context(caller.facts, principal, owner, said, session=session, tags=tags, action=action)
+    keys = rights.principal_keys if rights else ()
+    context = build_condition_context(
+        caller.facts, principal, owner, said, session=session, tags=tags, action=action, principal_keys=keys
+    )
     return Request(
         action=action, principal=principal, context=context, bucket=bucket, key=key, found=found, rights=rights
     )

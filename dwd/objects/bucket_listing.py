@@ -56,7 +56,11 @@ async def list_visible_buckets(context: Context, caller: Caller, *, deadline: fl
 async def list_own_buckets(context: Context, caller: Caller, *, deadline: float) -> list[BucketInfo]:
     """Returns the caller's buckets, excluding those that others have shared."""
     visible = await list_visible_buckets(context, caller, deadline=deadline)
-    return [bucket for bucket in visible if caller.admin or bucket.owner == caller.user]
+    own = [bucket for bucket in visible if caller.admin or bucket.owner == caller.user]
+    if caller.rights is None or caller.rights.may_own:
+        return own
+    caller, rows = add_node_facts(context, caller), ((bucket, context.meta.view.bucket(bucket.name)) for bucket in own)
+    return [bucket for bucket, row in rows if row and await _is_visible_to_caller(context, caller, row)]
 
 
 async def _iter_bucket_rows(context: Context, owner: str, deadline: float) -> AsyncIterator[BucketRow]:

@@ -83,14 +83,18 @@ def build_condition_context(
     session: Said = NOTHING_SAID,
     tags: Mapping[str, str] | None = None,
     action: Action | None = None,
+    principal_keys: tuple[tuple[str, tuple[str, ...]], ...] = (),
 ) -> Context:
     """Returns a context that computes a request's condition keys on demand.
 
-    `said` has explicit values, which override computed ones. `owner` is the bucket's owner, and `tags` are the existing
-    object's tags.
+    `principal_keys` and `said` have explicit values, which override computed ones. `owner` is the bucket's owner, and
+    `tags` are the existing object's tags.
     """
 
     def find(key: str) -> tuple[str, ...]:
+        for name, values in principal_keys:
+            if name == key:
+                return values
         if key in said:
             return said[key]
         if (source := _find_source(key)) is None:

@@ -79,7 +79,9 @@ def require_username_support(meta: MetaClient, policy: Policy) -> None:
 def plan_login(view: ControlView, user: str, login: str) -> dict[str, str]:
     """Returns the attributes to store together with the login that the directory reports."""
     old, login = view.iam_attributes(Entity.USER, user), login.casefold()
-    is_taken = old.get(WITHHELD) == login or _list_holders(view, login) - {user}
+    is_new = old.get(LDAP_LOGIN, "").casefold() != login and FORMER + login not in old
+    others = {*_list_holders(view, login), *(view.list_users_with_login(login) if is_new else ())} - {user}
+    is_taken = old.get(WITHHELD) == login or others
     changes = {WITHHELD: login if is_taken else ""}
     if (before := read_username(old).casefold()) not in {"", login}:
         changes[FORMER + before] = YES

@@ -64,7 +64,16 @@ SOUND = Facts(
 def sound(**changes: Any) -> Facts:
     added = {
         source: changes.pop(source)
-        for source in ("alerts", "backups", "kept_versions", "upgrade", "metadata_copy", "readiness")
+        for source in (
+            "alerts",
+            "backups",
+            "kept_versions",
+            "upgrade",
+            "metadata_copy",
+            "readiness",
+            "rights",
+            "logins",
+        )
         if source in changes
     }
     return replace(SOUND, of_features={**SOUND.of_features, **added}, **changes)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import json
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any
@@ -136,3 +137,18 @@ async def test_levels_are_requested_and_userinfo_proves_nothing(provider) -> Non
     assert URL(await client.authorization_url(through, "v", "back")).query["acr_values"] == "2 urn:okta:loa:2fa:any"
     claims = await client.poll_device_flow(through, "v", "d")
     assert (claims["groups"], claims["amr"], claims["acr"]) == (["storage"], None, None)
+
+
+async def test_claims_are_requested_only_from_providers_that_take_the_parameter(provider, monkeypatch) -> None:
+    await provider.sign_in(groups=["storage"])
+    through = replace(provider.through, settings=replace(provider.through.settings, second_factors=("amr=mfa",)))
+
+    async def list_requested(through, *, recent):
+        query = URL(await OidcClient(CLOCK, lambda: recent).authorization_url(through, "v", "back")).query
+        return sorted(json.loads(query["claims"])["id_token"]) if "claims" in query else None
+
+    assert await list_requested(through, recent=True) is None
+    monkeypatch.setattr("dwd.api.console.oidc_client.GOOGLE", provider.issuer)
+    assert await list_requested(through, recent=True) == ["amr", "auth_time"]
+    assert await list_requested(through, recent=False) == ["amr"]
+    assert await list_requested(provider.through, recent=False) is None

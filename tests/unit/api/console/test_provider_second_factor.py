@@ -10,6 +10,7 @@ import pytest
 from dwd.api.admin import iam
 from dwd.api.admin.single_sign_on import SingleSignOn, check_sign_on
 from dwd.base.errors import InvalidArgument, PermissionDenied, SafetyRefused
+from dwd.base.validation.second_factors import ensures_second_factor
 from dwd.features.upgrade.rollback_guard import RollbackGuard
 from dwd.meta.core.control.iam.entities import ISSUER, Entity
 from tests.support.fakes.iam import admin_context
@@ -47,3 +48,10 @@ async def test_sign_in_needs_one_of_the_second_factors(tmp_path: Path) -> None:
 def test_malformed_second_factor_is_refused(factor: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid second factor"):
         check_sign_on("dwd", ["admin:sub=ann"], [], [factor])
+
+
+@pytest.mark.parametrize("weak", ["acr=1", "acr=urn:okta:loa:1fa:any", "amr=pwd+pwd"])
+def test_one_alternative_that_a_password_meets_voids_the_second_factor(weak) -> None:
+    strong = ["amr=pwd+otp", "acr=10", "acr=urn:okta:loa:2fa:any"]
+    assert ensures_second_factor(strong)
+    assert not ensures_second_factor([*strong, weak])

@@ -19,6 +19,7 @@ from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import SOURCES, RequestFacts
 from dwd.objects.access.keys import CLAIMS
 from dwd.objects.access.policy import Policy
+from dwd.objects.access.rights import Rights
 from dwd.objects.authorisation import BucketAccess
 from dwd.objects.values import Caller, ObjectHeaders
 
@@ -75,7 +76,8 @@ VALUES = {
     "s3:versionid": "v1",
 }
 """Every other key has its own name as its value."""
-ANN = Caller(user="ann", access_key="", admin=False, facts=FACTS, session_keys=SESSION)
+RIGHTS = Rights(attached=Policy(()), principal_keys=(("ldap:username", ("ldap:username",)),))
+ANN = Caller(user="ann", access_key="", admin=False, facts=FACTS, session_keys=SESSION, rights=RIGHTS)
 JOB = Caller(user="role/etl", access_key="", admin=False, session_keys={"aws:userid": ("etl:one",)})
 
 
