@@ -122,7 +122,8 @@ class AccessReview:
         rights = await self._policies.build_user_rights(attributes)
         callers = [Caller(user=name, access_key="", admin=admin, rights=rights)]
         for role in sorted({*Entity.ROLE.list_referenced(attributes), *self._open_roles}):
-            if (own := self._view.iam_attributes(Entity.ROLE, role)) and DISABLED not in own:
+            own = self._view.iam_attributes(Entity.ROLE, role)
+            if own and DISABLED not in own:
                 callers.append(await self._build_role_caller(role, attributes))
         return tuple(callers)
 

@@ -85,7 +85,7 @@ def find_effective_grants(request: Request, rules: BucketRules) -> Generator[Non
     sources: list[tuple[str, str, Request, BucketRules, _Rule | None]] = []
     if principal.admin:
         sources.append(("administrator", "is an administrator", request, rules, None))
-    if principal.user == rules.owner:
+    if principal.user and principal.user == rules.owner:
         sources.append(("ownership", "owns the bucket", plain_request, replace(rules, acl=()), None))
     if any(grant.grantee != rules.owner for grant in rules.acl):
         acl = tuple(grant for grant in rules.acl if grant.grantee != rules.owner)
@@ -146,7 +146,7 @@ class _Probe:
         patterns = allow.patterns if allow and not allow.statement.other_resources else (ALL_KEYS,)
         for rule in denials:
             if rule.statement.other_resources and not rule.condition:  # it leaves only the keys that it names
-                common = (_intersect(*pair) for pair in product(patterns, rule.patterns) if _may_overlap(*pair))
+                common = (keys for pair in product(patterns, rule.patterns) for keys in _intersect(*pair))
                 patterns = tuple(dict.fromkeys(common))[:INTERSECTIONS_MAX]
         return patterns
 
@@ -192,7 +192,7 @@ def _apply_to_caller(statement: Statement, request: Request, *, in_bucket_policy
                 filled = tuple(text for text in filled if text in resources)
             statement = replace(statement, resources=compile_matcher(filled, variables=False))
         resources = filled
-    patterns = tuple(dict.fromkeys(keys for text in resources for keys in _strip_bucket(text, request.bucket)))
+    patterns = tuple(dict.fromkeys(keys for text in resources for keys in _strip_prefix(text, f"{request.bucket}/")))
     if not (patterns or statement.other_resources or statement.resources(request.bucket, request.context)):
         return None
     return _Rule(
@@ -217,13 +217,13 @@ def _fill_variables(text: str, request: Request, used: frozenset[str], unknown: 
 
 
 @lru_cache(maxsize=1_024)
-def _strip_bucket(pattern: str, bucket: str) -> tuple[str, ...]:
-    """Returns the key patterns that a resource pattern names in the bucket. A star can match beyond the slash."""
+def _strip_prefix(pattern: str, prefix: str) -> tuple[str, ...]:
+    """Returns patterns for what can follow the prefix in a match. A star can match beyond the prefix."""
     pattern = re.sub(r"\*+", "*", re.sub(r"\$\{([*?$])\}", r"\1", pattern))
-    if pattern.startswith(f"{bucket}/"):
-        return tuple(filter(None, [pattern.removeprefix(f"{bucket}/")]))
+    if pattern.startswith(prefix):
+        return tuple(filter(None, [pattern.removeprefix(prefix)]))
     offsets = {0}
-    for character in f"{bucket}/":
+    for character in prefix:
         stars = {offset for offset in offsets if pattern.startswith("*", offset)}
         offsets |= {offset + 1 for offset in stars}
         offsets = stars | {offset + 1 for offset in offsets if pattern.startswith((character, "?"), offset)}
@@ -236,8 +236,15 @@ def _may_overlap(first: str, second: str) -> bool:
     return longer.startswith(shorter)
 
 
-def _intersect(first: str, second: str) -> str:
-    """Suggests a pattern for keys that match both patterns."""
+def _intersect(first: str, second: str) -> list[str]:
+    """Suggests patterns for the keys that match both patterns."""
+    start = max((_WILDCARD.split(pattern)[0] for pattern in (first, second)), key=len)
+    if start in {first, second}:
+        return [start]
+    return [start + _merge(*rests) for rests in product(_strip_prefix(first, start), _strip_prefix(second, start))]
+
+
+def _merge(first: str, second: str) -> str:
     if "*" not in first or "*" not in second:
         return second if "*" in first else first
     ours, theirs = first.split("*"), second.split("*")
