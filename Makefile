@@ -245,6 +245,10 @@ claims: $(READY) ## destroy what real clusters say they can lose (SEEDS, SEED)
 ## needs root; COMMIT=hash tests another release
 	$(PY) -m tests.claims.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(COMMIT),--commit $(COMMIT))
 
+company: $(READY) ## compare a company's access with a model (SEEDS, SEED)
+## needs slapd and make ldap; COMMIT=hash tests release 1.4
+	$(PY) -m tests.company.run --seed $(SEED) $(if $(SEEDS),--seeds $(SEEDS)) $(if $(COMMIT),--commit $(COMMIT))
+
 ageing: $(READY) ## take real daemons through 400 days with disk accidents
 ## needs root; NODES=1 DAYS=0 ONLY="hung-disk" is short
 	code=0; $(PY) -m tests.ageing.run --seed $(SEED) $(if $(NODES),--nodes $(NODES)) $(if $(DAYS),--days $(DAYS)) $(if $(ONLY),--only $(ONLY)) || code=$$?; \

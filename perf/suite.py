@@ -16,6 +16,7 @@ from perf.former_names import current_path
 ROOT = Path(__file__).resolve().parent.parent
 BENCHMARKS = {path.stem.removeprefix("bench_"): path for path in sorted(ROOT.glob("perf/*/bench_*.py"))}
 QUICK = {
+    "access": "--users 500",
     "apply": "--count 100 --rounds 3",
     "undo": "--only undo --objects 10_000",
     "store": "--quick",

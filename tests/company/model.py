@@ -1,0 +1,104 @@
+"""Says who should reach what in one company. It imports nothing of dwd.
+
+An identity is a Python object, so a name that is used again inherits nothing unless a rule here says so.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+
+KINDS = ("list", "read", "write", "delete", "administer")
+HOME = "${ldap:username}"
+HERE, ELSEWHERE = "127.0.0.0/8", "192.0.2.0/24"
+EVERYONE, ACCOUNT = "everyone", "account"
+
+
+@dataclass(frozen=True)
+class Rule:
+    allows: bool
+    kinds: tuple[str, ...]
+    bucket: str
+    folder: str = ""
+    network: str = ""
+    principal: Identity | str = EVERYONE
+
+    def matches(self, who, kind, bucket, folder):
+        if isinstance(self.principal, Identity):  # a Deny also binds the next holder of the name
+            is_named = who is self.principal if self.allows else who.name == self.principal.name
+        else:
+            is_named = self.principal == EVERYONE or who is not ANONYMOUS
+        in_folder = not self.folder or folder == (who.home if self.folder == HOME else self.folder)
+        return is_named and in_folder and kind in self.kinds and bucket == self.bucket and self.network != ELSEWHERE
+
+
+@dataclass(eq=False)
+class Identity:
+    """A local user, a person, a role or a group."""
+
+    name: str
+    exists: bool = True
+    enabled: bool = True
+    policies: list[str] = field(default_factory=list)
+    groups: list[Identity] = field(default_factory=list)
+    roles: list[Identity] = field(default_factory=list)
+    login: str = ""
+    home: str = ""
+    """The login, unless somebody else had it first."""
+    dn: str = ""
+
+    def list_policies(self):
+        return [*self.policies, *(name for group in self.groups if group.exists for name in group.policies)]
+
+    @property
+    def is_active(self):
+        is_mapped = any(group.exists and group.policies for group in self.groups)
+        return self.exists and self.enabled and (is_mapped or not self.login)
+
+
+ANONYMOUS = Identity("anonymous")
+
+
+@dataclass(eq=False)
+class Credential:
+    user: Identity
+    secrets: tuple[str, ...]
+    """Nothing, a REST token, a key's ID and secret, or those two and a session token."""
+    ended: bool = False
+    parent: Credential | None = None
+    role: Identity | None = None
+
+    @property
+    def works(self):
+        has_role = self.role is None or (self.role.exists and self.role in self.user.roles)
+        return not self.ended and self.user.is_active and has_role and (self.parent is None or self.parent.works)
+
+
+@dataclass
+class Bucket:
+    owner: Identity
+    rules: list[Rule] = field(default_factory=list)
+    acl_writer: Identity | None = None
+
+
+@dataclass
+class Model:
+    policies: dict[str, list[Rule]] = field(default_factory=dict)
+    buckets: dict[str, Bucket] = field(default_factory=dict)
+    users: list[Identity] = field(default_factory=list)
+    credentials: list[Credential] = field(default_factory=lambda: [Credential(ANONYMOUS, ())])
+
+    def allows(self, user, role, kind, name, folder):
+        """Decides a request of an active user, who may have assumed a role."""
+        who, bucket = role or user, self.buckets[name]
+        rules = [*bucket.rules, *self._list_rules(who), *(rule for rule in self._list_rules(user) if not rule.allows)]
+        if effects := [rule.allows for rule in rules if rule.matches(who, kind, name, folder)]:
+            return all(effects)
+        return (who is bucket.owner and not who.login) or (who is bucket.acl_writer and kind in {"write", "delete"})
+
+    def can_reach(self, user, *request):
+        """Returns whether any credential that the user can get is allowed the request."""
+        roles = [None, *(role for role in user.roles if role.exists)]
+        return user.is_active and any(self.allows(user, role, *request) for role in roles)
+
+    def _list_rules(self, identity):
+        return [rule for name in identity.list_policies() for rule in self.policies[name]]
