@@ -192,6 +192,23 @@ def test_deny_and_role_stay_with_their_group_until_it_is_rebound(site: Site, sla
     site.do("ldap", "sign-on", f"--role={admins}")
 
 
+def test_deny_stays_when_a_nested_group_can_no_longer_be_read(site: Site, slapd: Slapd) -> None:
+    inner, outer, member = group_dn("inner"), group_dn("outer"), site.sign_in("gus")
+    slapd.restart(f"include /etc/ldap/schema/dyngroup.schema\n{READ_ALL}")
+    slapd.apply(group("inner", person_dn("gus")) + group("outer", inner, group_dn("dynamic")))
+    (site.root / "deny").write_text(policy(("Deny", "*", "bkt")))
+    site.do("policy", "set", "nested", str(site.root / "deny"))
+    site.do("ldap", "attach", outer, "--policy=nested")
+    site.wait_for_end(member)
+    slapd.apply(f"dn: {group_dn('dynamic')}\nobjectClass: groupOfURLs\ncn: dynamic\n")
+    site.wait_for_error("cn=dynamic")
+    slapd.apply(f"dn: {inner}\nchangetype: delete\n")
+    assert not site.allows(site.sign_in("gus"))
+    slapd.apply(f"dn: {group_dn('dynamic')}\nchangetype: delete\n")
+    until("the group is complete again", lambda: site.allows(member))
+    site.do("ldap", "detach", outer, "--policy=nested")
+
+
 def test_mapped_dwd_group_applies_and_an_admins_own_policy_stays(site: Site) -> None:
     session = site.sign_in("ann")
     (site.root / "deny").write_text(policy(("Deny", "*", "bkt")))
@@ -445,3 +462,7 @@ def test_active_directory(tmp_path: Path, request: pytest.FixtureRequest) -> Non
             site.wait_for_end(session)
         assert site.allows(stays)
         site.run_as("ann", "ldap", "show").good()
+        samba.tool("group", "rename", "staff", "--force-new-cn=crew")
+        until("the move is shown", lambda: site.do("ldap", "show")["moved_groups"])
+        site.wait_for_error("^$")
+        assert site.allows(stays)

@@ -198,24 +198,14 @@ class DirectoryReader:
             level = {member: known[member] for member in inside if member in known}
         return parents
 
+    def list_incomplete_groups(self, parents: Parents) -> frozenset[str]:
+        """Returns the mapped groups with a nested group that is not read. Call `read_parents` on this reader first."""
+        return self._walk_up(set(map(normalize_dn, self._list_unread_groups(parents))), parents)
+
     def list_blind_spots(self, parents: Parents) -> list[str]:
         """Returns which changes in the directory would go unnoticed. Call `read_parents` on this reader first."""
-        unread = [
-            dn for dn in sorted(self._outsiders)[:OUTSIDERS_MAX] if self.connection.find(dn, ["1.1"], self._groups)
-        ]
-        queries = [(self._group_base, "(objectClass=groupOfURLs)")]
-        if not _is_below(normalize_dn(self._user_base), self._group_base):
-            queries.append((self._user_base, self._groups))
-        for base, query in queries:
-            with suppress(Truncated):
-                others = ((dn, normalize_dn(dn)) for dn, _ in self.connection.search(base, query))
-                unread += [
-                    dn
-                    for dn, key in others
-                    if key in parents and (base == self._group_base or not _is_below(key, self._group_base))
-                ]
         spots = []
-        if unread:
+        if unread := self._list_unread_groups(parents):
             spots.append(
                 f"nested groups that are dynamic or outside the group base do not count: {join_first_few(unread)}"
             )
@@ -227,6 +217,9 @@ class DirectoryReader:
     def resolve_mapped(self, account: Account, parents: Parents) -> frozenset[str]:
         """Returns a person's mapped groups according to the result of `read_parents`."""
         new = {*map(normalize_dn, [account.dn, *self._find_primary_group(account)]), *map(":{}".format, account.uids)}
+        return self._walk_up(new, parents)
+
+    def _walk_up(self, new: set[str], parents: Parents) -> frozenset[str]:
         reached = set(new)
         while new := {group for member in new for group in parents.get(member, ())} - reached:
             reached |= new
@@ -260,7 +253,27 @@ class DirectoryReader:
 
     @cached_property
     def _unknown(self) -> frozenset[str]:
-        return frozenset(dn for dn, group in self._located.items() if group.problem)
+        return frozenset(
+            dn for dn, group in self._located.items() if group.problem or compute_dn_key(dn) in self.config.incomplete
+        )
+
+    def _list_unread_groups(self, parents: Parents) -> list[str]:
+        """Returns the nested groups that are dynamic, or outside the group base."""
+        unread = [
+            dn for dn in sorted(self._outsiders)[:OUTSIDERS_MAX] if self.connection.find(dn, ["1.1"], self._groups)
+        ]
+        queries = [(self._group_base, "(objectClass=groupOfURLs)")]
+        if not _is_below(normalize_dn(self._user_base), self._group_base):
+            queries.append((self._user_base, self._groups))
+        for base, query in queries:
+            with suppress(Truncated):
+                others = ((dn, normalize_dn(dn)) for dn, _ in self.connection.search(base, query))
+                unread += [
+                    dn
+                    for dn, key in others
+                    if key in parents and (base == self._group_base or not _is_below(key, self._group_base))
+                ]
+        return unread
 
     def _build_memberships(self, dns: Iterable[str]) -> Memberships:
         memberships = Memberships(dns)

@@ -50,6 +50,7 @@ class RegionalGroups:
     """The groups that have operator roles, by `compute_dn_key`."""
     moves: dict[str, str] = field(default_factory=dict)
     """The last known DNs of the groups that were moved or renamed, by `compute_dn_key`."""
+    incomplete: frozenset[str] = frozenset()
 
 
 IDENTITIES = RecordKind(
@@ -72,6 +73,8 @@ class LdapConfig:
     """If it is empty, each connection finds out which attribute the server shows."""
     group_ids: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The ID that each mapped DN is bound to, by `compute_dn_key`."""
+    incomplete: frozenset[str] = field(default=frozenset(), compare=False)
+    """The keys of the mapped groups in which the last check found a nested group that it could not read."""
 
     def list_added_groups(self, old: LdapConfig | None) -> set[str]:
         """Returns the DNs of the mappings that `old` lacks."""
@@ -104,7 +107,8 @@ class LdapStore:
         if stored is None:
             return None
         settings, sign_on = _decode_settings(stored.settings), self.find_sign_on()
-        shared, own = self._read_identities(), self.read_regional().role_ids
+        shared, regional = self._read_identities(), self.read_regional()
+        own = regional.role_ids
         rules = sign_on.rules if sign_on and sign_on.issuer == settings.compute_fingerprint() else ()
         ids = _keep_mapped(own, sign_on.rules if sign_on else ()) | _keep_mapped(
             shared.group_ids, (*settings.policies, *settings.groups)
@@ -116,6 +120,7 @@ class LdapStore:
             role_rules=tuple(rule for rule in rules if _compute_rule_key(rule) not in rebound_elsewhere),
             id_attribute=shared.id_attribute,
             group_ids=ids,
+            incomplete=regional.incomplete,
         )
 
     def preview(self, settings: LdapSettings, password: str) -> LdapConfig:
@@ -147,6 +152,7 @@ class LdapStore:
             return RegionalGroups(
                 role_ids=_keep_mapped(ids | old.role_ids | forced, roles),
                 moves=dict(sorted(_keep_mapped(moves, (*grants, *roles)).items())[:MOVES_MAX]),
+                incomplete=old.incomplete if survey.incomplete is None else survey.incomplete,
             )
 
         if update_shared(shared := self._read_identities()) != shared:

@@ -25,7 +25,7 @@ from dwd.base.units import join_first_few
 from dwd.features.context import FeatureContext
 from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
-from dwd.features.ldap.groups import Survey
+from dwd.features.ldap.groups import Survey, compute_dn_key
 from dwd.features.ldap.guessing import REFUSED
 from dwd.features.ldap.reader import DirectoryReader, Parents
 from dwd.features.ldap.rights import MISSING, STALE_BEFORE, RightsMapper, entity_exists
@@ -152,13 +152,15 @@ class SyncPass:
 
         def read(reader: DirectoryReader) -> tuple[Survey, Parents, list[str]]:
             parents = reader.read_parents()
-            return reader.survey_groups(), parents, reader.list_blind_spots(parents)
+            incomplete = frozenset(map(compute_dn_key, reader.list_incomplete_groups(parents)))
+            return replace(reader.survey_groups(), incomplete=incomplete), parents, reader.list_blind_spots(parents)
 
         try:
             self.survey, parents, problems = await self._client.run(self._config, read)
         except Unavailable as error:
             self.failure = error.message
             return None
+        self._config = replace(self._config, incomplete=self.survey.incomplete or frozenset())
         grants = self._config.settings.list_grants()
         if gone := {f"{kind.label} {name}" for kind, name, _ in grants if not entity_exists(self._view, kind, name)}:
             problems.append(f"mapped, but deleted: {join_first_few(sorted(gone))}")
