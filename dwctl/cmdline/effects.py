@@ -25,6 +25,8 @@ READING_WORDS = frozenset(
 """The last words that mark a command as read-only, such as "list" in `bucket list`."""
 READING = frozenset(
     {
+        "access of",
+        "access who",
         "audit export",
         "audit key",
         "audit prove",

@@ -48,3 +48,20 @@ def test_new_buckets_are_told_what_to_be_like(dwctl: Dwctl, node: Node) -> None:
     assert not node.changed
     assert dwctl("access", "new-buckets", "classic").out == "new buckets are classic\n"
     assert dwctl("access", "new-buckets", "open").code == 2
+
+
+def test_who_reads_all_pages_and_marks_conditional_and_inactive_grants(dwctl: Dwctl, node: Node, monkeypatch) -> None:
+    grant = {"access": ["read"], "key_pattern": "a/*", "reason": "policy p"}
+    first = grant | {"principal": "user/a", "except_keys": ["a/b/*"], "conditions": ["if x"]}
+    second = grant | {"principal": "user/b", "login": "bob", "inactive": "the user is disabled"}
+    pages = {
+        "": pb.ListBucketGrantsReply(grants=[first], notes=["ACLs"], next_after="user/a"),
+        "user/a": pb.ListBucketGrantsReply(grants=[second], notes=["ACLs"]),
+    }
+    monkeypatch.setattr(node, "ask", lambda _method, request: pages[request.after])
+    told = dwctl("access", "who", "photos")
+    assert told.out.splitlines()[1:] == [
+        "user/a\tread (conditional)\ta/* except a/b/*\tpolicy p; if x",
+        "user/b (bob)\tread (inactive)\ta/*\tpolicy p; the user is disabled",
+    ]
+    assert told.err == "warning: ACLs\n"
