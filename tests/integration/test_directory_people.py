@@ -39,7 +39,7 @@ def test_leaver_is_found_by_login_and_hands_over_only_the_bucket(site, slapd):
     assert {(record["user"], record["login"]) for record in records} == {(f"user/{ann}", "ann")}
 
     homes = policy(("Allow", "GetObject", "bkt/${ldap:username}/*"))
-    file.write_text(f"""version: 1
+    file.write_text(f"""
 policies: {{homes: {{document: {homes}}}}}
 users: {{app: {{policies: [readonly]}}}}
 buckets: {{bkt: {{owner: app}}}}

@@ -13,6 +13,7 @@ import pytest
 
 from dwd.api.admin import users
 from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, SafetyRefused
+from dwd.base.formats.bucket_owners import OWNERS, encode_owners
 from dwd.base.ids import Stamp
 from dwd.base.policy import Policy
 from dwd.base.units import MIB, format_bytes
@@ -325,3 +326,16 @@ async def test_short_blocks_are_read_during_and_after_a_restore(
         await check_reads()
     await fresh.proof(job)
     await check_reads()
+
+
+async def test_backups_restore_from_before_and_after_a_change_of_owner(site: Site, fresh: Site) -> None:
+    await site.put("k", b"data")
+    await site.back_up()
+    await site.meta.control(CreateUser(name="eve"), deadline=soon())
+    owners = encode_owners([OWNER.user], "eve")
+    await site.meta.set_bucket_document("photos", OWNERS, owners, fenced=False, deadline=soon())
+    await site.restore(bucket="photos")
+    await site.back_up()
+    await fresh.restore()
+    for view in (site.meta.view, fresh.meta.view):
+        assert (view.bucket("photos").owner, view.documents("photos")[OWNERS]) == ("eve", owners)
