@@ -12,7 +12,7 @@ from dwd.base.errors import NotFound
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules, decide_access
 from dwd.objects.access.document import read_policy
-from dwd.objects.access.effective import find_effective_grants
+from dwd.objects.access.effective import ANY_MEMBER, find_effective_grants
 from dwd.objects.access.rights import Rights
 from dwd.objects.authorisation import build_access_request
 from dwd.objects.values import Caller
@@ -120,3 +120,8 @@ async def test_every_source_is_listed_on_pages_of_any_size(tmp_path):
             assert [grant for page in pages for grant in page.grants] == list(reply.grants)
             with pytest.raises(NotFound):
                 await world.admin(method, **{field: "missing"})
+
+
+async def test_home_folders_are_listed_for_members_who_have_not_signed_in():
+    _, (grant,) = await review(statement("Allow", "one/${ldap:username}/*"), user=ANY_MEMBER)
+    assert grant.conditions == ("if the resource is one/${ldap:username}/*",)
