@@ -24,7 +24,14 @@ TIE_BREAKS = {
     f"{TRANSLATION}.translator:translated does not take checks_quotients",
 }
 """With these and `TIE_MODULES`, 1.2 refused valid queries whose quotients were tied."""
-EXTENDED_METHODS: set[str] = set()
+EXTENDED_METHODS = {
+    # Only programs call these. dwd never does.
+    "AdminMethods.create_iam_group",
+    "AdminMethods.put_oidc_provider",
+    "AdminMethods.set_ldap",
+    "AdminMethods.set_sign_on",
+    "AdminMethods.set_user",
+}
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """
 LIMIT, OTHER = 1, 2
