@@ -48,6 +48,10 @@ def compare_reviews(company, chosen, *, through_dwctl):
             if through_dwctl
             else list_grants("ListBucketGrants", bucket=bucket)
         )
+        if not any(grant["principal"].startswith("directory/cn=staff") for grant in grants) and not any(
+            not rule.allows for rule in model.buckets[bucket].rules
+        ):
+            yield f"access who: omits the staff's group for {bucket}"
         for grant in grants:
             is_known = grant["principal"] in users or grant["source"] in {"administrator", "iam-api"}
             if grant["principal"].startswith("user/") and not is_known and grant["source"] != "bucket-policy":

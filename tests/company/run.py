@@ -38,7 +38,7 @@ def main():
     parser.add_argument("--seeds", type=int, default=30, help="how many seeds to run")
     parser.add_argument("--seed", type=int, default=1, help="the first seed")
     parser.add_argument("--steps", type=int, default=36, help="the events of one year")
-    parser.add_argument("--jobs", type=int, default=5, help="how many seeds run at once")
+    parser.add_argument("--jobs", type=int, default=10, help="how many seeds run at once")
     parser.add_argument("--commit", help="run the node of this commit, with only the commands of release 1.4")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # the daemons must be ended

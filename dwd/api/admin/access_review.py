@@ -19,11 +19,14 @@ from dwd.base.frozen import frozen
 from dwd.meta.core.control.iam.details import ANY_USER, IAM_API, PARENT
 from dwd.meta.core.control.iam.entities import DISABLED, EXPIRES, INTERNAL_USERS, LDAP_LOGIN, Attributes, Entity
 from dwd.meta.core.control.rows import AccessKeyRow, ApiTokenRow, Role, Standing, UserRow
+from dwd.meta.core.control.state import Part
+from dwd.meta.versioned_cache import VersionedCache
 from dwd.meta.view import ControlView
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.effective import ACCESS_KINDS, ANY_MEMBER, EffectiveGrant, find_effective_grants
 from dwd.objects.access.principals import ROLE
+from dwd.objects.access_rules import Rules
 from dwd.objects.authorisation import build_access_request
 from dwd.objects.iam.child_keys import is_parent_active
 from dwd.objects.iam.directory import SIGN_ON_PREFIX, explain_suspension
@@ -55,12 +58,13 @@ ANONYMOUS = Subject(name="anonymous", callers=(Caller(user="", access_key="", ad
 
 
 class AccessReview:
-    """Serves one call of the admin API."""
+    """Keeps parsed policies between calls, because each page of a review needs them again."""
 
     def __init__(self, context: AdminContext) -> None:
         self._context, self._view = context, context.meta.view
         self._policies = PolicyReader(self._view)
-        self._open_roles = self._view.iam_names(Entity.ROLE, ANY_USER)
+        self.rules = Rules(context.meta)
+        self._open_roles = VersionedCache[list[str]]()
         self._steps = 0
 
     async def iter_subjects(self, bucket: str, after: str) -> AsyncIterator[Subject]:
@@ -121,7 +125,9 @@ class AccessReview:
     async def _build_callers(self, name: str, attributes: Attributes, *, admin: bool = False) -> tuple[Caller, ...]:
         rights = await self._policies.build_user_rights(attributes)
         callers = [Caller(user=name, access_key="", admin=admin, rights=rights)]
-        for role in sorted({*Entity.ROLE.list_referenced(attributes), *self._open_roles}):
+        revision = self._view.revision((Part.USERS,))
+        open_roles = self._open_roles.get("", revision, lambda: self._view.iam_names(Entity.ROLE, ANY_USER))
+        for role in sorted({*Entity.ROLE.list_referenced(attributes), *open_roles}):
             own = self._view.iam_attributes(Entity.ROLE, role)
             if own and DISABLED not in own:
                 callers.append(await self._build_role_caller(role, attributes))

@@ -90,6 +90,8 @@ def find_effective_grants(request: Request, rules: BucketRules) -> Generator[Non
     if any(grant.grantee != rules.owner for grant in rules.acl):
         acl = tuple(grant for grant in rules.acl if grant.grantee != rules.owner)
         sources.append(("acl", "bucket ACL", plain_request, replace(rules, owner="", acl=acl), None))
+    if not (sources or applicable):
+        return []
     unowned = replace(rules, owner="", acl=())
     sources += [(*_name_source(rule), plain_request, unowned, rule) for rule in applicable if rule.statement.allows]
     grants = []
@@ -174,6 +176,11 @@ def _apply_to_caller(statement: Statement, request: Request, *, in_bucket_policy
     if not statement.principals.matches(request.principal):
         return None
     resources, conditions = statement.resource_patterns, []
+    if not (
+        statement.other_resources
+        or any(_may_overlap(text.partition("$")[0], f"{request.bucket}/") for text in resources)
+    ):
+        return None
     if statement.keys:
         user = request.principal.user
         known = _OF_BUCKET if user == ANY_MEMBER else _OF_ROLE if user.startswith(ROLE) else _OF_USER
@@ -231,6 +238,7 @@ def _strip_prefix(pattern: str, prefix: str) -> tuple[str, ...]:
     return (ALL_KEYS,) if ALL_KEYS in rests else rests
 
 
+@lru_cache(maxsize=1_024)
 def _may_overlap(first: str, second: str) -> bool:
     shorter, longer = sorted((_WILDCARD.split(pattern)[0] for pattern in (first, second)), key=len)
     return longer.startswith(shorter)

@@ -12,7 +12,6 @@ from dwd.base.units import MIB, join_first_few
 from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.effective import EffectiveGrant
 from dwd.objects.access.ownership import Ownership
-from dwd.objects.access_rules import Rules
 from dwd.objects.iam.logins import resolve_user
 from dwd.pb.admin.v1 import access_pb2 as pb
 
@@ -50,14 +49,16 @@ class _Page:
         return len(self.grants) >= self._limit or self._bytes >= PAGE_BYTES or self._clock.monotonic() > self._deadline
 
 
-async def list_bucket_grants(context: AdminContext, request: pb.ListBucketGrantsRequest) -> pb.ListBucketGrantsReply:
+async def list_bucket_grants(
+    context: AdminContext, review: AccessReview, request: pb.ListBucketGrantsRequest
+) -> pb.ListBucketGrantsReply:
     """Lists who can use a bucket. A public grant appears once, and not again for each user. Raises NotFound."""
     await context.meta.refresh_view(deadline=context.deadline())
     if (row := context.meta.view.bucket(request.bucket)) is None:
         message = f"bucket {request.bucket[:63]!r} not found"
         raise NotFound("objects.no_such_bucket", message, hint="run `dwctl bucket list` to list buckets")
-    review, page = AccessReview(context), _Page(context, request.limit)
-    rules = await Rules(context.meta).load_rules(row)
+    page = _Page(context, request.limit)
+    rules = await review.rules.load_rules(row)
     reply = pb.ListBucketGrantsReply(notes=_warn_of_object_acls([row.name] if _has_object_acls(rules) else []))
     public = await review.find_grants(ANONYMOUS, row.name, rules)
     async for subject in review.iter_subjects(row.name, request.after):
@@ -70,12 +71,14 @@ async def list_bucket_grants(context: AdminContext, request: pb.ListBucketGrants
     return reply
 
 
-async def list_user_grants(context: AdminContext, request: pb.ListUserGrantsRequest) -> pb.ListUserGrantsReply:
+async def list_user_grants(
+    context: AdminContext, review: AccessReview, request: pb.ListUserGrantsRequest
+) -> pb.ListUserGrantsReply:
     """Lists a user's credentials, buckets and grants. Raises NotFound."""
     await context.meta.refresh_view(deadline=context.deadline())
     view = context.meta.view
     account = await users.read_user(context, resolve_user(view, request.user))
-    review, page, cache = AccessReview(context), _Page(context, request.limit), Rules(context.meta)
+    page = _Page(context, request.limit)
     tokens = await review.list_user_tokens(account.user.name)
     subject, now_ms, with_acls = await review.describe_user(account.user, tokens), context.clock.unix_ms(), []
     reply = pb.ListUserGrantsReply(
@@ -87,7 +90,7 @@ async def list_user_grants(context: AdminContext, request: pb.ListUserGrantsRequ
         owned_buckets=[row.name for row in view.buckets(account.user.name)],
     )
     for row in (row for rows in view.bucket_pages() for row in rows if row.name > request.after):
-        rules = await cache.load_rules(row)
+        rules = await review.rules.load_rules(row)
         public = await review.find_grants(ANONYMOUS, row.name, rules)
         page.add(subject, row.name, await review.find_grants(subject, row.name, rules), public)
         if _has_object_acls(rules):

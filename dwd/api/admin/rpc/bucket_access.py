@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import cached_property
 
 from dwd.api.admin import iam
-from dwd.api.admin.access_review import explain_inactive_key, explain_inactive_user
+from dwd.api.admin.access_review import AccessReview, explain_inactive_key, explain_inactive_user
 from dwd.api.admin.context import OPERATOR
 from dwd.api.admin.rpc.access_review import list_bucket_grants, list_user_grants
 from dwd.api.admin.rpc.base import Context, Servicer
@@ -77,10 +78,10 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         return reply
 
     async def ListBucketGrants(self, request: pb.ListBucketGrantsRequest, context: Context) -> pb.ListBucketGrantsReply:
-        return await list_bucket_grants(self._context, request)
+        return await list_bucket_grants(self._context, self._review, request)
 
     async def ListUserGrants(self, request: pb.ListUserGrantsRequest, context: Context) -> pb.ListUserGrantsReply:
-        return await list_user_grants(self._context, request)
+        return await list_user_grants(self._context, self._review, request)
 
     async def GetNewBuckets(self, request: pb.GetNewBucketsRequest, context: Context) -> pb.NewBuckets:
         """Returns whether new buckets get S3's former defaults: writers own objects, and public access is unblocked."""
@@ -91,6 +92,10 @@ class BucketAccessServicer(Servicer, access_pb2_grpc.BucketAccessServicer):
         requested = parse_edit(CLASSIC_BUCKETS, "classic" if request.classic else None)
         await change(self._context, [requested], by=str(peer_of(context)))
         return request
+
+    @cached_property
+    def _review(self) -> AccessReview:
+        return AccessReview(self._context)
 
     async def _resolve_caller(self, name: str, key: str) -> tuple[Caller, str]:
         """Returns the caller, and why its authentication would fail (empty if it would succeed). Raises NotFound."""
