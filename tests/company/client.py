@@ -19,7 +19,8 @@ from dwctl import session
 from dwctl.cmdline.dispatch import run
 from dwctl.main import command_tree
 
-_output_lock = threading.Lock()
+command_lock = threading.Lock()
+"""Commands share stdout. Groups move under it too, because `ldap attach` fails if one vanishes while it is read."""
 
 
 class RefusedError(Exception):
@@ -27,7 +28,7 @@ class RefusedError(Exception):
 
 
 def dwctl(*words):
-    with _output_lock, redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
+    with command_lock, redirect_stdout(io.StringIO()) as out, redirect_stderr(io.StringIO()) as err:
         code = run(command_tree, [*words, "--json"])
     if code:
         raise RefusedError(f"dwctl {' '.join(words)}: {out.getvalue()}{err.getvalue()}")
@@ -50,7 +51,7 @@ def list_grants(method, **fields):
 
 
 def report(text):
-    with _output_lock:
+    with command_lock:
         sys.stdout.write(text + "\n")
         sys.stdout.flush()
 

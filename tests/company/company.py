@@ -10,7 +10,7 @@ import re
 from dataclasses import replace
 from random import Random  # noqa: TID251 - it is seeded
 
-from tests.company.client import dwctl
+from tests.company.client import command_lock, dwctl
 from tests.company.model import (
     ACCOUNT,
     ELSEWHERE,
@@ -150,7 +150,8 @@ class Company:
         entry = self.random.choice(self._groups[1:])
         rdn, parent = f"cn={entry.name}-{self.random.getrandbits(32)}", self.random.choice([BASE, f"ou=other,{BASE}"])
         change = f"changetype: modrdn\nnewrdn: {rdn}\ndeleteoldrdn: 1\nnewsuperior: {parent}\n"
-        self._slapd.apply(f"dn: {entry.dn}\n{change}")
+        with command_lock:
+            self._slapd.apply(f"dn: {entry.dn}\n{change}")
         entry.dn = f"{rdn},{parent}"
         return self._await_sync(f"group {entry.name} becomes {entry.dn}")
 
@@ -159,7 +160,8 @@ class Company:
         index, people = self.random.choice([2, 3]), self._list_people()
         old = self._groups[index]
         members = [person_dn(user.login) for user in people]
-        self._slapd.apply(f"dn: {old.dn}\nchangetype: delete\n\n{group(old.name, LOOKUP, *members)}")
+        with command_lock:
+            self._slapd.apply(f"dn: {old.dn}\nchangetype: delete\n\n{group(old.name, LOOKUP, *members)}")
         old.exists, self._groups[index] = False, (new := Identity(old.name, dn=group_dn(old.name)))
         for user in people:
             user.groups.append(new)
