@@ -21,6 +21,7 @@ def _gate(version: int, description: str) -> int:
 BUCKET_OWNERS = _gate(22, "A bucket's owner can be changed.")
 LDAP_USERNAME = _gate(22, "Policies can use `ldap:username`.")
 LDAP_IDENTITIES = _gate(22, "LDAP mappings follow their groups, and directories need no entryUUID.")
+DIRECTORY_PEOPLE = _gate(22, "People of a directory can count as named persons without an assigned key.")
 ACCOUNT_DENIALS = _gate(22, "A bucket policy can deny the whole account.")
 REPLICATED_RECORDS = _gate(22, "Features store records that replicate between regions.")
 

@@ -7,7 +7,14 @@ from dwd.api.plugins.feature import Feature, JobSpec, Service, WorkerSpec, has_r
 from dwd.api.points import CALLER_SESSION_LIMITS, CONSOLE_PAGES, GUARDED_BUCKETS, SESSION_LIMITS
 from dwd.base.settings.frameworks import ENABLED
 from dwd.features.alerting.points import ALERT_RULES
-from dwd.features.compliance.settings import ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL
+from dwd.features.compliance.settings import (
+    ALLOWED_NUMBERS,
+    DETECT_PERCENT,
+    DIRECTORY_PEOPLE,
+    INCIDENT_SILENCE,
+    LOGOFF,
+    REVIEW_INTERVAL,
+)
 from dwd.features.compliance.usage import has_sessions, is_in_use, should_watch_settings
 from dwd.meta.core.control.rows import Role
 from dwd.net.middleware.request import Effect
@@ -111,7 +118,15 @@ FEATURE = Feature(
             has_records("review.head"),
         ),
     ),
-    settings=(*ENABLED.values(), ALLOWED_NUMBERS, DETECT_PERCENT, INCIDENT_SILENCE, LOGOFF, REVIEW_INTERVAL),
+    settings=(
+        *ENABLED.values(),
+        ALLOWED_NUMBERS,
+        DETECT_PERCENT,
+        DIRECTORY_PEOPLE,
+        INCIDENT_SILENCE,
+        LOGOFF,
+        REVIEW_INTERVAL,
+    ),
     admin_only=("classes.", "compliance."),
     extensions=(
         KEY_IMPORTS.add(

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import re
 
+from dwd.base import gates
 from dwd.base.settings.declaration import Level, Setting
-from dwd.base.settings.kinds import Duration, Kind, OrWord, Whole
+from dwd.base.settings.kinds import SWITCH, Duration, Kind, OrWord, Whole
 from dwd.base.units import DAY_SECONDS
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
@@ -63,6 +64,17 @@ LOGOFF = Setting(
     affects=(
         "Idle timeout for operator, token and browser sessions while HIPAA or PCI-DSS is enabled anywhere. It can "
         "only be shortened. Operators who have enrolled a second factor always have this timeout."
+    ),
+)
+DIRECTORY_PEOPLE: Setting[bool | None] = Setting(
+    name="compliance.directory_people",
+    kind=OrWord(SWITCH, "auto"),
+    default=None,
+    since=gates.DIRECTORY_PEOPLE,
+    earlier_behavior=(False, None),
+    affects=(
+        "With on, PCI-DSS and HIPAA take each directory account for one person, whose sessions and keys need no "
+        "assignment. auto: on, unless the directory was connected before release 1.5 was finalized."
     ),
 )
 REVIEW_INTERVAL = Setting(

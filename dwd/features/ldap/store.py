@@ -29,7 +29,7 @@ from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.entities import LDAP_VERSION
 from dwd.meta.records import Records
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
-from dwd.objects.iam.directory import DIRECTORY, SIGN_ON_NAME, StoredDirectory
+from dwd.objects.iam.directory import DIRECTORY, ORIGIN, SIGN_ON_NAME, Origin, StoredDirectory
 
 REGIONAL_RECORDS = "ldap.regional"
 MOVES_MAX = 200
@@ -100,6 +100,7 @@ class LdapStore:
         self._sign_ons = Records(SIGN_ON_RECORDS, SignOn, meta=context.meta, clock=context.clock)
         self._failures = Records("ldap.status", SyncFailure, meta=context.meta, clock=context.clock)
         self._regional = Records(REGIONAL_RECORDS, RegionalGroups, meta=context.meta, clock=context.clock)
+        self._origin = ReplicatedRecords(ORIGIN, meta=context.meta, clock=context.clock)
         self._identities = ReplicatedRecords(IDENTITIES, meta=context.meta, clock=context.clock)
 
     def find(self) -> LdapConfig | None:
@@ -180,6 +181,8 @@ class LdapStore:
         context, old = self._context, self.find()
         require_version(context, "LDAP", LDAP_VERSION)
         stored = StoredDirectory(settings=settings.model_dump_json(exclude_defaults=True))
+        if old is None and (version := self._meta.version(CONTROL_GROUP)) >= ORIGIN.since:
+            await self._origin.put(DEFAULT, Origin(version=version))
         await self._open_directory().put(DEFAULT, stored, secret=password.encode())
         if old and old.role_rules:
             await self._put_sign_on(settings, old.role_rules)
@@ -190,6 +193,7 @@ class LdapStore:
         if self._stores_identities():
             await self._regional.remove(DEFAULT)
             await self._identities.remove(DEFAULT)
+            await self._origin.remove(DEFAULT)
 
     async def set_role_rules(self, rules: Sequence[str], *, by: str) -> None:
         """Replaces the operator roles. Removing a rule signs out all operators from the directory."""

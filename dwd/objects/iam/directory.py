@@ -31,6 +31,16 @@ DIRECTORY = RecordKind(name="ldap.directory", shape=StoredDirectory, since=gates
 
 
 @frozen
+class Origin:
+    version: int
+    """The active version at which the directory was connected."""
+
+
+ORIGIN = RecordKind(name="ldap.origin", shape=Origin, since=gates.DIRECTORY_PEOPLE)
+"""A directory from release 1.4 has none, also after a restore or in a new region, and keeps its stricter defaults."""
+
+
+@frozen
 class Person:
     """Somebody whose password the directory has accepted."""
 

@@ -30,17 +30,18 @@ from dwd.features.compliance.enforcement.core.grants import (
 )
 from dwd.features.compliance.enforcement.core.switches import refusal
 from dwd.features.compliance.enforcement.verified_records import VerifiedRecords
-from dwd.features.compliance.settings import PERSON
+from dwd.features.compliance.settings import DIRECTORY_PEOPLE, PERSON
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.events.commands import RecordEvent, Severity
 from dwd.meta.core.control.iam.entities import LDAP_USER_PREFIX
 from dwd.meta.core.control.queries import GetAccessKey, GetApiToken, GetBucket
 from dwd.meta.events import record
+from dwd.meta.replicated.records import DEFAULT
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
 from dwd.net.middleware.request import Request
 from dwd.objects.core.names import KEY
-from dwd.objects.iam.directory import SIGN_ON_PREFIX
+from dwd.objects.iam.directory import ORIGIN, SIGN_ON_PREFIX
 from dwd.objects.iam.logins import read_login, resolve_user
 
 GRANTS_PER_PERSON_MAX = 50
@@ -100,6 +101,12 @@ class GrantStore:
             return ""
         return name if name.startswith(LDAP_USER_PREFIX) and read_login(self._meta.view, name) else ""
 
+    def accepts_directory_people(self) -> bool:
+        """Returns whether their credentials need no assignment. An upgrade alone never makes that so."""
+        view = self._meta.view
+        chosen = DIRECTORY_PEOPLE.effective_value(view.topology())
+        return ORIGIN.find(view, DEFAULT) is not None if chosen is None else chosen
+
     async def resolve_person(self, name: str) -> str:
         """Returns the directory's user for a login, unless an operator or the holder of another's key has that name."""
         view = self._meta.view
@@ -114,10 +121,12 @@ class GrantStore:
         """Returns the person behind the request. Raises PermissionDenied for a key that is not assigned to anyone."""
         if holder := self.find_person(request.who, request.credential):
             return holder
-        if user := self.find_directory_user(request.who):
+        if (user := self.find_directory_user(request.who)) and self.accepts_directory_people():
             return Holder(person=user)
         what = f"{request.credential} is not assigned to a person, so it counts as shared"
         hint = f"give each person a key, and run `dwctl compliance key assign {request.credential} PERSON`"
+        if user:
+            hint = f"if no directory account is shared, run `dwctl settings set {DIRECTORY_PEOPLE.name} on`"
         raise refusal(CheckId.UNIQUE_USER, framework, what, hint=hint)
 
     def grant_for(self, need: Need) -> Grant:

@@ -38,7 +38,7 @@ from dwd.features.runbooks.api.local_admin import find_token_creator
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.net.rpc.guard import peer_of
 from dwd.objects.context import read_current_bucket
-from dwd.objects.iam.directory import SIGN_ON_PREFIX, has_directory
+from dwd.objects.iam.directory import SIGN_ON_PREFIX
 from dwd.objects.iam.logins import read_login
 from dwd.pb.admin.v1 import compliance_pb2 as pb
 from dwd.pb.admin.v1 import compliance_pb2_grpc
@@ -327,7 +327,7 @@ async def _find_unmet_prerequisites(context: FeatureContext, scope: Scope) -> As
     if context.s3.scheme != "https":
         yield "S3 has no TLS on this node, so all requests are rejected: configure a certificate under [tls]"
     if CheckId.UNIQUE_USER in checks and not parts.access.holders.read_cached():
-        keys = "all keys of local users" if has_directory(context.meta.view) else "all keys"
+        keys = "all keys of local users" if parts.access.accepts_directory_people() else "all keys"
         yield f"no key is assigned to a person, so {keys} are rejected: run `dwctl compliance key assign`"
     if CheckId.PURPOSE in checks and not parts.access.grants.read_cached(scope.bucket and f"{scope.bucket}/"):
         yield "no grants exist, so no one can access the objects: run `dwctl compliance grant add`"
