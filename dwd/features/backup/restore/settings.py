@@ -17,7 +17,9 @@ from dataclasses import replace
 
 from dwd.api.admin.deleted_keys import is_revoked
 from dwd.api.admin.settings.needed_versions import find_needed_version
+from dwd.base import gates
 from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.base.formats.bucket_owners import OWNERS, encode_owners, list_former_owners
 from dwd.base.formats.classification import CLASSIFICATION, decode_classification, encode_classification
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
@@ -164,11 +166,11 @@ class Settings:
             if self._view.user(saved.owner) is None and not owner_known:
                 self.notes.append(f"user {saved.owner}, the owner of bucket {name}, is created without access keys")
                 yield CreateUser(name=saved.owner)
-            elif self._is_newer(saved.owner):
-                self.notes.append(f"bucket {name} goes to a later user named {saved.owner}: check its owner")
+            elif self._is_namesake(saved.owner):
+                saved = self._pass_to_admin(saved, name)
             yield CreateBucket(
                 name=name,
-                owner=saved.owner,
+                owner=row.owner if row else saved.owner,
                 profile=policy.profile,
                 at_rest=saved.at_rest,
                 sealed_key=self._source.keys.new_bucket_key(name),
@@ -176,6 +178,7 @@ class Settings:
                 criticality=policy.criticality,
                 allow_fallback=policy.allow_fallback,
             )
+            yield from self._restore_documents(name, saved, (OWNERS,))
             if saved.quota != NO_QUOTA:
                 yield SetQuota(holder=Holder.BUCKET, name=name, quota=saved.quota)
             yield from self._restore_bucket_settings(name, saved.settings)
@@ -196,10 +199,26 @@ class Settings:
             if kind in documents and (kind not in present or (inherited and present[kind] != documents[kind])):
                 document = documents[kind]
                 if kind in {POLICY, ACL}:
-                    document = remove_grants(kind, document, lambda who: who != saved.owner and self._is_newer(who))
+                    document = remove_grants(kind, document, self._is_namesake)
                 if document != documents[kind]:
                     self.notes.append(f"the {kind} of bucket {name} grants nothing to users and roles created later")
                 yield SetBucketDocument(bucket=name, kind=kind, document=document, fenced=kind in FENCED)
+
+    def _pass_to_admin(self, saved: SavedBucket, name: str) -> SavedBucket:
+        """Adds the document that changes the bucket's owner. Raises SafetyRefused if that is impossible."""
+        admins, documents = self._view.list_admin_users(), dict(saved.documents)
+        if not admins or self._dr.meta.version(CONTROL_GROUP) < gates.BUCKET_OWNERS:
+            message = f"bucket {name} would go to a later user named {saved.owner}"
+            raise SafetyRefused("restore.other_owner", message, hint="create a bucket, and name it with --to-bucket")
+        self.notes.append(
+            f"bucket {name} goes to {admins[0]}, because {saved.owner} is now another user: see `dwctl bucket set`"
+        )
+        documents[OWNERS] = encode_owners({*list_former_owners(documents), saved.owner}, admins[0])
+        return replace(saved, documents=tuple(documents.items()))
+
+    def _is_namesake(self, name: str) -> bool:
+        """Returns whether a later user or role would gain from the name. An administrator has all access anyway."""
+        return self._is_newer(name) and not ((user := self._view.user(name)) and user.admin)
 
     def _is_newer(self, name: str) -> bool:
         """Returns whether this cluster has given the name to another user or role since the recovery point."""
@@ -219,6 +238,11 @@ class Settings:
         if not self._view.has_owned(owner, row) and (row.name == origin or self.may_configure(row)):
             message = f"bucket {row.name} now belongs to another user, {row.owner}"
             raise SafetyRefused("restore.other_owner", message, hint="restore it under another name with --to-bucket")
+        has_same_names = (row.name, row.owner) == (origin, owner) and OWNERS not in self._view.documents(row.name)
+        if has_same_names and not self.may_configure(row) and self._is_namesake(owner):
+            message = f"bucket {row.name} now belongs to a later user named {owner}"
+            hint = f"pass --to-bucket, or first run `dwctl bucket set {row.name} --owner USER` with another user"
+            raise SafetyRefused("restore.other_owner", message, hint=hint)
 
     def may_configure(self, row: BucketRow | UserRow | AccessKeyRow | NamedKeyRow | None) -> bool:
         """Returns whether the restore may still create or configure this bucket, user or key.
@@ -238,7 +262,7 @@ class Settings:
                 self.notes.append(
                     f"bucket {name} is restored without its replication settings, which refer to other regions"
                 )
-            yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL))
+            yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL - {OWNERS}))
             if not renamed:
                 yield from (BLOCK,) if self._spec.drill else _ACCESS
             elif documents.keys() & _ACCESS:

@@ -25,7 +25,8 @@ from dwd.features.backup.restore.core.spec import parse_spec
 from dwd.features.backup.restore.history import read_restore_record
 from dwd.features.backup.restore.job import RestoreKind
 from dwd.features.backup.restore.sources import Sources
-from dwd.meta.core.control.commands import CreateAccessKey, CreateNamedKey, CreateUser, SetBucketPolicy
+from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateNamedKey, CreateUser, SetBucketPolicy
+from dwd.meta.core.control.iam.entities import GENERATION, Entity, build_edit
 from dwd.meta.core.control.rows import Standing
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.jobs.leased import LeasedJob
@@ -339,3 +340,15 @@ async def test_backups_restore_from_before_and_after_a_change_of_owner(site: Sit
     await fresh.restore()
     for view in (site.meta.view, fresh.meta.view):
         assert (view.bucket("photos").owner, view.documents("photos")[OWNERS]) == ("eve", owners)
+
+
+async def test_later_user_with_the_owners_name_gets_no_restored_data(site: Site) -> None:
+    await site.put("k", b"data")
+    await site.back_up()
+    await site.meta.control(CreateUser(name="boss", admin=True), deadline=soon())
+    created_again = build_edit(Entity.USER, OWNER.user, {GENERATION: str(2**50)})
+    await site.meta.control(ChangeIam(edits=(created_again,)), deadline=soon())
+    await site.restore(bucket="photos", to_bucket="copy")
+    assert site.meta.view.bucket("copy").owner == "boss"
+    with pytest.raises(SafetyRefused, match="a later user"):
+        await site.restore(bucket="photos")
