@@ -73,6 +73,7 @@ def sound(**changes: Any) -> Facts:
             "readiness",
             "rights",
             "logins",
+            "older_regions",
         )
         if source in changes
     }
@@ -283,6 +284,7 @@ FIRING = [
         "ann: owns b",
         sound(rights=[ImplicitRight("ann", "owns b", "dwctl bucket set b --owner bob")]),
     ),
+    ("older-region-access", "warning", "us: ignores it", sound(older_regions=[("us", "ignores it")])),
     ("reused-login", "warning", "had the login ann", sound(logins={"ldap-1": "ann"})),
     ("plain-http", "warning", "0.0.0.0:443 does not use TLS", listener(encrypted=False)),
     (

@@ -9,14 +9,17 @@ from dwd.api.admin.settings.needed_versions import find_needed_version
 from dwd.api.admin.single_sign_on import SECOND_FACTOR_VERSION, SECRET_VERSION, SignOn
 from dwd.base import gates
 from dwd.base.formats.bucket_owners import OWNERS
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.json_form import from_json
 from dwd.base.releases import SERIES
 from dwd.base.settings.keys import split_key
 from dwd.meta.core.audit.commands import RENEWAL_VERSION
 from dwd.meta.core.control.api_tokens import SIGN_ON_RECORDS
 from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION
+from dwd.meta.core.control.iam.entities import GENERATION, Entity, is_ldap_user
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.control.queries import ListNamedKeys
+from dwd.meta.core.control.rows import Standing
 from dwd.net.keys import vault
 from dwd.objects.access.document import mentions_sessions
 from dwd.objects.access.keys import LDAP_USERNAME
@@ -52,6 +55,23 @@ async def _list_policies_with_login(state: StoredState) -> list[str]:
 async def _list_transferred_acls(state: StoredState) -> list[str]:
     view = state.meta.view
     return [name for name in view.buckets_with_document(OWNERS) if OWNERSHIP in view.documents(name)]
+
+
+async def _list_account_denials(state: StoredState) -> list[str]:
+    if state.meta.version(CONTROL_GROUP) < gates.ACCOUNT_DENIALS:  # the earlier release itself has stored them
+        return []
+    stored = read_stored_policies(state.meta.view)
+    return [name async for _, name, policy in stored if any(rule.principals.signed_in for rule in policy.statements)]
+
+
+async def _list_reused_names(state: StoredState) -> list[str]:
+    view = state.meta.view
+    names = view.iam_names(Entity.USER, GENERATION) if view.buckets_with_document(OWNERSHIP) else ()
+    return [name for name in names if (user := view.user(name)) and user.standing is Standing.ENABLED]
+
+
+async def _list_buckets_of_people(state: StoredState) -> list[str]:
+    return [row.name for page in state.meta.view.bucket_pages() for row in page if is_ldap_user(row.owner)]
 
 
 async def _list_keys_in_vault(state: StoredState) -> list[str]:
@@ -136,6 +156,27 @@ TRANSFERRED_ACLS = RollbackCheck(
     find=_list_transferred_acls,
     message="earlier releases would give objects back to the former owners of the buckets {}",
     hint="set the object ownership of these buckets to BucketOwnerEnforced",
+)
+ACCOUNT_DENIAL = RollbackCheck(
+    version=gates.ACCOUNT_DENIALS,
+    when="a Deny for the account",
+    find=_list_account_denials,
+    message="earlier releases would ignore the Deny for the account in the policies of the buckets {}",
+    hint='deny the principal "*" instead',
+)
+REUSED_NAME = RollbackCheck(
+    version=gates.REPLICATED_RECORDS,
+    when="ACLs after a name is reused",
+    find=_list_reused_names,
+    message="earlier releases would give the objects and object ACLs of deleted users to their namesakes {}",
+    hint="disable these users, or set the object ownership of all buckets to BucketOwnerEnforced",
+)
+OWNED_BY_PERSON = RollbackCheck(
+    version=gates.BUCKET_OWNERS,
+    when="an owner from the directory",
+    find=_list_buckets_of_people,
+    message="earlier releases give people from the directory an owner's rights to the buckets {}",
+    only_warns=True,
 )
 KEY_IN_VAULT = RollbackCheck(
     version=vault.VERSION,

@@ -49,6 +49,7 @@ QUIET = [
     ("audit-gap", DOWN),
     ("failover-not-ready", sound(readiness=())),
     ("implicit-rights", sound(rights=[])),
+    ("older-region-access", sound(older_regions=[])),
     ("reused-login", sound(logins={})),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),
     ("undelivered-alerts", sound(alerts=Alerting(channels=1))),
