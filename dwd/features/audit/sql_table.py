@@ -58,7 +58,7 @@ async def scan_audit_rows(
     """Yields pages of matching rows. Raises whatever `FullLog` raises, and Unavailable without a quorum."""
     since, until = scan.period()
     texts = {field: scan.only(_COLUMN_OF[field]) for field in MATCHED}
-    query = Query(since_ms=since, until_ms=until, newest_first=True, **texts)
+    query = Query(since_ms=since, until_ms=until, newest_first=True, aliases=frozenset(), **texts)
     if (await history.head())[1]:
         raise stale_table_error("audit", "dwctl audit")
     cursor, more = 0, since < until

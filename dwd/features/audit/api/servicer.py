@@ -12,6 +12,7 @@ from typing import Any
 import grpc
 
 from dwd.api.admin.filters import make_filter_error, make_unknown_word_error, parse_bucket_filter, parse_caller_filter
+from dwd.api.admin.tokens import list_tokens
 from dwd.api.plugins.registry import METHODS
 from dwd.api.rest.blobs.table import ENDPOINTS
 from dwd.api.s3.core.routing import Operation
@@ -39,6 +40,7 @@ from dwd.meta.core.control.iam.entities import is_ldap_user
 from dwd.net.middleware.current import record_audit_change
 from dwd.net.middleware.request import Interface
 from dwd.net.rpc.guard import peer_of
+from dwd.objects.iam.directory import SIGN_ON_PREFIX
 from dwd.objects.iam.logins import read_login, resolve_user
 from dwd.pb.admin.v1 import audit_pb2 as pb
 from dwd.pb.admin.v1 import audit_pb2_grpc
@@ -82,7 +84,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         self._filters = AuditFilters(self._history, _list_audited_operations(), self._parse_caller)
 
     async def QueryAudit(self, request: pb.QueryAuditRequest, context: Context) -> pb.AuditPage:
-        query = await self._filters.normalize(parse_audit_filter(request.filter, newest_first=request.newest_first))
+        query = await self._resolve(parse_audit_filter(request.filter, newest_first=request.newest_first))
         limit = min(_require_non_negative(request.limit, "limit") or LIST_DEFAULT, PAGE_RECORDS)
         head, stale = await self._history.head()
         page = await self._history.query(query, cursor=_require_non_negative(request.cursor, "cursor"), limit=limit)
@@ -92,7 +94,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
         return reply
 
     async def FollowAudit(self, request: pb.FollowAuditRequest, context: Context) -> AsyncIterator[pb.AuditPage]:
-        query = await self._filters.normalize(parse_audit_filter(request.filter))
+        query = await self._resolve(parse_audit_filter(request.filter))
         cursor, peer = _require_non_negative(request.cursor, "cursor") or 1, peer_of(context)
         while True:
             _ = self._context.role_of(peer)
@@ -108,7 +110,7 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
 
     async def ExportAudit(self, request: pb.ExportAuditRequest, context: Context) -> AsyncIterator[pb.AuditPiece]:
         form, peer = parse_choice(Form, request.format or Form.JSONL, "format", "audit.word"), peer_of(context)
-        query = await self._filters.normalize(parse_audit_filter(request.filter))
+        query = await self._resolve(parse_audit_filter(request.filter))
         async with aclosing(export(self._history, query, form)) as pieces:
             async for piece in pieces:
                 _ = self._context.role_of(peer)
@@ -186,6 +188,14 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
                 reply.error = error.message
             yield reply
 
+    async def _resolve(self, given: Query) -> Query:
+        """Normalizes the filters. A login also selects the tokens with which that person has been an operator."""
+        query = await self._filters.normalize(given)
+        if query.user == given.user or not is_ldap_user(user := query.user.removeprefix("user/")):
+            return query
+        tokens = (row for row in await list_tokens(self._context) if row.created_by == SIGN_ON_PREFIX + user)
+        return replace(query, aliases=frozenset(f"token/{row.token}" for row in tokens))
+
     def _parse_caller(self, text: str) -> str:
         """Accepts a directory login in the place of a user's name. Alone, it must not also be an operator's name."""
         view, name = self._context.meta.view, text.strip().removeprefix("user/")
@@ -196,7 +206,10 @@ class AuditServicer(audit_pb2_grpc.AuditServicer):
     async def _describe_page(self, page: Page) -> pb.AuditPage:
         reply = await run_in_steps(build_page_message(page))
         for record in reply.records:
-            if is_ldap_user(user := record.user.removeprefix("user/")):
+            kind, _, user = record.user.partition("/")
+            if kind == "token" and (token := self._context.meta.view.api_token(user)):
+                kind, user = "user", token.created_by.removeprefix(SIGN_ON_PREFIX)
+            if kind == "user" and is_ldap_user(user):
                 record.login = read_login(self._context.meta.view, user)
         return reply
 

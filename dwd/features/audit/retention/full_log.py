@@ -100,10 +100,27 @@ class FullLog:
         hot = (await self.reader.head()).first
         if hot > 1 and (0 < cursor < hot or not (cursor or query.newest_first)):
             return await self._search_archive(query, cursor, hot - 1, limit)
-        page = await self.reader.query(query, cursor=cursor, limit=limit)
+        page = await self._search_recent(query, cursor, limit)
         if (await self.reader.head()).first != hot:  # records were trimmed meanwhile, and the page may lack them
             return await self._query_page(query, cursor, limit)
         return replace(page, cursor=page.cursor or hot - 1) if query.newest_first else page
+
+    async def _search_recent(self, query: Query, cursor: int, limit: int) -> Page:
+        """Searches the index once for each caller. The merged page ends where the first of these searches stopped."""
+        if not query.aliases:
+            return await self.reader.query(query, cursor=cursor, limit=limit)
+        head, _ = await self.head()  # only the later searches would see newer records
+        sign, records, stops = -1 if query.newest_first else 1, list[Record](), list[int]()
+        for user in sorted({query.user, *query.aliases}):
+            page = await self.reader.query(replace(query, user=user, aliases=frozenset()), cursor=cursor, limit=limit)
+            records += [record for record in page.records if record.sequence <= head.last]
+            records.sort(key=lambda record: sign * record.sequence)
+            stops += [min(page.cursor, head.last + 1)] if page.cursor else []
+            stops += [records[limit].sequence] if len(records) > limit else []
+            del records[limit:]
+        stop = min(stops, key=lambda sequence: sign * sequence, default=0)
+        before = (record for record in records if not stop or sign * record.sequence < sign * stop)
+        return Page(records=tuple(before), cursor=stop)
 
     async def _search_archive(self, query: Query, cursor: int, trimmed: int, limit: int) -> Page:
         """Searches one archived segment: the nearest to `cursor` whose time range overlaps the query's.

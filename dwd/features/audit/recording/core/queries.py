@@ -58,11 +58,14 @@ class Query:
     credential: str = ""
     target_prefix: str = ""
     newest_first: bool = False
+    aliases: frozenset[str] = frozenset()
+    """Other callers that count as `user`. Only `FullLog` searches for them."""
 
     def matches(self, event: AuditEvent) -> bool:
         if event.at_ms < self.since_ms or 0 < self.until_ms <= event.at_ms:
             return False
-        same = all(getattr(self, name) in ("", getattr(event, name)) for name in MATCHED)
+        names = set(MATCHED) - {"user"} if event.user in self.aliases else MATCHED
+        same = all(getattr(self, name) in ("", getattr(event, name)) for name in names)
         return same and event.target.startswith(self.target_prefix)
 
 
