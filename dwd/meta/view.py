@@ -326,7 +326,7 @@ class ControlView:
     def iam_attributes(self, kind: Entity, name: str) -> Attributes:
         """Returns an IAM entity's attributes, which are empty if the entity does not exist."""
         load = partial(iam.read_attributes, kind=kind, name=name)
-        return self._iam.get(kind.reference(name), self._versions[Part.USERS], lambda: self._read(load))
+        return self._iam.get(f"{kind:d}:{name}", self._versions[Part.USERS], lambda: self._read(load))
 
     def read_key_with_attributes(self, access_key: str) -> tuple[AccessKeyAnswer, Attributes, Attributes]:
         """Reads an access key, its attributes and its user's attributes in one transaction, without caching."""
