@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from dwctl.kept_options import warn_of_kept_options
 from dwctl.output import Output
 from dwctl.session import Client, as_document
 from dwd.base.errors import InvalidArgument, VersionRefused
@@ -19,7 +20,9 @@ HolderArgument = Annotated[str, typer.Argument(help="Name of the bucket or user.
 BytesOption = Annotated[
     str, typer.Option("--bytes", help="Size limit, like 500GiB. Counts all versions, but not incomplete uploads.")
 ]
-ObjectsOption = Annotated[int, typer.Option("--objects", min=0, help="Maximum number of objects. Counts all versions.")]
+ObjectsOption = Annotated[
+    int | None, typer.Option("--objects", min=0, help="Maximum number of objects. Counts all versions.")
+]
 AllRegionsFlag = Annotated[
     bool, typer.Option("--all-regions", help="Use the federation-wide quota, which counts each object once.")
 ]
@@ -35,27 +38,29 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
         sink: Output,
         name: HolderArgument,
         size: BytesOption = "",
-        objects: ObjectsOption = 0,
+        objects: ObjectsOption = None,
         none: NoneFlag = False,
         all_regions: AllRegionsFlag = False,
     ) -> None:
-        """Shows the quota, or replaces it if a limit or --none is given. A limit that is omitted is then removed."""
+        """Shows the quota, or changes the given limits. A limit of 0 is removed."""
         if none and (size or objects):
             raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
-        if none or size or objects:
+        size_limit, object_limit = (0, 0) if none else (parse_bytes(size) if size else None, objects)
+        info = client.lifecycle_pb.QuotaInfo()
+        if size_limit is None or object_limit is None:
+            question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
+            info = client.ask(client.lifecycle.ShowQuota, question)
+        if size_limit is not None or object_limit is not None:
             request = client.lifecycle_pb.SetQuotaRequest(
                 holder=holder,
                 name=name,
-                bytes=parse_bytes(size) if size else 0,
-                objects=objects,
+                bytes=info.bytes if size_limit is None else size_limit,
+                objects=info.objects if object_limit is None else object_limit,
                 all_regions=all_regions,
             )
             info = client.change(client.lifecycle.SetQuota, request)
-        else:
-            info = client.ask(
-                client.lifecycle.ShowQuota,
-                client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions),
-            )
+            kept = {"--bytes=0": request.bytes and not size, "--objects=0": request.objects and not objects}
+            warn_of_kept_options(kept)
         scope = "across all regions" if all_regions else "in this cluster"
         sink.print_result(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")
         if info.uncounted_buckets:

@@ -2,7 +2,8 @@
 
 import pytest
 
-from tests.support.daemons.directories import group, person, person_dn, run_slapd, user_of
+from dwctl.dev.layout import free_ports
+from tests.support.daemons.directories import group, group_dn, person, person_dn, run_slapd, user_of
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
 from tests.support.daemons.ldap_site import Site
@@ -20,6 +21,8 @@ def slapd(tmp_path_factory):
 @pytest.fixture
 def site(tmp_path, slapd):
     node = Node(tmp_path, extra="[gateway]\nworkers = 1\n")
+    tokens = f'[listen]\ntokens = "127.0.0.1:{free_ports(1)[0]}"'
+    node.config.write_text(node.config.read_text().replace("[listen]", tokens))
     node.init()
     with node.daemon() as daemon:
         node.wait_ready(daemon)
@@ -55,3 +58,18 @@ buckets: {{bkt: {{owner: app}}}}
     assert "somebody else had the login ann" in findings
     assert "rights to bkt" in findings
     assert not site.do("user", "set", "ann", "--inherit-login")["ldap_login_withheld"]
+
+
+def test_audit_query_by_login_includes_what_the_person_did_as_an_operator(site):
+    site.do("ldap", "sign-on", f"--role=admin:{group_dn('staff')}")
+    site.log_in("ann").good()
+    site.run_as("ann", "user", "create", "by-ann").good()
+    site.do("user", "create", "by-another")
+    query = "audit", "query", "--user=ann", "--action=admin:CreateUser"
+    records = until("the change is recorded", lambda: site.do(*query)["records"])
+    assert {(record["target"], record["login"]) for record in records} == {("by-ann", "ann")}
+
+
+def test_script_that_omits_plaintext_is_told_that_it_stays(site, slapd):
+    assert "warning" not in site.connect(f"--server={slapd.url}", "--plaintext", "--ca-file=").good().err
+    assert "pass --no-plaintext" in site.connect(f"--server={slapd.url}").good().err

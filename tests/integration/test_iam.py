@@ -60,7 +60,9 @@ def test_provider_commands_change_only_the_given_options(node: Node, tmp_path: P
     node.dwctl(
         "oidc", "set", "fixed", "--issuer=http://127.0.0.1:1", "--audience=a", f"--jwks-file={tmp_path}/jwks"
     ).good()
-    assert node.dwctl("oidc", "set", "fixed", "--audience=b").good().json["audiences"] == ["b"]
+    changed = node.dwctl("oidc", "set", "fixed", "--audience=b").good()
+    assert changed.json["audiences"] == ["b"]
+    assert "pass --jwks-file=" in changed.err
 
 
 async def test_sign_on_changes_only_the_given_options(node: Node, tmp_path: Path) -> None:

@@ -181,7 +181,12 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
                 attributes[key] = stored.get(key, "")
         await require_usable_provider(oidc.Provider.from_attributes(attributes))
         await iam.put_entity(self._context, Entity.PROVIDER, request.name, attributes)
-        return self._describe_provider(request.name)
+        reply = self._describe_provider(request.name)
+        if attributes[entities.AUTHORITY] and not request.authority:
+            reply.keep_authority = True
+        if attributes[entities.KEYS] and not request.key_set:
+            reply.keep_key_set = True
+        return reply
 
     async def ListOidcProviders(self, request: pb.ListIamRequest, context: Context) -> pb.ListOidcProvidersReply:
         return pb.ListOidcProvidersReply(providers=await self._describe_all(Entity.PROVIDER, self._describe_provider))
