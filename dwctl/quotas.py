@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.kept_options import warn_of_kept_options
-from dwctl.output import Output
+from dwctl.output import Output, print_stderr
 from dwctl.session import Client, as_document
-from dwd.base.errors import InvalidArgument, VersionRefused
+from dwd.base.errors import DwError, InvalidArgument, VersionRefused
 from dwd.base.quantities import parse_bytes
 from dwd.base.units import format_bytes
 
@@ -42,29 +42,37 @@ def add_quota_command(app: typer.Typer, holder: str, *, about: str, example: str
         none: NoneFlag = False,
         all_regions: AllRegionsFlag = False,
     ) -> None:
-        """Shows the quota, or changes the given limits. A limit of 0 is removed."""
+        """Shows the quota, or replaces it if a limit or --none is given. A limit that is omitted is then removed."""
         if none and (size or objects):
             raise InvalidArgument("quota.arguments", "--none cannot be used with --bytes or --objects")
-        size_limit, object_limit = (0, 0) if none else (parse_bytes(size) if size else None, objects)
-        info = client.lifecycle_pb.QuotaInfo()
-        if size_limit is None or object_limit is None:
-            question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
-            info = client.ask(client.lifecycle.ShowQuota, question)
-        if size_limit is not None or object_limit is not None:
+        question = client.lifecycle_pb.ShowQuotaRequest(holder=holder, name=name, all_regions=all_regions)
+        if none or size or objects:
             request = client.lifecycle_pb.SetQuotaRequest(
                 holder=holder,
                 name=name,
-                bytes=info.bytes if size_limit is None else size_limit,
-                objects=info.objects if object_limit is None else object_limit,
+                bytes=parse_bytes(size) if size else 0,
+                objects=objects,
                 all_regions=all_regions,
             )
+            is_complete = none or (size and objects is not None)
+            dropped = "" if is_complete else _fetch_limit_option(client, question, "objects" if size else "bytes")
             info = client.change(client.lifecycle.SetQuota, request)
-            kept = {"--bytes=0": request.bytes and not size, "--objects=0": request.objects and not objects}
-            warn_of_kept_options(kept)
+            if dropped:
+                print_stderr(f"warning: the omitted limit was removed; to keep it, add {dropped}\n")
+        else:
+            info = client.ask(client.lifecycle.ShowQuota, question)
         scope = "across all regions" if all_regions else "in this cluster"
         sink.print_result(as_document(info), f"{holder} {name} {scope}: {format_quota_usage(info)}")
         if info.uncounted_buckets:
             sink.note(f"buckets not counted because their regions are unreachable: {info.uncounted_buckets}")
+
+
+def _fetch_limit_option(client: Client, question: lifecycle_pb2.ShowQuotaRequest, name: str) -> str:
+    """Returns the option that sets a current limit, if any. It serves only a warning, so a failure is ignored."""
+    with suppress(DwError):
+        if limit := getattr(client.ask(client.lifecycle.ShowQuota, question), name):
+            return f"--{name}={limit}"
+    return ""
 
 
 def fetch_bucket_quota(client: Client, name: str, *, all_regions: bool = False) -> lifecycle_pb2.QuotaInfo | None:

@@ -10,7 +10,7 @@ import typer
 
 from dwctl.commands.objects.oidc import read_public_keys
 from dwctl.files import convert_file_errors
-from dwctl.kept_options import warn_of_kept_options
+from dwctl.kept_options import drop_default, warn_of_kept_options
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import format_utc
@@ -61,8 +61,9 @@ def set_(
     ca_file: Annotated[str | None, typer.Option(help="The CA of the servers' certificates, in PEM.")] = None,
     plaintext: Annotated[bool | None, typer.Option(help="Whether to send passwords without TLS.")] = None,
     sync_every: Annotated[
-        str | None, typer.Option(metavar="DURATION", help="The pause between checks of all people; at first 60s.")
-    ] = None,
+        str | None,
+        typer.Option(metavar="DURATION", help="The pause between checks of all people.", callback=drop_default),
+    ] = "60s",
     verify: VerifyOption = True,
     rebind: Annotated[
         list[str] | None,
