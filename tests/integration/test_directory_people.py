@@ -48,7 +48,7 @@ users: {{app: {{policies: [readonly]}}}}
 buckets: {{bkt: {{owner: app}}}}
 """)
     site.do("apply", "-f", str(file), "--yes")
-    site.do("user", "delete", "ann", "--yes")
+    site.do("user", "delete", "ldap:ann", "--yes")
     assert site.do("audit", "query", "--user=user/ann")["records"]
 
     slapd.apply(f"dn: {person_dn('ann')}\nchangetype: delete\n")

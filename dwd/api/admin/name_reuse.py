@@ -50,6 +50,12 @@ def is_unused(view: ControlView, name: str) -> bool:
     return view.user(name) is None
 
 
+def was_deleted(view: ControlView, name: str) -> bool:
+    """Returns whether a deleted user had this name, or one with the same digest."""
+    page, digest = _hash_name(name)
+    return digest in (DELETED_USERS.find(view, page) or _Page()).digests
+
+
 async def prepare_deletion(context: AdminContext, name: str) -> None:
     """Ends the grants of a user or role that is about to be deleted. Raises the errors of a proposal."""
     await context.meta.refresh_view(deadline=context.deadline())
@@ -64,12 +70,12 @@ async def prepare_deletion(context: AdminContext, name: str) -> None:
 
 async def prepare_creation(context: AdminContext, name: str) -> dict[str, str]:
     """Ends the grants that are left under an unused name. Returns the attributes that a new user of that name needs."""
-    meta, (page, digest) = context.meta, _hash_name(name)
+    meta = context.meta
     await meta.refresh_view(deadline=context.deadline())
     had_grants = await _clear_buckets(context, name, is_new=True)
     if meta.version(CONTROL_GROUP) < DELETED_USERS.since:
         return {}
-    was_used = had_grants or digest in (DELETED_USERS.find(meta.view, page) or _Page()).digests
+    was_used = had_grants or was_deleted(meta.view, name)
     return {GENERATION: str(context.clock.unix_ms())} if was_used else {}
 
 

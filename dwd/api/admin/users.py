@@ -146,10 +146,21 @@ async def inherit_login(context: AdminContext, name: str) -> None:
 
 
 async def resolve_name(context: AdminContext, name: str) -> str:
-    """Works like `logins.resolve_user`, but never mistakes a user who was just created for a login."""
+    """Works like `logins.resolve_user`, but never mistakes a new or deleted user's name for a login."""
     if name and context.meta.view.user(name) is None:
         await context.meta.refresh_view(deadline=context.deadline())
+        if not name.startswith(logins.LOGIN_PREFIX) and name_reuse.was_deleted(context.meta.view, name):
+            return name
     return logins.resolve_user(context.meta.view, name)
+
+
+async def resolve_explicit_name(context: AdminContext, name: str) -> str:
+    """Accepts a login only with its prefix, so that a repeated command for a deleted user spares a namesake."""
+    user = await resolve_name(context, name)
+    if user != name and not name.startswith(logins.LOGIN_PREFIX):
+        hint = f"for the person from the directory, write {logins.LOGIN_PREFIX + name!r}"
+        raise NotFound("user.not_found", f"user {name[:63]!r} not found", hint=hint)
+    return user
 
 
 def require_restrictable_user(context: AdminContext, *, admin: bool) -> None:

@@ -189,7 +189,8 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         enabled = request.enabled if request.HasField("enabled") else None
         no_new_buckets = request.no_new_buckets if request.HasField("no_new_buckets") else None
         minio_compatible = request.minio_compatible if request.HasField("minio_compatible") else None
-        name = await users.resolve_name(self._context, request.name)
+        resolve = users.resolve_name if enabled is None else users.resolve_explicit_name
+        name = await resolve(self._context, request.name)
         if request.inherit_login:
             await users.inherit_login(self._context, name)
         user = await users.set_user(
@@ -203,7 +204,7 @@ class AdminServicer(status.StatusServicer, admin_pb2_grpc.AdminServicer):
         return _describe_user(self._context.meta.view, user, await self._read_last_key_uses())
 
     async def DeleteUser(self, request: pb.DeleteUserRequest, context: Context) -> pb.DeleteUserReply:
-        await users.delete_user(self._context, await users.resolve_name(self._context, request.name))
+        await users.delete_user(self._context, await users.resolve_explicit_name(self._context, request.name))
         return pb.DeleteUserReply()
 
     async def GetUser(self, request: pb.GetUserRequest, context: Context) -> pb.User:

@@ -156,6 +156,21 @@ async def test_home_folder_passes_to_a_namesake_only_on_request(world, events):
     assert await first.get("one/a/k") != OK
 
 
+async def test_commands_for_a_missing_local_user_spare_the_person_with_that_login(world):
+    person = await join(world, FIRST, "a")
+    for method, fields in (("DeleteUser", {}), ("SetUser", {"enabled": False})):
+        with pytest.raises(NotFound):
+            await world.admin(method, name="a", **fields)
+    await world.user("a")
+    await world.admin("DeleteUser", name="a")
+    for method, fields in (("GetUser", {"name": "a"}), ("DetachIamPolicy", {"name": "homes", "users": ["a"]})):
+        with pytest.raises(NotFound):
+            await world.admin(method, **fields)
+    assert await person.get("one/a/k") == OK
+    await world.admin("DeleteUser", name="ldap:a")
+    assert await person.get("one/a/k") != OK
+
+
 async def test_login_never_hides_a_local_user_or_guesses_between_people(world):
     await join(world, FIRST, "Owner")
     assert [(await world.admin("GetUser", name=name)).name for name in ("owner", "ldap:owner")] == ["owner", FIRST]
