@@ -6,13 +6,16 @@ password to a server that nobody configured.
 
 from __future__ import annotations
 
+import os
+import ssl
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 from dwd.base.errors import Unavailable
 from dwd.features.ldap.accounts import Values
 from dwd.features.ldap.settings import LdapSettings
-from dwd.features.ldap.transport import open_socket
+from dwd.features.ldap.transport import HandshakeFailed, open_socket
+from dwd.runtime import portable
 
 try:
     import ldap
@@ -74,20 +77,26 @@ class Connection:
 
     def __init__(self, settings: LdapSettings, server: str, is_abandoned: Callable[[], bool]) -> None:
         self.server, self._settings, self._is_abandoned = server, settings, is_abandoned
+        self._tls_failure = ""
         with _translate_errors("connecting"):
-            with open_socket(settings, server, CONNECT_SECONDS) as opened:
-                self._ldap = ldap.initialize(server.replace("ldaps:", "ldap:", 1), fileno=opened.fileno())
-                opened.detach()  # libldap closes it
+            try:
+                with open_socket(settings, server, CONNECT_SECONDS) as opened:
+                    self._ldap = ldap.initialize(server.replace("ldaps:", "ldap:", 1), fileno=opened.fileno())
+                    opened.detach()  # libldap closes it
+            except HandshakeFailed as error:
+                self._ldap, self._tls_failure = ldap.initialize(server), error.message
             self._ldap.set_option(ldap.OPT_REFERRALS, 0)
             self._ldap.set_option(ldap.OPT_DEREF, ldap.DEREF_NEVER)
             self._ldap.set_option(ldap.OPT_RESTART, 1)
+            if self._tls_failure:
+                self._use_libldap_tls()
 
     def close(self) -> None:
         with suppress(ldap.LDAPError):
             self._ldap.unbind_ext()
 
     def bind_lookup_account(self, password: str) -> None:
-        with _translate_errors("binding the lookup account"):
+        with _translate_errors("binding the lookup account"), self._explain_tls_failure():
             self._ldap.result3(self._ldap.simple_bind(self._settings.bind_dn, password), timeout=CONNECT_SECONDS)
 
     def try_bind(self, dn: str, password: str) -> str:
@@ -146,6 +155,35 @@ class Connection:
         return [
             (dn, {name.lower(): value for name, value in values.items()}) for dn, values in entries if dn is not None
         ], cookie
+
+    def _use_libldap_tls(self) -> None:
+        """Lets libldap verify the server. It also accepts shorter keys, and a host that only the common name gives."""
+        self._ldap.set_option(ldap.OPT_NETWORK_TIMEOUT, CONNECT_SECONDS)
+        self._ldap.set_option(ldap.OPT_TIMEOUT, CONNECT_SECONDS)
+        self._ldap.set_option(ldap.OPT_CONNECT_ASYNC, 1)  # without it, no timeout applies to the handshake
+        self._ldap.set_option(ldap.OPT_X_TLS_REQUIRE_CERT, ldap.OPT_X_TLS_DEMAND)
+        if self._ldap.get_option(ldap.OPT_X_TLS_PACKAGE) == "GnuTLS":  # it ignores the minimum version
+            self._ldap.set_option(ldap.OPT_X_TLS_CIPHER_SUITE, "NORMAL:-VERS-TLS1.0:-VERS-TLS1.1")
+        self._ldap.set_option(ldap.OPT_X_TLS_PROTOCOL_MIN, ldap.OPT_X_TLS_PROTOCOL_TLS1_2)
+        # libldap reads CAs only from files.
+        with os.fdopen(portable.create_memory_file("ldap-ca"), "wb", buffering=0) as file:
+            file.write(self._settings.authority.encode())
+            own, system = f"/proc/self/fd/{file.fileno()}", ssl.get_default_verify_paths().cafile
+            self._ldap.set_option(ldap.OPT_X_TLS_CACERTFILE, system if system and not self._settings.authority else own)
+            self._ldap.set_option(ldap.OPT_X_TLS_NEWCTX, 0)
+        if self._settings.choose_transport(self.server) == "StartTLS":
+            with self._explain_tls_failure():
+                self._ldap.start_tls_s()
+
+    @contextmanager
+    def _explain_tls_failure(self) -> Iterator[None]:
+        """Reports why the first handshake failed, because libldap gives no reason for its own."""
+        try:
+            yield
+        except (ldap.SERVER_DOWN, ldap.CONNECT_ERROR):
+            if self._tls_failure:
+                raise Unavailable("ldap.unavailable", self._tls_failure) from None
+            raise
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.rights import RightsMapper
+from dwd.features.ldap.sign_in import confirm_memberships
 from dwd.features.ldap.store import LdapConfig
 from dwd.features.ldap.verification import list_warnings
 from dwd.runtime.concurrency import run_all
@@ -85,6 +86,9 @@ class SignInExplainer:
             refusal = await client.run(config, lambda reader: reader.check_password(account, password))
             yield Step("password", FAILED if refusal else OK, refusal or "accepted")
         groups, mapped = await client.run(config, partial(_read_groups, account))
+        mapped = await confirm_memberships(
+            client, config, mapped, self._mapper.list_denying_groups(account.user, mapped)
+        )
         yield Step("groups", OK, f"{counted(len(groups), 'group')}: {join_first_few(sorted(groups)) or '-'}")
         for dn in sorted(mapped):
             yield Step("mapped", OK, dn)

@@ -40,7 +40,7 @@ class Survey:
     groups: Mapping[str, MappedGroup] = field(default_factory=dict)
     """By DN, as the settings spell it."""
     incomplete: frozenset[str] | None = None
-    """The keys of the groups with a nested group that is not read, if members were read."""
+    """The keys of the groups with hidden members or an unread nested group, if members were read."""
 
     def describe_problems(self) -> str:
         problems = [f"{dn} {group.problem}" for dn, group in sorted(self.groups.items()) if group.problem]

@@ -47,7 +47,14 @@ Parents = Mapping[str, Sequence[str]]
 """The groups that directly contain each member. DNs are normalized, and a memberUid starts with a colon."""
 _ACTIVE_DIRECTORY = b"1.2.840.113556.1.4.800"
 _PASSWORD_POLICY = b"1.3.6.1.4.1.42.2.27.8.5.1"
-_GROUP_CLASSES = ("groupOfNames", "groupOfUniqueNames", "groupOfMembers", "posixGroup", "group")
+_GROUP_CLASSES = {
+    "groupOfNames": "member",
+    "groupOfUniqueNames": "uniqueMember",
+    "groupOfMembers": "member",
+    "posixGroup": "memberUid",
+    "group": "member",
+}
+"""The attribute in which each class of group lists its members."""
 
 
 class DirectoryReader:
@@ -78,6 +85,8 @@ class DirectoryReader:
         """The ID of each group that a search has returned, by DN. A group without an ID has its DN instead."""
         self._outsiders: set[str] = set()
         """The members that `read_parents` has found outside both bases."""
+        self._hidden: set[str] = set()
+        """The groups whose members `read_parents` was not allowed to read."""
 
     def require_people(self) -> None:
         if self._shows_people_with(self.id_attribute):
@@ -199,8 +208,8 @@ class DirectoryReader:
         return parents
 
     def list_incomplete_groups(self, parents: Parents) -> frozenset[str]:
-        """Returns the mapped groups with a nested group that is not read. Call `read_parents` on this reader first."""
-        return self._walk_up(set(map(normalize_dn, self._list_unread_groups(parents))), parents)
+        """Returns the mapped groups with members that are not read. Call `read_parents` on this reader first."""
+        return self._walk_up(set(map(normalize_dn, [*self._hidden, *self._list_unread_groups(parents)])), parents)
 
     def list_blind_spots(self, parents: Parents) -> list[str]:
         """Returns which changes in the directory would go unnoticed. Call `read_parents` on this reader first."""
@@ -209,6 +218,8 @@ class DirectoryReader:
             spots.append(
                 f"nested groups that are dynamic or outside the group base do not count: {join_first_few(unread)}"
             )
+        if self._hidden:
+            spots.append(f"the members of {join_first_few(sorted(self._hidden))} are hidden from the lookup account")
         if hidden := self._find_hidden_state():
             where = ", and do not use a global catalog's port" if self.is_active_directory else ""
             spots.append(f"{hidden} is hidden, so people may keep their keys (let the lookup account read it{where})")
@@ -356,6 +367,17 @@ class DirectoryReader:
     def _build_member_terms(self, dns: Iterable[str]) -> list[str]:
         return [f"({name}={escape(dn)})" for dn in dns for name in self._members if name != "memberUid"]
 
+    def _hides_members(self, group: str) -> bool:
+        """Judges a group that shows no members. Only an empty one passes a test for their absence.
+
+        Active Directory treats a hidden attribute as absent.
+        """
+        if self.is_active_directory:
+            return False
+        classes = set(map(bytes.lower, (self.connection.read(group, ["objectClass"]) or {}).get("objectclass", ())))
+        attributes = {attribute for name, attribute in _GROUP_CLASSES.items() if name.lower().encode() in classes}
+        return not all(self.connection.find(group, ["1.1"], f"(!({name}=*))") for name in attributes)
+
     def _read_members(self, group: str) -> Iterator[tuple[str, str]]:
         """Yields each member as a key of `Parents`, with its DN if it has one.
 
@@ -366,6 +388,8 @@ class DirectoryReader:
             entry, attributes = self.connection.read(group, attributes), []
             if entry is None:
                 raise Unavailable("ldap.unavailable", f"the group {group!a} disappeared while it was read")
+            if not any(entry.values()) and self._hides_members(group):
+                self._hidden.add(group)
             for name, values in entry.items():
                 for text in (value.decode(errors="replace") for value in values):
                     yield (f":{text}", "") if name == "memberuid" else (normalize_dn(text), text)

@@ -85,6 +85,13 @@ class RightsMapper:
             if (not is_known or old.get(kind.reference(name)) == FROM_LDAP) and "Deny" in self._read_effects(kind, name)
         ]
 
+    def list_denying_groups(self, user: str, groups: Collection[str]) -> set[str]:
+        """Returns the mapped groups whose Deny the person escapes only if all their members can be read."""
+        doubted = Memberships(groups)
+        doubted.unknown = frozenset(self._grants)
+        denials = set(self.list_kept_denials(user, doubted)) - set(self.list_kept_denials(user, groups))
+        return {dn for dn, grants in self._grants.items() if denials.intersection(grants)}
+
     def explain_no_access(self, user: str, groups: Collection[str]) -> str:
         """Returns why the groups give no S3 access. Grants apply together or not at all, as one may hold a Deny."""
         if not (grants := self.list_grants(groups)):

@@ -14,10 +14,11 @@ from dwd.base.validation.names import NAME_CHARACTERS_MAX
 from dwd.features.context import FeatureContext, per_node
 from dwd.features.ldap.accounts import Account
 from dwd.features.ldap.client import LdapClient
+from dwd.features.ldap.groups import Memberships
 from dwd.features.ldap.guessing import GuessLimiter
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.rights import RightsMapper
-from dwd.features.ldap.store import LdapStore
+from dwd.features.ldap.store import LdapConfig, LdapStore
 from dwd.meta.core.control.commands import CreateUser
 from dwd.meta.core.control.iam.entities import Attributes, Entity, build_edit
 from dwd.meta.core.control.rows import ApiTokenRow
@@ -54,6 +55,9 @@ class LdapSignIn:
         mapper = RightsMapper(self._context.meta.view, config)
         if refusal := mapper.find_refusal(account):
             raise PermissionDenied("ldap.no_access", refusal, hint=_HINT, person=account.login)
+        groups = await confirm_memberships(
+            self.client, config, groups, mapper.list_denying_groups(account.user, groups)
+        )
         role, no_access = mapper.choose_role(groups), mapper.explain_no_access(account.user, groups)
         if no_access and role is None:
             raise PermissionDenied("ldap.no_access", no_access, hint=_HINT, person=account.login)
@@ -101,6 +105,25 @@ class LdapSignIn:
 
 
 get_sign_in = per_node(LdapSignIn)
+
+
+async def confirm_memberships(
+    client: LdapClient, config: LdapConfig, groups: frozenset[str], denying: set[str]
+) -> frozenset[str]:
+    """Marks as unknown those of the `denying` groups that have become unreadable since the last check."""
+    if not (groups and denying):
+        return groups
+    confirmed = Memberships(groups)
+    try:
+        confirmed.unknown = await client.run(
+            config.select_groups(denying), lambda reader: reader.list_incomplete_groups(reader.read_parents())
+        )
+    except Unavailable as error:
+        _log.warning("a sign-in cannot read the groups that have a Deny", error=error.message)
+        confirmed.unknown = frozenset(denying)
+    if isinstance(groups, Memberships):
+        confirmed.unknown |= groups.unknown
+    return confirmed
 
 
 def is_valid_login(name: str) -> bool:

@@ -16,6 +16,7 @@ from dataclasses import field, replace
 from functools import lru_cache
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.kinds.declaration import StoredState
 from dwd.api.admin.kinds.fields import require_version
 from dwd.api.admin.single_sign_on import SignOn, SingleSignOn
 from dwd.base import gates
@@ -51,6 +52,8 @@ class RegionalGroups:
     moves: dict[str, str] = field(default_factory=dict)
     """The last known DNs of the groups that were moved or renamed, by `compute_dn_key`."""
     incomplete: frozenset[str] = frozenset()
+    displaced: frozenset[str] = frozenset()
+    """The keys of the bound DNs at which their group is no longer found."""
 
 
 IDENTITIES = RecordKind(
@@ -74,13 +77,19 @@ class LdapConfig:
     group_ids: Mapping[str, str] = field(default_factory=dict, hash=False)
     """The ID that each mapped DN is bound to, by `compute_dn_key`."""
     incomplete: frozenset[str] = field(default=frozenset(), compare=False)
-    """The keys of the mapped groups in which the last check found a nested group that it could not read."""
+    """The keys of the mapped groups in which the last check found members that it could not read."""
 
     def list_added_groups(self, old: LdapConfig | None) -> set[str]:
         """Returns the DNs of the mappings that `old` lacks."""
         grants = set(self.settings.list_grants()) - set(old.settings.list_grants() if old else ())
         roles = set(self.role_rules) - set(old.role_rules if old else ())
         return {dn for _, _, dn in grants} | {split_rule(rule)[1] for rule in roles}
+
+    def select_groups(self, dns: Collection[str]) -> LdapConfig:
+        """Returns a configuration that maps only these groups, and no operator roles."""
+        rules = {"policies": self.settings.policies, "groups": self.settings.groups}
+        kept = {name: tuple(rule for rule in texts if split_rule(rule)[1] in dns) for name, texts in rules.items()}
+        return replace(self, settings=self.settings.model_copy(update=kept), role_rules=())
 
     def list_mapped_groups(self) -> set[str]:
         return {split_rule(rule)[1] for rule in (*self.settings.policies, *self.settings.groups, *self.role_rules)}
@@ -141,6 +150,9 @@ class LdapStore:
         seen = {compute_dn_key(dn): group for dn, group in survey.groups.items()}
         ids = {key: group.id for key, group in seen.items() if group.id}
         forced = {key: ids.get(key, "") for key in map(compute_dn_key, overwrite) if key in seen}
+        displaced = frozenset(
+            key for key, group in seen.items() if group.has_moved or (key in config.group_ids and not group.dn)
+        )
 
         def update_shared(old: Identities | None) -> Identities:
             old = old or Identities()
@@ -154,6 +166,7 @@ class LdapStore:
                 role_ids=_keep_mapped(ids | old.role_ids | forced, roles),
                 moves=dict(sorted(_keep_mapped(moves, (*grants, *roles)).items())[:MOVES_MAX]),
                 incomplete=old.incomplete if survey.incomplete is None else survey.incomplete,
+                displaced=displaced if seen else old.displaced,
             )
 
         if update_shared(shared := self._read_identities()) != shared:
@@ -229,6 +242,25 @@ class LdapStore:
         if sign_on != self.find_sign_on():
             await self._sign_ons.put(SIGN_ON_NAME, sign_on)
             await self.refresh()
+
+
+def list_unreliable_dns(state: StoredState) -> list[str]:
+    """Returns the mapped DNs that did not lead to all members of their group at the last check."""
+    meta, view = state.meta, state.meta.view
+    regional = Records(REGIONAL_RECORDS, RegionalGroups, meta=meta, clock=state.clock).read_local(view)
+    keys = {key for record in regional for key in record.value.displaced | record.value.incomplete}
+    if not keys or (stored := DIRECTORY.find(view, DEFAULT)) is None:
+        return []
+    sign_ons = Records(SIGN_ON_RECORDS, SignOn, meta=meta, clock=state.clock).read_local(view, SIGN_ON_NAME)
+    dns = {dn for _, _, dn in _decode_settings(stored.settings).list_grants()}
+    dns |= {split_rule(rule)[1] for record in sign_ons for rule in record.value.rules}
+    return sorted(dn for dn in dns if compute_dn_key(dn) in keys)
+
+
+def list_other_id_attributes(state: StoredState) -> list[str]:
+    """Returns the attribute that identifies people, if release 1.4 would not use it."""
+    identities = IDENTITIES.find(state.meta.view, DEFAULT) or Identities()
+    return [identities.id_attribute] if identities.id_attribute in ID_ATTRIBUTES[1:] else []
 
 
 def _compute_rule_key(rule: str) -> str:

@@ -31,12 +31,17 @@ _START_TLS = b"\x30\x1d\x02\x01\x01\x77\x18\x80\x16" + b"1.3.6.1.4.1.1466.20037"
 _LONG_LENGTH = 0x80
 
 
+class HandshakeFailed(Unavailable):
+    """A server answered, but OpenSSL and it did not agree on a certificate or cipher suite."""
+
+
 def open_socket(settings: LdapSettings, server: str, timeout_seconds: float) -> socket.socket:
     """Returns a blocking socket to the first of the server's addresses that works. Raises Unavailable and OSError."""
     url, transport, failures = urlsplit(server), settings.choose_transport(server), []
     port, failed = url.port or _PORTS[url.scheme], _get_failed_addresses(server)
     addresses = [str(info[4][0]) for info in socket.getaddrinfo(url.hostname, port, type=socket.SOCK_STREAM)]
     failed.intersection_update(addresses)
+    was_refused = False
     for address in sorted(addresses, key=failed.__contains__)[:ADDRESSES_MAX]:
         failed.add(address)
         try:
@@ -50,14 +55,19 @@ def open_socket(settings: LdapSettings, server: str, timeout_seconds: float) -> 
                     context = _get_tls_context(settings.authority)
                     opened = _start_relay(context.wrap_socket(raw, server_hostname=(url.hostname or "").rstrip(".")))
         except ssl.SSLCertVerificationError as error:
+            was_refused = True
             failures.append(f"{error.verify_message} (check the CA, and the name in the server's certificate)")
         except OSError as error:
+            was_refused |= isinstance(error, ssl.SSLError | ConnectionResetError)
             failures.append(f"{error.strerror or error} (check the address)")
         else:
             failed.discard(address)
             opened.settimeout(None)
             return opened
-    raise Unavailable("ldap.unavailable", f"connecting failed: {', '.join(sorted(set(failures)))}")
+    message = f"connecting failed: {', '.join(sorted(set(failures)))}"
+    if was_refused and transport != "plaintext":
+        raise HandshakeFailed("ldap.unavailable", message)
+    raise Unavailable("ldap.unavailable", message)
 
 
 @lru_cache(maxsize=SERVERS_MAX)

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import socket
+import subprocess
 import threading
 from contextlib import closing
 from operator import attrgetter
@@ -24,6 +26,7 @@ from tests.support.daemons.directories import (
     READ_ALL,
     WORD,
     Slapd,
+    find_program,
     group,
     group_dn,
     person,
@@ -163,3 +166,15 @@ async def test_group_with_a_similar_name_gets_no_rights(tmp_path) -> None:
         await look_up(check, server.url, policies=[f"readwrite:{mapped}"])
         with pytest.raises(Unavailable, match="rename one"):
             await look_up(DirectoryReader.read_parents, server.url, policies=[f"readwrite:{group_dn('all')}"])
+
+
+@pytest.mark.parametrize("options", ["-newkey rsa:2048", "-newkey rsa:1024 -addext subjectAltName=IP:127.0.0.1"])
+async def test_certificate_that_only_libldap_accepts_still_works(tmp_path, options: str) -> None:
+    request = f"req -x509 -nodes -subj /CN=127.0.0.1 -keyout server.key -out server.pem {options}"
+    with run_slapd(tmp_path, person("ann")) as server:
+        await asyncio.to_thread(
+            subprocess.run, [find_program("openssl"), *request.split()], cwd=tmp_path, check=True, capture_output=True
+        )
+        server.restart()
+        for url in (server.url, server.tls_url):
+            assert await look_up(SERVER, url, authority=server.authority.read_text()) == url

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from contextlib import closing
+from contextlib import ExitStack, closing
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from dwd.base.errors import InvalidArgument
 from dwd.features.ldap.client import LdapClient
-from dwd.features.ldap.groups import compute_dn_key
+from dwd.features.ldap.groups import Survey, compute_dn_key
+from dwd.features.ldap.kinds import KINDS
 from dwd.features.ldap.reader import DirectoryReader
 from dwd.features.ldap.settings import LdapSettings
-from dwd.features.ldap.store import LdapConfig
+from dwd.features.ldap.sign_in import LdapSignIn
+from dwd.features.ldap.store import LdapConfig, LdapStore
 from dwd.features.ldap.verification import verify_config
+from dwd.meta.core.control.iam.entities import Entity
 from dwd.runtime.clock import SystemClock
 from tests.support.daemons.directories import (
     BASE,
@@ -28,6 +32,7 @@ from tests.support.daemons.directories import (
     person_dn,
     run_slapd,
 )
+from tests.support.fakes.iam import iam_world, policy
 
 pytestmark = pytest.mark.slow
 STAFF, CLOCK = group_dn("staff"), SystemClock()
@@ -130,3 +135,57 @@ async def test_temporary_password_is_refused(slapd: Slapd) -> None:
     slapd.modify(person_dn("ann"), "add", "pwdReset", "TRUE")
     refusal = await look_up(configure(slapd), lambda reader: reader.check_password(*reader.find_by_login("ann"), WORD))
     assert refusal == "the password must be changed first"
+
+
+@pytest.mark.parametrize("name", ["staff", "team"])
+async def test_hidden_members_are_told_from_an_empty_group(slapd: Slapd, name: str) -> None:
+    def list_incomplete(reader: DirectoryReader) -> frozenset[str]:
+        return reader.list_incomplete_groups(reader.read_parents())
+
+    slapd.apply(f"dn: {group_dn('temps')}\nobjectClass: posixGroup\ncn: temps\ngidNumber: 1\n")
+    assert not await look_up(configure(slapd), list_incomplete)
+    slapd.restart(f'access to dn.exact="{group_dn(name)}" attrs=member by * none\n{READ_ALL}')
+    assert await look_up(configure(slapd), list_incomplete) == {STAFF}
+    assert f"members of {group_dn(name)} are hidden" in await read_warnings(configure(slapd))
+
+
+@pytest.fixture
+async def context(tmp_path_factory):
+    async with iam_world(tmp_path_factory.mktemp("node")) as world:
+        await world.admin("PutIamPolicy", name="deny", document=policy(("Deny", "GetObject", "one/*")))
+        with ExitStack() as stack:
+            yield SimpleNamespace(**vars(world.context) | {"stack": stack})
+
+
+async def test_sign_in_before_the_next_check_lifts_only_a_deny_that_has_ended(slapd: Slapd, context) -> None:
+    base, ann = f"ou=groups,{BASE}", person_dn("ann")
+    slapd.apply(f"dn: {base}\nobjectClass: organizationalUnit\nou: groups\n")
+    for name, member in (("all", ann), ("inner", ann), ("barred", f"cn=inner,{base}")):
+        slapd.apply(f"dn: cn={name},{base}\nobjectClass: groupOfNames\ncn: {name}\nmember: {member}\n")
+    config = configure(slapd, group_base=base, policies=[f"readonly:cn=all,{base}", f"deny:cn=barred,{base}"])
+    await LdapStore(context).save(config.settings, LOOKUP_WORD)
+    for member, is_denied in ((f"cn=inner,{base}", True), (group_dn("team"), True), (person_dn("bob"), False)):
+        slapd.modify(f"cn=barred,{base}", "replace", "member", member)
+        user = (await LdapSignIn(context).authenticate("ann", WORD, "127.0.0.1")).user
+        assert (Entity.POLICY.reference("deny") in context.meta.view.iam_attributes(Entity.USER, user)) == is_denied
+
+
+async def list_rollback_obstacles(context) -> list[str]:
+    return [name for check in KINDS[0].rollback_checks for name in await check.find(context)]
+
+
+async def test_rollback_waits_until_a_moved_group_is_mapped_anew(slapd: Slapd, context) -> None:
+    await (store := LdapStore(context)).save(configure(slapd).settings, LOOKUP_WORD)
+    await store.bind_groups(await look_up(store.require(), DirectoryReader.survey_groups))
+    assert await list_rollback_obstacles(context) == []
+    slapd.apply(f"dn: {STAFF}\nchangetype: modrdn\nnewrdn: cn=crew\ndeleteoldrdn: 1\n")
+    await store.bind_groups(await look_up(store.require(), DirectoryReader.survey_groups))
+    assert await list_rollback_obstacles(context) == [STAFF]
+    await store.save(configure(slapd, group_dn("crew")).settings, LOOKUP_WORD)
+    assert await list_rollback_obstacles(context) == []
+
+
+async def test_rollback_is_refused_for_ids_that_release_1_4_lacks(slapd: Slapd, context) -> None:
+    await (store := LdapStore(context)).save(configure(slapd).settings, LOOKUP_WORD)
+    await store.bind_groups(Survey(id_attribute="nsUniqueId"))
+    assert await list_rollback_obstacles(context) == ["nsUniqueId"]
