@@ -157,7 +157,8 @@ def test_every_field_that_sounds_secret_is_treated_so() -> None:
         for field in shape.fields:
             if field.message_type and field.message_type not in todo:
                 todo.append(field.message_type)
-            if re.search(r"secret|token$|password|passphrase|private|identit", field.name):
+            sounds_secret = re.search(r"secret|token$|password|passphrase|private|identit", field.name)
+            if sounds_secret and field.type != field.TYPE_BOOL:
                 assert field.name in SECRET_FIELDS, field.full_name
 
 
