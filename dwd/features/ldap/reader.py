@@ -218,6 +218,10 @@ class DirectoryReader:
             spots.append(
                 f"nested groups that are dynamic or outside the group base do not count: {join_first_few(unread)}"
             )
+        if len(self._outsiders) > OUTSIDERS_MAX:
+            spots.append(
+                f"over {OUTSIDERS_MAX} members are outside both bases, and may include groups (widen --group-base)"
+            )
         if self._hidden:
             spots.append(f"the members of {join_first_few(sorted(self._hidden))} are hidden from the lookup account")
         if hidden := self._find_hidden_state():

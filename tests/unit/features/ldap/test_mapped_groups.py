@@ -189,3 +189,8 @@ async def test_rollback_is_refused_for_ids_that_release_1_4_lacks(slapd: Slapd, 
     await (store := LdapStore(context)).save(configure(slapd).settings, LOOKUP_WORD)
     await store.bind_groups(Survey(id_attribute="nsUniqueId"))
     assert await list_rollback_obstacles(context) == ["nsUniqueId"]
+
+
+async def test_members_that_are_too_many_to_examine_are_reported(slapd: Slapd) -> None:
+    slapd.apply(group("guests", *(f"cn=guest{number},dc=elsewhere" for number in range(201))))
+    assert "outside both bases" in await read_warnings(configure(slapd, group_dn("guests")))
