@@ -59,6 +59,14 @@ class S3(Section):
         pattern=r"^([a-z0-9-]+(\.[a-z0-9-]+)*)?$",
         description="Domain for virtual-hosted-style requests (bucket.DOMAIN). Empty: path-style only.",
     )
+    public_url: str = Field(
+        default="",
+        pattern=r"^(https?://([A-Za-z0-9._-]+|\[[0-9A-Fa-f:]+\])(:[0-9]{1,5})?/?)?$",
+        description=(
+            "URL at which clients reach S3, such as https://s3.example.org, without a path. Shared links and the "
+            "console use it. Empty: the region's S3 URL, or else this node's address."
+        ),
+    )
     website_domain: str = Field(
         default="",
         pattern=r"^([a-z0-9-]+(\.[a-z0-9-]+)*)?$",

@@ -56,7 +56,8 @@ def s3_listener(settings: Settings) -> S3Listener:
     """Describes the S3 endpoint. Its host is the configured domain, or else a non-wildcard address of the node."""
     address = settings.advertise if settings.listen.s3.is_wildcard else settings.listen.s3
     host = settings.s3.domain or str(address).rpartition(":")[0]
-    return S3Listener(scheme="https" if settings.tls.s3_certificate else "http", host=host, region=settings.s3.region)
+    scheme, public_url = "https" if settings.tls.s3_certificate else "http", settings.s3.public_url.removesuffix("/")
+    return S3Listener(scheme=scheme, host=host, region=settings.s3.region, public_url=public_url)
 
 
 @cache

@@ -127,6 +127,8 @@ class S3Listener:
     scheme: str
     host: str
     region: str
+    public_url: str = ""
+    """The configured URL at which clients reach S3, if there is one."""
 
 
 class Setting(Protocol):

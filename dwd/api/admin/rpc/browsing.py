@@ -282,6 +282,8 @@ async def _find_signing_key(context: AdminContext, owner: str) -> Keys:
 
 
 def get_local_endpoint(context: AdminContext) -> str:
+    if context.s3.public_url:
+        return context.s3.public_url
     federation = context.meta.view.federation()
     if federation is not None and federation.own.s3_url:
         return federation.own.s3_url
