@@ -23,6 +23,8 @@ LDAP_USERNAME = _gate(22, "Policies can use `ldap:username`.")
 LDAP_IDENTITIES = _gate(22, "LDAP mappings follow their groups, and directories need no entryUUID.")
 DIRECTORY_PEOPLE = _gate(22, "People of a directory can count as named persons without an assigned key.")
 ACCOUNT_DENIALS = _gate(22, "A bucket policy can deny the whole account.")
+MINIO_STAND_IN = _gate(22, "A new store can stand in for MinIO.")
+LISTEN_ACTION = _gate(22, "Policies can name `s3:ListenBucketNotification`.")
 REPLICATED_RECORDS = _gate(22, "Features store records that replicate between regions.")
 
 # Series 1.4

@@ -23,6 +23,7 @@ from dwd.meta.core.migrations.commands import BY_FOUNDING
 from dwd.meta.core.versions import NEWEST
 from dwd.net.pki.identity import Identity
 from dwd.node.setup.initialise import Bootstrap
+from dwd.objects.iam.stand_in import mark_new_store
 from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.raft.core.types import Configuration, Member, MemberRole
 from dwd.raft.host.host import Host
@@ -129,6 +130,9 @@ async def propose_cluster(
             await meta.control(command, deadline=deadline)
         except AlreadyExists:
             continue
+    if bootstrap.as_minio:  # while the file exists, so that an interrupted start cannot leave an ordinary store
+        await upgrade_group_versions(meta, bootstrap, clock)
+        await mark_new_store(meta, clock, bootstrap.user, deadline=clock.monotonic() + BOOTSTRAP_SECONDS)
     paths.bootstrap.unlink(missing_ok=True)
 
 

@@ -64,6 +64,8 @@ class Bootstrap:
     """The SHA-256 of the first operator's public key. It is empty in older files."""
     operator_expires_unix_ms: int = 0
     minio_compatible: bool = False
+    as_minio: bool = False
+    """Whether the store stands in for MinIO. See `dwd.objects.iam.stand_in`."""
 
 
 @frozen
@@ -86,6 +88,7 @@ def initialise(
     shards: int = 1,
     restore: bytes = b"",
     minio_compatible: bool = False,
+    as_minio: bool = False,
     first_key: AccessKey | None = None,
 ) -> Initialised:
     """Makes this machine the first node of a new cluster. `restore` is a restore request for the first run.
@@ -126,7 +129,8 @@ def initialise(
         shards=shards,
         operator_key=founder.key,
         operator_expires_unix_ms=founder.expires_unix_ms,
-        minio_compatible=minio_compatible,
+        minio_compatible=minio_compatible or as_minio,
+        as_minio=as_minio,
     )
     credential = Credential(cluster_id=cluster, authority=authority.certificate, certificate=certificate, key=csr.key)
     _write_bootstrap_files(paths, sealing.public, bootstrap, restore)

@@ -58,6 +58,7 @@ class Action(Enum):
     LIST_BUCKET_MULTIPART_UPLOADS = "bucket:ListBucketMultipartUploads"
     LIST_BUCKET_VERSIONS = "bucket:ListBucketVersions"
     LIST_TAGS_FOR_RESOURCE = "bucket:ListTagsForResource"
+    LISTEN_BUCKET_NOTIFICATION = "bucket:ListenBucketNotification"  # MinIO's extension
     PAUSE_REPLICATION = "bucket:PauseReplication"
     PUT_ACCELERATE_CONFIGURATION = "bucket:PutAccelerateConfiguration"
     PUT_ANALYTICS_CONFIGURATION = "bucket:PutAnalyticsConfiguration"
