@@ -309,11 +309,12 @@ deb: $(READY) ## build Debian packages for this system in dist/release
 
 ENGINE ?= docker
 REPOSITORY ?= dwd
-image: ## build the container image REPOSITORY:RELEASE
+image: ## build the container images REPOSITORY:RELEASE and REPOSITORY:RELEASE-root
 ## ENGINE=podman or buildah; BASE=another base image
 	release=$$(sed -n 's/^VERSION = "\(.*\)"/\1/p' dwd/base/version.py); \
-	BUILDAH_FORMAT=docker $(ENGINE) build --file deploy/docker/Dockerfile --tag "$(REPOSITORY):$$release" \
-		--build-arg RELEASE="$$release" --build-arg REVISION="$$(git rev-parse HEAD)" $(if $(BASE),--build-arg BASE="$(BASE)") .
+	build() { BUILDAH_FORMAT=docker BUILDAH_LAYERS=true $(ENGINE) build --file deploy/docker/Dockerfile "$$@" \
+		--build-arg RELEASE="$$release" --build-arg REVISION="$$(git rev-parse HEAD)" $(if $(BASE),--build-arg BASE="$(BASE)") .; }; \
+	build --tag "$(REPOSITORY):$$release" && build --tag "$(REPOSITORY):$$release-root" --build-arg RUN_AS=0:0
 
 helm: $(READY) ## lint and test the Helm chart, and pack it into dist/
 	@command -v helm > /dev/null || { echo "helm is needed (docs/testing.md)"; exit 2; }

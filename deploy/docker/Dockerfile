@@ -5,9 +5,9 @@ ARG BASE=docker.io/library/python:3.13-slim
 
 FROM $BASE AS system
 # PDF reports need these fonts for keys and names in non-Latin scripts. Unused styles are removed.
-# The name of libldap differs between releases of Debian.
+# The name of libldap differs between releases of Debian. Health checks written for MinIO run curl.
 RUN apt-get update -qq \
- && apt-get install -y -qq --no-install-recommends fonts-noto-core fonts-noto-cjk fonts-symbola \
+ && apt-get install -y -qq --no-install-recommends curl fonts-noto-core fonts-noto-cjk fonts-symbola \
  && apt-get satisfy -y -qq --no-install-recommends 'libldap2 | libldap-2.5-0' \
  && find /usr/share/fonts -type f \( -name '*Bold*' -o -name '*Italic*' -o -name 'NotoSerifCJK*' \) -delete \
  && apt-get clean && rm -rf /var/lib/apt/lists/*
@@ -39,9 +39,12 @@ RUN /opt/dwd/bin/python -I sbom.py --system >/sbom.cdx.json
 FROM system
 # The base image has no bytecode for the standard library, and Python cannot cache it on a read-only root.
 # A new volume copies the mode of its mount point, and must be writable under any --user.
+# Compose files for MinIO mount /data and /root/.minio/certs, and call its programs by name.
 RUN groupadd --gid 7400 dwd \
  && useradd --uid 7400 --gid dwd --home-dir /var/lib/dwd --shell /usr/sbin/nologin dwd \
- && install -d -o dwd -g dwd -m 1777 /var/lib/dwd /operator /tokens \
+ && install -d -o dwd -g dwd -m 1777 /var/lib/dwd /operator /tokens /data \
+ && chmod 711 /root \
+ && ln -s /usr/local/bin/dwd-node /usr/bin/minio && ln -s /usr/local/bin/dwd-node /usr/bin/docker-entrypoint.sh \
  && install -d /etc/dwd /usr/share/dwd \
  && rm -rf /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip \
  && python -m compileall -q -x '/(tests?|idlelib|lib2to3|tkinter|turtledemo)/' \
@@ -52,6 +55,7 @@ COPY --from=build /sbom.cdx.json /usr/share/dwd/sbom.cdx.json
 COPY deploy/dwd.toml /etc/dwd/dwd.toml
 COPY --chmod=0755 deploy/docker/node.sh /usr/local/bin/dwd-node
 COPY --chmod=0755 deploy/docker/health.py /usr/local/bin/dwd-health
+COPY --chmod=0755 deploy/docker/mc.py /usr/bin/mc
 ARG RELEASE
 ARG REVISION
 LABEL org.opencontainers.image.title=dwd \
@@ -60,12 +64,13 @@ LABEL org.opencontainers.image.title=dwd \
       org.opencontainers.image.version=$RELEASE \
       org.opencontainers.image.revision=$REVISION
 ENV HOME=/var/lib/dwd PATH=/opt/dwd/bin:/usr/local/bin:/usr/bin:/bin PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
-# Numeric, so that Kubernetes can verify that the user is not root.
-USER 7400:7400
 WORKDIR /var/lib/dwd
-VOLUME /var/lib/dwd
-EXPOSE 7400 7403 7480 7490
+VOLUME /var/lib/dwd /data
+EXPOSE 7400 7403 7480 7490 9000
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=15s --timeout=5s --start-period=60s --retries=3 CMD ["dwd-health"]
 ENTRYPOINT ["dwd-node"]
 CMD ["dwd", "run", "--config", "/etc/dwd/dwd.toml"]
+# Numeric, so that Kubernetes can verify that the user is not root. The tag RELEASE-root has 0:0, as MinIO's image does.
+ARG RUN_AS=7400:7400
+USER $RUN_AS

@@ -13,12 +13,13 @@ from pathlib import Path
 
 CONFIG = Path("/etc/dwd/dwd.toml")
 QUICKSTART_CONFIG = Path("/var/lib/dwd/quickstart/dwd.toml")
+SERVER_CONFIG = Path("/var/lib/dwd/.server/dwd.toml")
 SECONDS = 3
 
 
 def setting(section: str, key: str) -> str:
     """Reads a setting as the daemon does: the variable first, then the file."""
-    config = QUICKSTART_CONFIG if QUICKSTART_CONFIG.exists() else CONFIG
+    config = next((path for path in (SERVER_CONFIG, QUICKSTART_CONFIG) if path.exists()), CONFIG)
     in_file: str = tomllib.loads(config.read_text("utf-8-sig")).get(section, {}).get(key, "")
     return os.environ.get(f"DWD_{section}_{key}".upper(), in_file)
 

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Entry point of the image. It sets up the node on the first start, then runs the daemon. Arguments:
 #   quickstart [OPTION]   run a store of one node, set up by the variables DWD_QUICKSTART_*
+#   server DIR...         run a store of one node, with the options and variables of `minio server`
 #   first                 create the cluster
 #   join                  wait for this node's token in /tokens, and join the cluster
 #   invite NAME...        (not a node) create the join tokens of the other nodes, once
@@ -23,15 +24,36 @@ first | join | "dwd run"*)
   ;;
 esac
 
-case "${1:?quickstart, first, join, invite, apply or a command}" in
+# Selects the store for `docker exec CONTAINER dwctl`.
+select_store() {
+  current=/var/lib/dwd/.config/dwctl/current
+  [ -s "$current" ] || { mkdir -p "${current%/*}" && echo "$1/operator" >"$current"; }
+}
+
+case "${1:?quickstart, server, first, join, invite, apply or a command}" in
+--version | --help | -h)
+  exec dwd "$1"
+  ;;
+server | -*)
+  # MinIO also takes options before the word `server`.
+  command=
+  for word in "$@"; do
+    shift
+    if [ "$word" = server ] && [ -z "$command" ]; then command=$word; else set -- "$@" "$word"; fi
+  done
+  # MinIO's image has its home in /root. A later --certs-dir overrides this one.
+  if [ -e /root/.minio/certs ] || { [ -e /root/.minio ] && [ ! -x /root/.minio ]; }; then
+    set -- --certs-dir /root/.minio/certs "$@"
+  fi
+  select_store /var/lib/dwd/.server || true
+  exec env --block-signal=TERM dwd "${command:?options need the command server}" --link /var/lib/dwd/.server "$@"
+  ;;
 quickstart)
   shift
   if [ ! -e "$store/dwd.toml" ]; then
     set -- --s3 "${DWD_LISTEN_S3:-0.0.0.0:7480}" --admin "${DWD_LISTEN_ADMIN:-0.0.0.0:7490}" "$@"
   fi
-  # Selects the store for `docker exec CONTAINER dwctl`.
-  current=/var/lib/dwd/.config/dwctl/current
-  [ -s "$current" ] || { mkdir -p "${current%/*}" && echo "$store/operator" >"$current"; }
+  select_store "$store"
   # Process 1 loses a signal that has no handler yet, unless it is blocked. dwd unblocks it.
   exec env --block-signal=TERM dwd quickstart --dir "$store" "$@"
   ;;

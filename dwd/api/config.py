@@ -67,6 +67,13 @@ class S3(Section):
             "console use it. Empty: the region's S3 URL, or else this node's address."
         ),
     )
+    other_domains: Annotated[
+        tuple[Annotated[str, Field(pattern=r"^[a-z0-9-]+(\.[a-z0-9-]+)*$")], ...], BeforeValidator(split_list)
+    ] = Field(
+        default=(),
+        max_length=16,
+        description="More domains for virtual-hosted-style requests. Comma-separated in an environment variable.",
+    )
     website_domain: str = Field(
         default="",
         pattern=r"^([a-z0-9-]+(\.[a-z0-9-]+)*)?$",

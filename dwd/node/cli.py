@@ -34,6 +34,7 @@ from dwd.node.commands.pod import pod
 from dwd.node.commands.quickstart import quickstart
 from dwd.node.commands.rejoin import rejoin
 from dwd.node.commands.restore_metadata import restore_metadata
+from dwd.node.commands.server import server
 from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ app = typer.Typer(
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 app.command()(quickstart)
+app.command()(server)
 app.command()(about)
 app.command()(trial)
 app.command()(examine)

@@ -14,6 +14,7 @@ failed fsync or a broken invariant, sets `failure` and requests a shutdown of th
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from functools import partial
@@ -60,12 +61,14 @@ _log = structlog.get_logger("dwd.node")
 READY_SECONDS = 0.1
 """How often a starting node checks whether it is ready, so that it can notify its supervisor."""
 SET_UP_CHECK = "setup"
+SET_UP_SECONDS_MAX = 60.0
+"""How long S3 of an existing store waits for the setup. A full or damaged store must still serve what it can."""
 
 SetUp = Callable[[AdminContext], Awaitable[None]]
 """A setup callback that runs once the node is serving.
 
-The health probes `started` and `ready` fail until the callback returns. If the callback raises an error, the node
-stops.
+The health probes `started` and `ready` fail until the callback returns, and S3 answers 503. If the callback raises an
+error, the node stops.
 """
 
 
@@ -129,9 +132,10 @@ class Daemon:
         stack.callback(start_disk_workers(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
         checks = {SET_UP_CHECK: self._explain_pending_setup} if self._pending_set_up else {}
-        listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
-        self._listeners = listeners
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
+        serve_at = node_context.clock.monotonic() + SET_UP_SECONDS_MAX if bootstrap is None else math.inf
+        opening = Listeners.open(background, lag, shutdown, checks, partial(self._is_setting_up, serve_at))
+        listeners = self._listeners = await stack.enter_async_context(opening)
         if bootstrap is not None:
             await create_initial_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
             await propose_cluster(
@@ -198,6 +202,9 @@ class Daemon:
     def _on_task_failed(self, name: str, error: BaseException) -> None:
         _log.error("a node task failed", task=name)
         self._fail(error)
+
+    def _is_setting_up(self, serve_at: float) -> bool:
+        return self._pending_set_up is not None and self._ports.clock.monotonic() < serve_at
 
     def _explain_pending_setup(self) -> str:
         return "the store is still being set up" if self._pending_set_up else ""

@@ -17,6 +17,7 @@ from dwd.runtime.importing import speed_up_imports
 
 if TYPE_CHECKING:
     from dwd.node.config.settings import Settings
+    from dwd.node.setup.desired_state import DesiredState
 
 
 def quickstart(
@@ -30,6 +31,9 @@ def quickstart(
     minio_compatible: Annotated[
         bool, typer.Option("--minio-compatible", help="Create a store that follows MinIO where it differs from AWS.")
     ] = False,
+    as_minio: Annotated[
+        bool, typer.Option("--as-minio", help="Create a store that also has MinIO's policies and serves `mc admin`.")
+    ] = False,
 ) -> None:
     """Run a single-node store for personal use, and create it if it does not exist.
 
@@ -38,17 +42,11 @@ def quickstart(
     Every start sets up the key in DWD_QUICKSTART_ACCESS_KEY and DWD_QUICKSTART_SECRET_KEY, creates the buckets in
     DWD_QUICKSTART_BUCKETS, and applies the configuration file named by DWD_QUICKSTART_APPLY.
     """
-    # A container's process 1 has no default handlers. The steps before the daemon sets its own can stop anywhere.
-    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+    exit_on_sigterm()
     with speed_up_imports():
-        from dwd.node.main import run_daemon
-        from dwd.node.setup.desired_state import DesiredState, read_desired_state
-        from dwd.node.setup.owner_certificate import find_due_certificate
-        from dwd.node.setup.provisioning import provision
+        from dwd.node.setup.desired_state import read_desired_state
         from dwd.node.setup.quickstart import default_folder, prepare_store
         from dwd.runtime.clock import SystemClock, SystemRng
-        from dwd.runtime.notify import create_notifier
 
     folder = (directory or default_folder(os.environ)).absolute()
     listen = {key: address for key, address in (("s3", s3), ("admin", admin), ("grpc", grpc)) if address}
@@ -60,21 +58,47 @@ def quickstart(
         clock=SystemClock(),
         rng=SystemRng(),
         minio_compatible=minio_compatible,
+        as_minio=as_minio,
         first_key=desired.key,
     )
+    run_store(folder, settings, desired)
+
+
+def exit_on_sigterm() -> None:
+    """Handles SIGTERM until the daemon does, because a container's process 1 has no default handlers."""
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+
+def run_store(folder: Path, settings: Settings, desired: DesiredState, *, quiet: bool = False) -> None:
+    """Runs the daemon of a prepared store, sets the store up, and exits when the daemon stops."""
+    with speed_up_imports():
+        from dwd.node.main import run_daemon
+        from dwd.node.setup.desired_state import DesiredState
+        from dwd.node.setup.owner_certificate import find_due_certificate
+        from dwd.node.setup.provisioning import provision
+        from dwd.runtime.clock import SystemClock
+        from dwd.runtime.notify import create_notifier
+
     is_set_up = desired == DesiredState() and find_due_certificate(folder, SystemClock()) is None
     set_up = None if is_set_up else partial(provision, folder, settings, desired)
-    notifier = create_notifier(os.environ, greet=lambda: _print_welcome(folder, settings))
+    notifier = create_notifier(os.environ, greet=lambda: None if quiet else _print_welcome(folder, settings))
     sys.exit(run_daemon(settings, notifier=notifier, set_up=set_up))
 
 
 def _print_welcome(folder: Path, settings: Settings) -> None:
+    from dwd.net.pki.identity import SEALING_FILE
     from dwd.node.setup.quickstart import ENV, local_s3_url
 
-    print_line(
-        f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}\n\n"
+    protection = (
         "One node with one disk keeps one copy of each object (profile none). If the disk fails, all data is lost.\n"
-        "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`\n\n"
+        "To keep more copies, add disks or nodes: `dwctl help start-small-and-grow`"
+        if len(settings.devices) == 1
+        else f"This node has {len(settings.devices)} devices. `dwctl cluster status` says what a failure would cost.\n"
+        f"Keep a copy of {settings.node.identity_dir / SEALING_FILE} elsewhere: you need it if that disk fails."
+    )
+    print_line(
+        f"dwd is serving S3 at {local_s3_url(settings)}, from {folder}\n\n{protection}\n\n"
         f"In another terminal:\n  . {quote_for_shell(folder / ENV)}\n"
         "  aws s3 mb s3://photos\n  dwctl cluster status\n\n"
         "Press Ctrl-C to stop the store. Run the same command to start it again."

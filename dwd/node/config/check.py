@@ -40,7 +40,7 @@ def check(settings: Settings, *, clock: Clock, own_ports: Container[int] = ()) -
         *_check_certificates(settings, clock),
         *_check_egress(settings),
         *_check_hook(settings.upgrade.hook),
-        *_check_listeners(settings, own_ports),
+        *check_listeners(settings, own_ports),
     ]
 
 
@@ -173,7 +173,7 @@ def _find_read_error(path: Path) -> str | None:
     return None
 
 
-def _check_listeners(settings: Settings, own_ports: Container[int]) -> Iterator[Fault]:
+def check_listeners(settings: Settings, own_ports: Container[int] = ()) -> Iterator[Fault]:
     for name, address in settings.listen_addresses.items():
         if address.port in own_ports:
             continue

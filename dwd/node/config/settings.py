@@ -173,7 +173,9 @@ def _check_s3(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
     for section in ("s3", "rest", "postgres"):
         if getattr(settings, section).proxy_protocol and not s3.trusted_proxies:
             yield _build_fault((f"{section}.proxy_protocol", "s3.trusted_proxies"), "requires trusted_proxies")
-    if s3.website_domain and f".{s3.domain}".endswith(f".{s3.website_domain}"):
+    if s3.website_domain and any(
+        f".{name}".endswith(f".{s3.website_domain}") for name in (s3.domain, *s3.other_domains)
+    ):
         yield _build_fault(("s3.website_domain", "s3.domain"), "must not be the S3 domain, or a parent of it")
 
 

@@ -101,6 +101,8 @@ class DaemonState(_Message):
     stopping: Admission | None = None
     """Whether to keep answering clients or to refuse them while the daemon stops, or None if it is not stopping."""
     is_overloaded: bool = False
+    is_setting_up: bool = False
+    """If true, a worker forwards every request to the daemon, which knows when the setup ends."""
     sampling_secret: bytes = Field(default=b"", repr=False)
 
 

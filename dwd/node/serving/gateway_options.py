@@ -38,7 +38,7 @@ def gateway_options(
         port=settings.listen.s3.port,
         region=settings.s3.region,
         any_region=settings.s3.any_region,
-        domains=(settings.s3.domain,) if settings.s3.domain else (),
+        domains=tuple(sorted(filter(None, (settings.s3.domain, *settings.s3.other_domains)), key=len, reverse=True)),
         website_domain=settings.s3.website_domain,
         proxies=TrustedProxies(proxies, proxy_protocol=settings.s3.proxy_protocol) if proxies else None,
         tls=tls.context if tls else None,

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from pathlib import Path
 
+from dwd.api.admin.remotes import RemoteSpec
 from dwd.api.admin.users import check_imported_key
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
@@ -22,28 +23,31 @@ class DesiredState:
     key: AccessKey | None = None
     buckets: tuple[str, ...] = ()
     file: Path | None = None
+    webhooks: tuple[RemoteSpec, ...] | None = None
+    """The webhook targets of `dwd server`, which replace those of its earlier starts."""
 
 
 def read_desired_state(environment: Mapping[str, str]) -> DesiredState:
     """Parses the quickstart variables. Raises InvalidArgument, which names the invalid one."""
     file = Path(environment[APPLY]).absolute() if environment.get(APPLY) else None
-    return DesiredState(key=_read_key(environment), buckets=_read_buckets(environment), file=file)
+    return DesiredState(key=read_key(environment, KEY_ID, KEY_SECRET), buckets=_read_buckets(environment), file=file)
 
 
-def _read_key(environment: Mapping[str, str]) -> AccessKey | None:
-    key_id, secret = _read_value(environment, KEY_ID), _read_value(environment, KEY_SECRET)
+def read_key(environment: Mapping[str, str], id_variable: str, secret_variable: str) -> AccessKey | None:
+    """Returns the key in two variables or their files, or None if neither is set. Raises InvalidArgument."""
+    key_id, secret = _read_value(environment, id_variable), _read_value(environment, secret_variable)
     if key_id is None and secret is None:
         return None
     if not key_id or not secret:
-        hint = f"set both {KEY_ID} and {KEY_SECRET}, or neither for a generated key"
-        raise _variable_error(f"{KEY_SECRET if key_id else KEY_ID} is empty or not set", hint)
+        hint = f"set both {id_variable} and {secret_variable}"
+        raise _variable_error(f"{secret_variable if key_id else id_variable} is empty or not set", hint)
     key = AccessKey(id=key_id, secret=secret)
     try:
         check_imported_key(key)
     except InvalidArgument as error:
         if error.code == "key.bad_secret":
-            raise _variable_error(f"{KEY_SECRET} is not valid", error.message) from None
-        raise _variable_error(f"{KEY_ID} is not valid", f"allowed: {error.fields['allowed']}") from None
+            raise _variable_error(f"{secret_variable} is not valid", error.message) from None
+        raise _variable_error(f"{id_variable} is not valid", f"allowed: {error.fields['allowed']}") from None
     return key
 
 

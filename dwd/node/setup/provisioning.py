@@ -1,4 +1,4 @@
-"""Sets up a running quickstart store: runs `dwctl apply` on a file, sets the access key, then creates buckets.
+"""Sets up a running quickstart store: runs `dwctl apply` on a file, then sets the key, buckets and webhooks.
 
 The file is applied first, so that nothing has changed yet if it turns out to be invalid. Every step may be repeated.
 """
@@ -13,12 +13,13 @@ from pathlib import Path
 
 import structlog
 
-from dwd.api.admin import deleted_keys, iam, users
+from dwd.api.admin import deleted_keys, iam, remotes, users
 from dwd.api.admin.context import AdminContext
 from dwd.base.errors import AlreadyExists, Conflict, DwError, InvalidArgument, NotFound, Unavailable
 from dwd.base.exits import Exit, exit_code
+from dwd.base.notifications import MINIO_WEBHOOK
 from dwd.net.keys.access_keys import AccessKey
-from dwd.node.config.quickstart_variables import APPLY, KEY_ID, KEY_SECRET
+from dwd.node.config.quickstart_variables import APPLY, KEY_SECRET
 from dwd.node.config.settings import Settings
 from dwd.node.identity.operator_issue import issue_operator_certificate
 from dwd.node.setup.desired_state import DesiredState
@@ -30,6 +31,7 @@ from dwd.regions.approval_delay import read_delay_seconds
 
 OPERATOR_NAME = "quickstart"
 RETRY_SECONDS_MAX = 60
+_WEBHOOK_AUTHOR = "dwd server"
 _CLIENT = "dwctl"
 """The client's package name. The client runs as a subprocess, and the daemon never imports it."""
 _TEMPORARY = (Exit.UNAVAILABLE, Exit.OUTCOME_UNKNOWN)
@@ -50,12 +52,14 @@ async def provision(folder: Path, settings: Settings, desired: DesiredState, con
             if desired.file is not None:
                 await _apply_file(context, settings, desired.file, folder / ".apply")
             if desired.key is not None and await _is_revoked(context, desired.key):
-                hint = f"put a new secret in {KEY_SECRET}"
+                hint = f"put a new secret in {KEY_SECRET}, or for `dwd server` in MINIO_ROOT_PASSWORD"
                 _log.warning("the key was not set up, because its secret was revoked", key=desired.key.id, hint=hint)
             elif desired.key is not None:
                 await _set_key(context, folder, desired.key)
                 await asyncio.to_thread(write_key_files, folder, settings, desired.key)
             await _create_buckets(context, desired.buckets)
+            if desired.webhooks is not None:
+                await _set_webhooks(context, desired.webhooks)
         except DwError as error:
             if exit_code(error) not in _TEMPORARY:
                 raise
@@ -117,7 +121,9 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
     with suppress(NotFound):
         is_current = await users.matches_key_secret(context, key.id, key.secret)
         if key.id not in own_ids:
-            raise Conflict("quickstart.key_taken", f"the key in {KEY_ID} is another user's", hint="choose another ID")
+            raise Conflict(
+                "quickstart.key_taken", "the key in the variables is another user's", hint="choose another ID"
+            )
     stale_ids = {await asyncio.to_thread(read_env_key_id, folder)} - {key.id}
     if not is_current:  # nothing is deleted unless the new key can be created
         iam.require_iam_support(context)
@@ -128,6 +134,22 @@ async def _set_key(context: AdminContext, folder: Path, key: AccessKey) -> None:
     await asyncio.to_thread(record_env_key_id, folder, key.id)
     if not is_current:
         await users.create_access_key(context, FIRST_USER, given=key)
+
+
+async def _set_webhooks(context: AdminContext, webhooks: tuple[remotes.RemoteSpec, ...]) -> None:
+    """Stores the targets, and removes those that only an earlier start asked for. Other remotes stay as they are."""
+    names = {webhook.name for webhook in webhooks}
+    for remote in await remotes.list_remotes(context):
+        if remote.name in names and remote.access_key != MINIO_WEBHOOK:
+            message = f"the remote {remote.name} exists, and is not a webhook for MinIO's events"
+            raise Conflict("server.remote_taken", message, hint="give the webhook's variables another suffix")
+        if remote.name not in names and remote.changed_by == _WEBHOOK_AUTHOR:
+            try:
+                await remotes.remove_remote(context, remote.name, by=_WEBHOOK_AUTHOR)
+            except Conflict as error:
+                _log.warning("a webhook without variables stays in use", remote=remote.name, error=error.message)
+    for webhook in webhooks:
+        await remotes.set_remote(context, webhook, by=_WEBHOOK_AUTHOR)
 
 
 async def _create_buckets(context: AdminContext, names: tuple[str, ...]) -> None:

@@ -4,6 +4,7 @@
     env          the variables for S3 clients and dwctl, with the secret key
     operator/    the certificate for dwctl
     .minio       present if the store was created with --minio-compatible
+    .as-minio    present if the store was created to stand in for MinIO
     .key-id      the ID of the access key last specified in the environment
     identity/ data/
 
@@ -27,7 +28,7 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.net.pki import identity
 from dwd.node.config.check import check
 from dwd.node.config.faults import build_config_error
-from dwd.node.config.load import load
+from dwd.node.config.load import load, load_with_faults
 from dwd.node.config.settings import Settings
 from dwd.node.setup.initialise import initialise
 from dwd.runtime import portable
@@ -37,6 +38,7 @@ from dwd.runtime.system_errors import translate_os_error
 
 CONFIG, ENV, OPERATOR = "dwd.toml", "env", "operator"
 MINIO_MARK = ".minio"
+AS_MINIO_MARK = ".as-minio"
 GIVEN_KEY_ID = ".key-id"
 
 
@@ -53,6 +55,7 @@ def prepare_store(
     clock: Clock,
     rng: Rng,
     minio_compatible: bool = False,
+    as_minio: bool = False,
     first_key: AccessKey | None = None,
 ) -> Settings:
     """Creates the store if it does not exist, and returns its settings.
@@ -62,19 +65,18 @@ def prepare_store(
     config = folder / CONFIG
     try:
         if not portable.exists(config):
-            _write_config(folder, listen, environment, clock)
+            _write_config(folder, _render_config(folder, listen, as_minio=as_minio), environment, clock)
     except OSError as error:
         raise translate_os_error(error, f"creating a store in {folder}") from error
     settings = load(config, environment)
-    for key, address in listen.items():
-        if _parse_address(address) != getattr(settings.listen, key):
-            hint = f"omit --{key}, or change listen.{key} in {config}"
-            raise Conflict("quickstart.other_address", f"the store in {folder} uses a different address", hint=hint)
+    _require_same_addresses(folder, listen, settings)
     if not identity.exists(settings.node.identity_dir):
         if portable.exists(folder / ENV):  # a new store would overwrite the keys of the one that was here
             hint = "restore the identity, or create another store with --dir"
             raise Conflict("quickstart.moved", f"the identity of the store in {folder} is missing", hint=hint)
-        if minio_compatible:
+        if as_minio:
+            write_private(folder / AS_MINIO_MARK, b"")
+        if minio_compatible or as_minio:
             write_private(folder / MINIO_MARK, b"")
         record_env_key_id(folder, first_key.id if first_key else "")
         initialise(
@@ -84,8 +86,12 @@ def prepare_store(
             clock=clock,
             rng=rng,
             minio_compatible=portable.exists(folder / MINIO_MARK),
+            as_minio=portable.exists(folder / AS_MINIO_MARK),
             first_key=first_key,
         )
+    elif as_minio and not portable.exists(folder / AS_MINIO_MARK):
+        hint = "its policies would change their meaning; start it without --as-minio, or use another directory"
+        raise Conflict("quickstart.exists", f"the store in {folder} was not created to stand in for MinIO", hint=hint)
     elif minio_compatible and not portable.exists(folder / MINIO_MARK):
         hint = "start it without --minio-compatible, and run `dwctl settings set objects.minio_compatible on`"
         raise Conflict("quickstart.exists", f"the store in {folder} was created without MinIO compatibility", hint=hint)
@@ -116,21 +122,35 @@ def write_key_files(folder: Path, settings: Settings, key: AccessKey) -> None:
     _write_env(folder, settings)
 
 
-def _write_config(folder: Path, listen: Mapping[str, str], environment: Mapping[str, str], clock: Clock) -> None:
+def load_draft(text: str, environment: Mapping[str, str]) -> Settings:
+    """Loads settings that are not in their file yet. Raises InvalidArgument."""
+    with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="dwd-", suffix=".toml") as draft:
+        draft.write(text)
+        draft.flush()
+        settings, _, faults = load_with_faults(Path(draft.name), environment)
+    if faults:
+        raise build_config_error("the store's configuration", faults)
+    return settings
+
+
+def _write_config(folder: Path, text: str, environment: Mapping[str, str], clock: Clock) -> None:
     """Validates the initial settings, and writes them only if a daemon could start with them."""
     if portable.is_dir(folder) and any(
         path.name not in {f".{CONFIG}.new", *SYSTEM_ENTRIES} for path in folder.iterdir()
     ):
         hint = "pass a new or empty directory with --dir"
         raise InvalidArgument("quickstart.not_empty", f"{folder} is not empty", hint=hint)
-    text = _render_config(folder, listen)
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8", prefix="dwd-", suffix=".toml") as draft:
-        draft.write(text)
-        draft.flush()
-        faults = check(load(Path(draft.name), environment), clock=clock)
+    faults = check(load_draft(text, environment), clock=clock)
     if faults:
         raise build_config_error("a new store (use --s3, --admin and --grpc for other addresses)", faults)
     write_private(folder / CONFIG, text.encode())
+
+
+def _require_same_addresses(folder: Path, listen: Mapping[str, str], settings: Settings) -> None:
+    for key, address in listen.items():
+        if _parse_address(address) != getattr(settings.listen, key):
+            hint = f"omit --{key}, or change listen.{key} in {folder / CONFIG}"
+            raise Conflict("quickstart.other_address", f"the store in {folder} uses a different address", hint=hint)
 
 
 def _parse_address(text: str) -> Address | None:
@@ -139,7 +159,7 @@ def _parse_address(text: str) -> Address | None:
     return None
 
 
-def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
+def _render_config(folder: Path, listen: Mapping[str, str], *, as_minio: bool) -> str:
     def quote(value: object) -> str:
         return json.dumps(str(value), ensure_ascii=False)
 
@@ -160,6 +180,7 @@ def _render_config(folder: Path, listen: Mapping[str, str]) -> str:
         "",
         "[telemetry]",
         'log_level = "warning"',
+        *(["", "[console]", "users = true"] if as_minio else []),
     ]
     return "\n".join(lines) + "\n"
 

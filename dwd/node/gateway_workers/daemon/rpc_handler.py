@@ -81,6 +81,7 @@ class WorkerRpcHandler:
             suspects_generation=self._middleware.suspects.generation,
             stopping=self._stopping(),
             is_overloaded=self._server.queue.is_overloaded(),
+            is_setting_up=self._server.is_setting_up(),
             sampling_secret=self._middleware.sampling_secret,
         )
 

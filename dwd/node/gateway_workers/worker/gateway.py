@@ -176,11 +176,11 @@ class Gateway:
     def _can_handle_locally(self, head: RequestHead, operation: Operation) -> bool:
         """Returns whether this worker can handle the request without the daemon.
 
-        Returns False while the worker's list of suspected callers is outdated.
+        Returns False while the worker's list of suspected callers is outdated, or the store is being set up.
         """
         self._daemon.catch_up()
         knows_suspects = self._counters.suspects_generation == self._news.suspects_generation
-        return knows_suspects and self._triage.can_handle_locally(head, operation)
+        return knows_suspects and not self._news.is_setting_up and self._triage.can_handle_locally(head, operation)
 
     def _needs_daemon_check(self, request: Request) -> bool:
         return self._triage.needs_daemon_check(request.bucket, request.effect)

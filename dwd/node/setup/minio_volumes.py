@@ -1,0 +1,91 @@
+"""Examines the directories of `dwd server`, which MinIO calls volumes. Nothing here changes them.
+
+DIR/.dwd/store/     a quickstart store; only in the directory that came first when it was created
+DIR/.dwd/device/    a device
+DIR/NAME/           asks for a bucket, since scripts for MinIO create buckets with mkdir
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+
+from dwd.base.errors import InvalidArgument, SafetyRefused
+from dwd.node.config.settings import DEVICES_MAX
+from dwd.objects.core.names import NEW_BUCKET_NAME
+
+STORE, DEVICE = Path(".dwd/store"), Path(".dwd/device")
+_RANGE = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
+
+
+def parse_volumes(arguments: Sequence[str]) -> list[Path]:
+    """Expands ranges like /data{1...4}, and returns absolute paths. Raises InvalidArgument."""
+    if any("://" in argument for argument in arguments):
+        hint = "form a cluster with `dwd init` and `dwd join`; see `dwctl help containers`"
+        raise InvalidArgument("server.hosts", "`dwd server` takes directories of one machine, not hosts", hint=hint)
+    names = list(islice((name for argument in arguments for name in _expand(argument)), DEVICES_MAX + 1))
+    volumes = [Path(os.path.realpath(name)) for name in names if name]
+    if not 1 <= len(names) <= DEVICES_MAX or len(set(volumes)) < len(names):
+        message = f"`dwd server` needs 1 to {DEVICES_MAX} different directories"
+        raise InvalidArgument("server.directories", message, hint="for example: dwd server /data")
+    return volumes
+
+
+def find_store(volumes: Sequence[Path]) -> Path:
+    """Returns the directory of the store, or the one for a new store.
+
+    Raises SafetyRefused if a new store would hide data, or if the volumes have several stores.
+    """
+    for volume in volumes:
+        names = list_names(volume)
+        if ".minio.sys" in names:
+            hint = "give dwd a new volume, run MinIO beside it, and follow `dwctl help migrate-minio`"
+            raise SafetyRefused("server.minio_data", f"{volume} holds MinIO's data, which dwd cannot read", hint=hint)
+        if list_names(volume / "identity") or list_names(volume / "quickstart" / "identity"):
+            hint = "start it with the command that created it, or use another directory"
+            raise SafetyRefused(
+                "server.other_store", f"{volume} holds a store that is not from `dwd server`", hint=hint
+            )
+    stores = [volume / STORE for volume in volumes if list_names(volume / STORE)]
+    if stores[1:]:
+        message = f"{stores[0]} and {stores[1]} are different stores"
+        raise SafetyRefused("server.other_store", message, hint="list only the directories of one store")
+    if not stores and any(list_names(volume / DEVICE) for volume in volumes):
+        hint = "mount and list the store's first directory; if it is lost, see `dwctl help replace-minio`"
+        raise SafetyRefused("server.no_metadata", f"the directories hold data, but none has {STORE}", hint=hint)
+    return stores[0] if stores else volumes[0] / STORE
+
+
+def find_bucket_directories(volumes: Sequence[Path]) -> list[Path]:
+    directories = []
+    for volume in volumes:
+        for name in list_names(volume):
+            with suppress(InvalidArgument, OSError):
+                NEW_BUCKET_NAME.check(name)
+                if (volume / name).is_dir():
+                    directories.append(volume / name)
+    return directories
+
+
+def list_names(directory: Path) -> list[str]:
+    """Lists a directory. An unreadable one counts as empty, so that a failed disk does not stop the store."""
+    try:
+        return sorted(path.name for path in directory.iterdir())
+    except OSError:
+        return []
+
+
+def _expand(argument: str) -> Iterator[str]:
+    match = _RANGE.search(argument)
+    if match is not None and int(match[1]) <= int(match[2]):
+        for number in range(int(match[1]), int(match[2]) + 1):
+            yield from _expand(argument.replace(match[0], str(number).zfill(len(match[1])), 1))
+    elif re.search(r"\{.*\.\..*\}", argument):
+        hint = "write rising numbers with three dots, like /data{1...4}"
+        raise InvalidArgument("server.directories", f"the range in {argument!r} is not valid", hint=hint)
+    else:
+        yield argument

@@ -1,0 +1,130 @@
+"""What `dwd server` makes of MinIO's options, variables and directories, up to the start of the daemon."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from typer.testing import CliRunner
+
+from dwctl.dev.layout import free_ports
+from dwd.base.errors import Conflict, DwError
+from dwd.base.exits import report
+from dwd.net.keys.access_keys import AccessKey
+from dwd.node.cli import app
+from dwd.node.commands import server
+from dwd.node.serving.gateway_options import gateway_options
+from dwd.node.setup.quickstart import prepare_store
+from dwd.runtime.clock import SystemClock, SystemRng
+from perf.peers.minio import write_certificates
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    started = SimpleNamespace()
+
+    def record(folder, settings, desired, **_):
+        started.folder, started.settings, started.desired = folder, settings, desired
+
+    def run(words, **variables):
+        names = ("MINIO_ADDRESS", "MINIO_CONSOLE_ADDRESS", "DWD_LISTEN_GRPC")
+        env = {name: f"127.0.0.1:{port}" for name, port in zip(names, free_ports(3), strict=True)}
+        env |= {"HOME": str(tmp_path), "MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": "hidden-secret"}
+        env |= {f"MINIO_{name}": value for name, value in variables.items()}
+        result = CliRunner().invoke(app, f"server {words}", env=env, catch_exceptions=False)
+        assert result.exit_code == 0, result.output
+        started.output = result.output
+        return started
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(server, "run_store", record)
+    monkeypatch.setattr(server, "exit_on_sigterm", lambda: None)
+    return run
+
+
+def test_variables_are_applied_or_named_at_every_start(start):
+    Path("env").write_text('# a comment\r\nexport MINIO_ROOT_PASSWORD="from the=file"\r\nMINIO_VOLUMES=data\r\n')
+    first = start("", CONFIG_ENV_FILE="env", DOMAIN="Minio,s3.minio", REGION="eu-1", SCANNER_SPEED="hidden")
+    assert first.desired.key == AccessKey(id="root", secret="from the=file")
+    assert gateway_options(first.settings, 100, None).domains == ("s3.minio", "minio")
+    assert first.settings.s3.region == "eu-1"
+    assert "MINIO_SCANNER_SPEED" in first.output
+    assert "MINIO_DOMAIN" not in first.output
+    assert "hidden" not in first.output
+    second = start("data", BROWSER="off", KMS_AUTO_ENCRYPTION="off").settings
+    assert (second.s3.domain, second.console.enabled) == ("", False)
+
+
+@pytest.mark.parametrize(
+    ("words", "variables", "message"),
+    [
+        ("data", {"ROOT_USER": "", "ROOT_PASSWORD": ""}, "no default password"),
+        ("data", {"ROOT_PASSWORD": "hidden"}, "MINIO_ROOT_PASSWORD is not valid"),
+        ("data", {"KMS_SECRET_KEY": "hidden"}, "MINIO_KMS_SECRET_KEY concerns"),
+        ("data", {"IDENTITY_OPENID_CLIENT_SECRET": "hidden"}, "concerns access"),
+        ("data", {"API_ROOT_ACCESS": "off"}, "concerns access"),
+        ("data", {"API_CORS_ALLOW_ORIGIN": "https://app.test"}, "CORS rules"),
+        ("data", {"SERVER_URL": "nonsense"}, "MINIO_SERVER_URL is not valid"),
+        ("data", {"NOTIFY_WEBHOOK_ENABLE_A": "on"}, "MINIO_NOTIFY_WEBHOOK_ENDPOINT_A"),
+        ("data --address 9000", {}, "--address is not valid"),
+        ("data --certs-dir missing", {}, "cannot read"),
+        ("http://node{1...4}/data", {}, "dwd join"),
+        ("data{1..4}", {}, "three dots"),
+        ("data{1...999999999}", {}, "1 to 64"),
+        ("data ./data", {}, "different directories"),
+        ("", {}, "dwd server /data"),
+    ],
+)
+def test_bad_input_is_refused_and_creates_nothing(start, tmp_path, words, variables, message):
+    with pytest.raises(DwError) as caught:
+        start(words, **variables)
+    assert message in report(caught.value)
+    assert "hidden" not in report(caught.value)
+    assert not list(tmp_path.iterdir())
+
+
+def test_volume_with_minio_data_is_left_alone(start, tmp_path):
+    Path("d2/.minio.sys").mkdir(parents=True)
+    with pytest.raises(DwError, match="holds MinIO's data"):
+        start("d1 d2")
+    assert not list(tmp_path.rglob(".dwd"))
+
+
+def test_directories_may_be_added_and_reordered_but_not_dropped(start, tmp_path):
+    folder = start("d{09...10}").folder
+    Path("d10/.dwd/device/data").touch()
+    grown = start("d11 d10 d09")
+    assert grown.folder == folder == tmp_path / "d09/.dwd/store"
+    assert len(grown.settings.devices) == 3
+    with pytest.raises(DwError, match="has 3 directories"):
+        start("d09 d10")
+    with pytest.raises(DwError, match="hold data, but none has"):
+        start("unmounted d10 d11")
+
+
+def test_directories_become_buckets_and_their_files_are_reported(start):
+    for name in ("app", "media/old", "lost+found"):
+        Path("data", name).mkdir(parents=True)
+    started = start("data")
+    assert started.desired.buckets == ("app", "media")
+    assert "data/media are not served" in started.output
+
+
+def test_certificates_serve_both_ports_and_half_a_pair_is_refused(start, tmp_path):
+    certificate = write_certificates(tmp_path / ".minio/certs", "127.0.0.1")
+    settings = start("data").settings
+    assert settings.tls.s3_certificate == settings.tls.admin_certificate == certificate
+    assert settings.egress.ca_file.read_text().strip() == certificate.read_text().strip()
+    certificate.unlink()
+    with pytest.raises(DwError, match=r"cannot read .*public\.crt"):
+        start("data")
+
+
+def test_existing_store_never_becomes_a_stand_in(start, tmp_path):
+    listen = dict.fromkeys(("s3", "admin", "grpc"), "127.0.0.1:0")
+    prepare_store(tmp_path / "data", listen, {}, clock=SystemClock(), rng=SystemRng(), minio_compatible=True)
+    with pytest.raises(Conflict, match="not created to stand in"):
+        prepare_store(tmp_path / "data", {}, {}, clock=SystemClock(), rng=SystemRng(), as_minio=True)
+    with pytest.raises(DwError, match="not from `dwd server`"):
+        start("data")
