@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 from dwctl.migration.minio_export import BUCKET_FILES
 from dwctl.migration.minio_lifecycle import translate_lifecycle
-from dwctl.migration.minio_policies import describe_stricter_access, is_same_policy, translate_minio_policy
 from dwctl.migration.plan import Plan
 from dwctl.migration.source import Source
 from dwctl.users import iter_users
 from dwd.base.errors import DwError
+from dwd.base.formats.minio_policies import describe_stricter_access, is_same_policy
 from dwd.base.units import join_first_few
 
 if TYPE_CHECKING:
@@ -160,7 +160,7 @@ class BucketPlanner:
     def _plan_policy(self, name: str, document: str, current: str) -> None:
         plan, client = self._plan, self._client
         try:
-            translated = translate_minio_policy(json.loads(document or "{}"), of_bucket=True)
+            translated = plan.translate_policy(json.loads(document or "{}"), of_bucket=True)
         except (ValueError, RecursionError):
             plan.omissions.append(f"bucket {name}: its policy, which is not JSON")
             return
@@ -174,11 +174,15 @@ class BucketPlanner:
             plan.omissions.append(f"bucket {name}: its policy, so it is private: {problem}")
             return
         if checked.public:
-            plan.notes.append(f"bucket {name} is public, as in MinIO; where {_COMPATIBLE} is off, also to users")
-        limits = dict.fromkeys(["versions and ACLs need actions of their own", *describe_stricter_access(document)])
-        plan.add_risk(f"under the policy of bucket {name}, {'; '.join(limits)}")
+            to_users = "" if checked.as_minio else f"; where {_COMPATIBLE} is off, also to users"
+            plan.notes.append(f"bucket {name} is public, as in MinIO{to_users}")
+        on_versions = [] if checked.as_minio else ["versions and ACLs need actions of their own"]
+        if limits := dict.fromkeys([*on_versions, *describe_stricter_access(document)]):
+            plan.add_risk(f"under the policy of bucket {name}, {'; '.join(limits)}")
         if translated.denies:
             plan.add_loss(f"the Deny in the policy of bucket {name} also applies to users, unlike in MinIO")
+            remedy = "remove the Deny, or move to a store from `dwd quickstart --as-minio`"
+            plan.omissions.append(f"bucket {name}: the exemption of users from its policy's Deny; {remedy}")
         request = client.configuration_pb.SetBucketPolicyRequest(
             bucket=name, document=translated.document, allow_public=checked.public
         )

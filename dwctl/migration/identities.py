@@ -16,15 +16,14 @@ from typing import TYPE_CHECKING
 
 from dwctl.credentials import now_unix_ms
 from dwctl.migration.minio_export import IamExport, Key
-from dwctl.migration.minio_policies import (
-    describe_stricter_access,
-    is_same_policy,
-    limit_key_policy,
-    translate_minio_policy,
-)
 from dwctl.migration.plan import Plan
 from dwctl.users import iter_users
 from dwd.base.errors import AlreadyExists, NotFound
+from dwd.base.formats.minio_policies import (
+    describe_stricter_access,
+    is_same_policy,
+    limit_key_policy,
+)
 from dwd.base.units import join_first_few
 from dwd.base.validation.names import NAME_CHARACTERS_MAX
 
@@ -112,7 +111,7 @@ class IdentityPlanner:
                 self._plan.conflicts.append(f"user {name} is not in the export; disable it, {_keep_user_hint(name)}")
 
     def _plan_policy(self, name: str, policy: object, *, is_used: bool) -> None:
-        plan, client, translated = self._plan, self._client, translate_minio_policy(policy)
+        plan, client, translated = self._plan, self._client, self._plan.translate_policy(policy)
         if translated.dropped and is_used:
             plan.notes.append(f"policy {name} loses {join_first_few(translated.dropped)}, which dwd does not have")
         if not translated.document:
@@ -241,7 +240,7 @@ class IdentityPlanner:
         if is_off:
             plan.notes.append(f"key {key.id} is disabled or expired, and is left out")
             return
-        translated = translate_minio_policy(key.policy or {})
+        translated = self._plan.translate_policy(key.policy or {})
         policy = translated.document
         problem = translated.problem or self._find_field_problem("key.id", key.id)
         if key.policy is not None and not problem:
@@ -308,7 +307,7 @@ class IdentityPlanner:
         if policy is None or not key.has_policy:
             return policy is None and not key.has_policy
         stored = self._client.ask(self._client.iam.GetAccessKey, self._client.iam_pb.GetAccessKeyRequest(id=key.id))
-        return is_same_policy(stored.policy, translate_minio_policy(policy).document or "{}")
+        return is_same_policy(stored.policy, self._plan.translate_policy(policy).document or "{}")
 
     def _find_field_problem(self, field: str, value: str) -> str:
         client = self._client

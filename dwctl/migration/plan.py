@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -10,6 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from dwctl.session import Client
 from dwd.base import gates
+from dwd.base.formats.minio_actions import LISTEN
+from dwd.base.formats.minio_policies import Translation, translate_minio_policy
 from dwd.base.units import counted
 
 if TYPE_CHECKING:
@@ -17,6 +20,7 @@ if TYPE_CHECKING:
 
 MINIO_COMPATIBLE_VERSION = gates.MINIO_COMPATIBILITY
 VERSION_SECONDS = 300.0
+_ANY_POLICY = '{"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}}'
 
 
 @dataclass(slots=True)
@@ -48,6 +52,7 @@ class Plan:
     risks: list[str] = field(default_factory=list)
     """The notes about single kinds of request that may be newly refused. The confirmation prompt repeats them."""
     _active_version: int | None = field(default=None, init=False)
+    _stands_in: bool | None = field(default=None, init=False)
 
     def add(self, noun: str, method: Callable[..., Any], request: object, *, after: str = "") -> None:
         """Adds a step that calls the RPC `method` with `request`.
@@ -63,6 +68,20 @@ class Plan:
         """Asks the cluster whether it would accept a policy or bucket configuration document, without storing it."""
         request = self.client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
         return self.client.ask(self.client.configuration.CheckDocument, request)
+
+    def stands_in_for_minio(self) -> bool:
+        if self._stands_in is None:
+            self._stands_in = self.check("iam-policy", _ANY_POLICY).as_minio
+        return self._stands_in
+
+    def translate_policy(self, policy: object, *, of_bucket: bool = False) -> Translation:
+        """Returns a MinIO policy as the cluster must store it. One that stands in for MinIO translates it itself."""
+        translated = translate_minio_policy(policy, of_bucket=of_bucket)
+        if not (translated.document and self.stands_in_for_minio()):
+            return translated
+        document = json.dumps(policy, separators=(",", ":"))
+        dropped = tuple(action for action in translated.dropped if action != LISTEN)
+        return Translation(document=document, dropped=dropped, denies=not of_bucket and '"Deny"' in document)
 
     def add_loss(self, note: str) -> None:
         self.notes.append(note)

@@ -41,7 +41,7 @@ from dwd.regions.failover.lag_limit import list_older_regions, serve_active_vers
 from dwd.regions.failover.readiness import ReadinessMonitor
 from dwd.regions.failover.region_prober import RegionProber
 from dwd.regions.failover.write_gate import WriteGate
-from dwd.regions.membership.admission import APPLY_WITH_IAM
+from dwd.regions.membership.admission import APPLY_AS_MINIO, APPLY_WITH_IAM
 from dwd.regions.membership.config_gossip import ConfigGossip
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.enrolment import Enrolment
@@ -380,4 +380,5 @@ def _is_paused(workers: WorkerRunner, name: str) -> bool:
 def _serve_join_requests(links: GrpcLinks, enrolment: Enrolment) -> None:
     list_older = partial(list_older_regions, enrolment.meta, links)
     links.serve_join_requests(enrolment.admit)
+    links.serve_join_method(APPLY_AS_MINIO, enrolment.admit)
     links.serve_join_method(APPLY_WITH_IAM, partial(enrolment.admit_with_iam, list_older))

@@ -12,6 +12,7 @@ from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.principals import ANONYMOUS
 from dwd.objects.access.stored_format import KINDS, POLICY, parse_bucket_rules
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.settings import MINIO_COMPATIBLE
 from dwd.runtime.turns import run_in_steps
 
@@ -37,6 +38,9 @@ class Rules:
         """Returns whether the bucket follows MinIO's rules. Raises Unavailable if this node lacks the cluster state."""
         return MINIO_COMPATIBLE.effective_value(self._meta.view.topology(), bucket=bucket)
 
+    def stands_in_for_minio(self) -> bool:
+        return stands_in_for_minio(self._meta.view)
+
     async def load_rules(self, row: BucketRow) -> BucketRules:
         """Returns the bucket's access rules. Raises Unavailable meta.control_stale, or Corrupt."""
         freshness = self._meta.freshness
@@ -52,7 +56,9 @@ class Rules:
             and _has_same_access(cached[1], documents)
         ):
             return cached[2]
-        rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, documents))
+        rules = await run_in_steps(
+            parse_bucket_rules(row.name, row.owner, documents, as_minio=self.stands_in_for_minio())
+        )
         if as_minio and rules.policy is not None:
             rules = replace(rules, policy=Policy(tuple(map(_limit_to_unsigned, rules.policy.statements))))
         if len(self._known) >= REMEMBERED_MAX:

@@ -15,7 +15,7 @@ from dwd.meta.core.control.iam.entities import VERSION, Entity
 from dwd.objects.access.acl import AclSpec, Canned, canned_acl, is_public
 from dwd.objects.access.actions import Action
 from dwd.objects.access.decide import Reason
-from dwd.objects.access.document import mentions_sessions, read_new_policy
+from dwd.objects.access.document import mentions_sessions
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.policy import Policy
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
@@ -38,9 +38,8 @@ from dwd.objects.authorisation import authorize_bucket, load_bucket_access, requ
 from dwd.objects.context import Context, bucket_row
 from dwd.objects.documents import require_control_version, store_document
 from dwd.objects.grantees import is_ignored_acl, is_user, public_blocked_error, resolve_requested_acl
-from dwd.objects.iam.logins import require_username_support
+from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.objects.values import Caller
-from dwd.runtime.turns import run_in_steps
 
 
 async def get_bucket_policy(context: Context, caller: Caller, bucket: str, *, deadline: float) -> bytes:
@@ -55,9 +54,8 @@ async def set_policy(
     context: Context, caller: Caller, bucket: str, document: bytes, *, may_unblock: bool = False, deadline: float
 ) -> None:
     await _require_policy_access(context, caller, bucket, Action.PUT_BUCKET_POLICY, deadline=deadline)
-    parsed_policy = await run_in_steps(read_new_policy(document, bucket))
+    parsed_policy = await read_policy_to_store(context.meta, document, bucket)
     await _require_principals_exist(context, parsed_policy, deadline=deadline)
-    require_username_support(context.meta, parsed_policy)
     if any(statement.principals.signed_in for statement in parsed_policy.statements):
         require_control_version(context, gates.ACCOUNT_DENIALS)
     if mentions_sessions(document):

@@ -37,7 +37,8 @@ async def list_visible_buckets(context: Context, caller: Caller, *, deadline: fl
         require_region_not_removed(context)
     caller = add_node_facts(context, caller)
     request = build_access_request(caller, Action.LIST_ALL_MY_BUCKETS, "")
-    if (decision := decide_cluster_access(request)).reason is Reason.IDENTITY_DENIES:
+    decision = decide_cluster_access(request)
+    if decision.reason is Reason.IDENTITY_DENIES and not context.rules.stands_in_for_minio():  # MinIO shortens the list
         require_allowed(request.action, decision)
     explicit_allow = caller.rights and caller.rights.attached.find_allow(
         request.action, request.principal, "", request.context
@@ -89,11 +90,10 @@ async def _is_visible_to_caller(context: Context, caller: Caller, row: BucketRow
         replace(caller, user=_ANY_USER, admin=False, rights=None, session_keys=None),
         replace(rules, policy=None, acl=()),
     )
+    said = {"s3:prefix": ("",)} | ({"s3:delimiter": ("/",)} if context.rules.stands_in_for_minio() else {})
 
     def is_allowed(who: Caller, action: Action, by: BucketRules) -> bool:
-        return decide_access(
-            build_access_request(who, action, row.name, owner=row.owner, said={"s3:prefix": ("",)}), by
-        ).allowed
+        return decide_access(build_access_request(who, action, row.name, owner=row.owner, said=said), by).allowed
 
     return any(
         is_allowed(caller, action, rules)

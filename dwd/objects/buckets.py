@@ -131,14 +131,14 @@ def _authorize_initial_settings(
 def _choose_owner(context: Context, caller: Caller) -> str:
     """Returns the user who will own a new bucket, which is normally the caller.
 
-    Roles, and users imported from MinIO, must have only the rights that their policies grant. Owning a bucket would
+    Roles, and users under MinIO's rules, must have only the rights that their policies grant. Owning a bucket would
     give them more, so their buckets belong to the shared user STS_USER. An administrator can still name a MinIO user as
     the owner.
     """
     require_ordinary(Entity.USER, caller.user)
     attributes = context.meta.view.iam_attributes(Entity.USER, caller.user)
-    is_from_minio = MINIO_USER in attributes and NO_NEW_BUCKETS in attributes and not caller.admin
-    return STS_USER if caller.user.startswith(ROLE) or is_from_minio else caller.user
+    is_from_minio = context.rules.stands_in_for_minio() or (MINIO_USER in attributes and NO_NEW_BUCKETS in attributes)
+    return STS_USER if caller.user.startswith(ROLE) or (is_from_minio and not caller.admin) else caller.user
 
 
 async def _propose_bucket(context: Context, caller: Caller, command: CreateBucket, deadline: float) -> Receipt:

@@ -116,7 +116,7 @@ class ControlCredentials:
             caller = await self._build_role_caller(access_key, session, user_attributes, document)
         else:
             rights = await self._policies.build_user_rights(
-                user_attributes, key=document, session=session.policy if session else ""
+                user_attributes, key=document, session=session.policy if session else "", admin=user.admin
             )
             caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
         return Credential(

@@ -46,7 +46,7 @@ async def authorize_new_object(
     `wish` is the requested ACL. Raises PermissionDenied and the errors of `resolve_requested_acl`.
     """
     at.require(Action.PUT_OBJECT, key, said=said)
-    if headers.tags:
+    if headers.tags and not context.rules.stands_in_for_minio():
         at.require(Action.PUT_OBJECT_TAGGING, key)
     if headers.lock is not None and headers.lock.mode is not LockMode.NONE:
         at.require(Action.PUT_OBJECT_RETENTION, key)

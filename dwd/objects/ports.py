@@ -151,6 +151,10 @@ class Objects(Uploads, Protocol):
         """Returns whether the bucket follows MinIO where MinIO and AWS differ. The result may be slightly stale."""
         ...
 
+    def stands_in_for_minio(self) -> bool:
+        """Returns whether the whole store follows MinIO, also in the meaning of policies."""
+        return False
+
     def known_document(self, bucket: str, kind: str) -> bytes:
         """Returns this node's possibly stale copy of a bucket configuration document, without an access check."""
         ...

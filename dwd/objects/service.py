@@ -101,6 +101,7 @@ class ObjectService:
         self.known_document = bind(documents.cached_document)
         self.read_document_time = bind(documents.read_document_time)
         self.is_minio_compatible = context.rules.is_minio_compatible
+        self.stands_in_for_minio = context.rules.stands_in_for_minio
         self.set_document = bind(documents.set_document)
         self.destinations = bind(replication.get_destinations)
         self.set_destinations = bind(replication.set_destinations)

@@ -360,6 +360,7 @@ COMMENTS = {
     'dwd.admin.v1.CheckAssessment.exceptions': 'The periods in which the check was violated or not assessed. Set only in a report.',
     'dwd.admin.v1.CheckAssessment.modules': 'The modules that enforce the check.',
     'dwd.admin.v1.CheckAssessment.proof': 'The operation that was refused in the last self-test of the check.',
+    'dwd.admin.v1.CheckDocumentReply.as_minio': 'The document is a valid policy, and this store gives it the meaning that it has in MinIO.',
     'dwd.admin.v1.CheckDocumentReply.problem': 'Empty if the document is valid.',
     'dwd.admin.v1.CheckDocumentReply.public': 'The document is a bucket policy that lets in everybody.',
     'dwd.admin.v1.CheckDocumentReply.unchanged': 'The bucket has this configuration already. Not set for policies.',

@@ -28,6 +28,7 @@ from botocore.credentials import Credentials
 
 from perf.peers.minio import SingleMinIO
 from tests.support.daemons.install import Node
+from tests.support.daemons.stand_in import initialise_node
 from tests.support.fakes.minio_export import IAM, archive
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
@@ -189,9 +190,11 @@ def minio(tmp_path: Path) -> Iterator[SingleMinIO]:
 
 
 @pytest.fixture
-def node(minio: SingleMinIO, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+def node(
+    minio: SingleMinIO, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Node]:
     started = Node(tmp_path_factory.mktemp("dwd"))
-    started.init()
+    initialise_node(started, as_minio=getattr(request, "param", "") == "stand-in")
     with started.daemon() as daemon:
         started.wait_ready(daemon)
         arguments, keys = minio.as_remote()
@@ -202,6 +205,16 @@ def node(minio: SingleMinIO, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_move_opens_nothing_and_names_each_new_refusal(minio: SingleMinIO, node: Node, seed: int) -> None:
+    move_and_compare(minio, node, seed)
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("node", ["stand-in"], indirect=True)
+def test_stand_in_decides_alike_with_untranslated_policies(minio: SingleMinIO, node: Node, seed: int) -> None:
+    move_and_compare(minio, node, seed)
+
+
+def move_and_compare(minio: SingleMinIO, node: Node, seed: int) -> None:
     rng, old, new = Random(seed), minio.s3["endpoint"], f"http://{node.s3}"
     generate_buckets(minio, rng)
     holders = generate_identities(minio, rng)
@@ -257,6 +270,8 @@ def test_move_stops_when_users_would_lose_access(minio: SingleMinIO, node: Node)
         Bucket="docs", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements})
     )
     command = ("migrate", "minio", *minio.export(), "--remote=minio")
+    assert node.dwctl(*command, "--yes").json["error"]["code"] == "migrate.omissions"
+    command += ("--accept-omissions",)
     question = node.dwctl(*command).json["error"]["message"]
     assert "would lose access: the Deny" in question
     assert "may lose access: MinIO's root" in question

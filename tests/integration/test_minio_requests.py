@@ -34,6 +34,7 @@ from perf.peers.minio import ENVIRONMENT, SingleMinIO
 from tests.support.daemons.clients import client_at
 from tests.support.daemons.harness import until
 from tests.support.daemons.install import Node
+from tests.support.daemons.stand_in import initialise_node
 
 pytestmark = [pytest.mark.integration, pytest.mark.campaign]
 Server = dict[str, Any]
@@ -46,6 +47,7 @@ DIFFERENCES = {
     "continuation-token=: 400 .* -> 200": "as on AWS, an empty token starts the listing",
     "^lifecycle <Abort.*: 400 .* -> 200": "MinIO lacks this lifecycle action",
     "^lifecycle .*: 400 InvalidArgument -> 400 MalformedXML": "both refuse the rule, with different codes",
+    "^lifecycle .*(AllVersions>true|DelMarker).*: 200 -> 400": "dwd lacks these actions, and names them",
     "lock-mode:: 400 InvalidRequest -> 400 InvalidArgument": "both refuse an empty mode, with different codes",
 }
 """The reason for each known difference, by a pattern for "REQUEST: MINIO'S ANSWER -> DWD'S ANSWER"."""
@@ -81,6 +83,39 @@ RULES = (
     "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>",
     "<Expiration><Days>30</Days><ExpiredObjectDeleteMarker>false</ExpiredObjectDeleteMarker></Expiration>",
     "<AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>",
+)
+POLICY_ACTIONS = """
+    * Get* GetObject GetObjectVersion PutObject DeleteObject ListBucket ListBucketVersions HeadBucket CreateBucket
+    ListenBucketNotification ListAllMyBuckets PutObjectAcl getobject Nothing
+"""
+LIFECYCLE_FILTERS = ("", "<Filter/>", "<Prefix>z</Prefix>", "<Filter><Prefix>z</Prefix></Filter>")
+LIFECYCLE_ACTIONS = (
+    *(
+        f"<Expiration>{content}</Expiration>"
+        for content in (
+            "<Days>0</Days>",
+            "<Days>7</Days>",
+            "<Date>2099-01-01T00:00:00Z</Date>",
+            "<Date>2099-01-01T01:00:00Z</Date>",
+            "<ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker>",
+            "<Days>7</Days><ExpiredObjectAllVersions>false</ExpiredObjectAllVersions>",
+            "<Days>7</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions>",
+        )
+    ),
+    "<NoncurrentVersionExpiration><NewerNoncurrentVersions>3</NewerNoncurrentVersions></NoncurrentVersionExpiration>",
+    "<Expiration/><NoncurrentVersionExpiration><NoncurrentDays>3</NoncurrentDays></NoncurrentVersionExpiration>",
+    "<DelMarkerExpiration><Days>7</Days></DelMarkerExpiration>",
+    "<Transition><Days>7</Days><StorageClass>NOWHERE</StorageClass></Transition>",
+)
+CONFIGURATIONS = (
+    ("tagging", "Tagging", "<TagSet><Tag><Key>a</Key><Value/></Tag></TagSet>"),
+    ("tagging", "Tagging", "<TagSet/>"),
+    ("versioning", "VersioningConfiguration", "<Status>Suspended</Status>"),
+    ("versioning", "VersioningConfiguration", "<Status>On</Status>"),
+    ("versioning", "VersioningConfiguration", "<Status>Enabled</Status>"),
+    ("versioning", "VersioningConfiguration", "<Status>Enabled</Status><ExcludeFolders>true</ExcludeFolders>"),
+    ("notification", "NotificationConfiguration", ""),
+    ("object-lock", "ObjectLockConfiguration", "<ObjectLockEnabled>Enabled</ObjectLockEnabled>"),
 )
 
 
@@ -218,6 +253,69 @@ def test_every_difference_has_a_reason(servers: list[Server], seed: int) -> None
     sys.stdout.write(f"seed {seed}: {dict(reasons)}\n")
     assert not unexplained, "\n".join(unexplained)
     assert reasons["both accept"] > 140
+
+
+@pytest.fixture(scope="module")
+def stand_in(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    node = Node(tmp_path_factory.mktemp("stand-in"), extra="[gateway]\nworkers = 1\n")
+    initialise_node(node, as_minio=True)
+    with node.daemon() as daemon:
+        node.wait_ready(daemon)
+        yield node.s3_settings() | {"endpoint": f"http://{node.s3}"}
+
+
+def generate_policies(rng: Random, bucket: str) -> Iterator[dict[str, Any]]:
+    arn = f"arn:aws:s3:::{bucket}"
+    public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": [arn, f"{arn}/*"]}
+    changes: list[dict[str, Any]] = [
+        *({"Action": f"s3:{action}"} for action in POLICY_ACTIONS.split()),
+        *({"Principal": who} for who in ({"AWS": "*"}, {"AWS": ["*"]}, {"AWS": "nobody"}, "nobody", {})),
+        *({"Resource": name} for name in (arn, f"{arn}/a*", f"{arn}*", "arn:aws:s3:::*", f"{arn}x/*", bucket)),
+        *({"Condition": test} for test in ({}, {"Bool": {"aws:SecureTransport": "false"}}, {"Odd": {"a": "b"}})),
+        {"Sid": ""},
+        {"Effect": "allow"},
+    ]
+    for change in changes:
+        denial = public | {"Effect": "Deny", "Action": rng.choice(("s3:PutObject", "s3:ListBucket", "s3:GetObject"))}
+        yield {"Version": "2012-10-17", "Statement": [public | change, *[denial] * rng.randint(0, 1)]}
+    yield {"ID": "a", "Version": "2012-10-17", "Statement": [public]}
+    yield {"version": "2012-10-17", "statement": [{name.lower(): value for name, value in public.items()}]}
+    yield {"Version": "2012-10-17", "Statement": []}
+
+
+def generate_set_up_calls(rng: Random, bucket: str) -> Iterator[Request]:
+    yield Request("create", "PUT", bucket, {"x-amz-bucket-object-lock-enabled": rng.choice(("true", "false"))})
+    yield Request("put", "PUT", f"{bucket}/a%2Bb", body="x")
+    yield Request("copy", "PUT", f"{bucket}/a", {"x-amz-copy-source": f"{bucket}/a+b"})
+    for policy in map(json.dumps, generate_policies(rng, bucket)):
+        yield Request(f"policy {policy}", "PUT", f"{bucket}?policy", body=policy)
+        for method, path in (("GET", ""), ("GET", "?versions"), ("GET", "/a"), ("PUT", "/b"), ("DELETE", "/c")):
+            yield from (Request(name, method, bucket + path) for name in ("anonymous", "signed"))
+        yield Request("remove policy", "DELETE", f"{bucket}?policy")
+    for action in LIFECYCLE_ACTIONS:
+        rule = f"<Rule><Status>Enabled</Status>{rng.choice(LIFECYCLE_FILTERS)}{action}</Rule>"
+        body = f"<LifecycleConfiguration>{rule}</LifecycleConfiguration>"
+        yield Request(f"lifecycle {action}", "PUT", f"{bucket}?lifecycle", body=body)
+    for query, root, content in CONFIGURATIONS:
+        yield Request(f"{query} {content}", "PUT", f"{bucket}?{query}", body=f"<{root}>{content}</{root}>")
+    for query in ("lifecycle", "tagging", "encryption", "policy"):
+        yield from (Request(f"{method} {query}", method, f"{bucket}?{query}") for method in ("DELETE", "DELETE"))
+
+
+@pytest.mark.parametrize("seed", SEEDS)
+def test_stand_in_answers_set_up_calls_alike(minio: Server, stand_in: Server, seed: int) -> None:
+    rng, counts, unexplained = Random(seed), Counter[str](), []
+    for request in generate_set_up_calls(rng, f"set-up-{seed}"):
+        signer = S3SigV4Auth if "?" in request.target else rng.choice((S3SigV4Auth, HmacV1Auth))
+        old, new = (send(server, request, signer, "us-east-1") for server in (minio, stand_in))
+        line = f"{request.name}: {old} -> {new}"
+        is_alike = old.split()[0] == new.split()[0]
+        counts[f"both {'accept' if new.startswith('2') else 'refuse'}" if is_alike else "differ"] += 1
+        if not (is_alike or any(re.search(pattern, line) for pattern in DIFFERENCES)):
+            unexplained.append(f"{request.method} /{request.target} {line}")
+    sys.stdout.write(f"seed {seed}: {dict(counts)}\n")
+    assert not unexplained, "\n".join(unexplained)
+    assert min(counts["both accept"], counts["both refuse"]) > 100
 
 
 @pytest.mark.skipif(not shutil.which("curl"), reason="curl is not installed")

@@ -11,6 +11,7 @@ from dwctl.commands.blocks.profile import CriticalityOption, TierOption, explana
 from dwctl.commands.cluster import bucket_survive
 from dwctl.commands.cluster.settings.changes import describe_lagging_nodes
 from dwctl.commands.objects import bucket_rules, transfer
+from dwctl.commands.objects.policy import warn_of_other_meaning
 from dwctl.jobs import PaceOption, WaitFirstJobFlags, drop_empty, run_job
 from dwctl.output import Output, chosen_output, confirm
 from dwctl.quotas import add_quota_command, fetch_bucket_quota, format_quota_usage
@@ -193,6 +194,7 @@ def set_(
     set_documents(client, name, documents, allow_public=allow_public)
     changes = ", ".join(f"{kind} {'set' if document else 'removed'}" for kind, document in documents.items())
     sink.print_result({**stored, "changed": list(documents)}, f"{text}\nbucket {name}: {changes}".lstrip())
+    warn_of_other_meaning(client, sink, documents.get("policy", ""), name)
 
 
 def _set_audit_level(client: Client, name: str, audit: str) -> tuple[dict[str, Any], str]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from dwctl.commands.objects.policy import indent_json, read_policy
+from dwctl.commands.objects.policy import indent_json, read_policy, warn_of_other_meaning
 from dwctl.credentials import now_unix_ms
 from dwctl.files import convert_file_errors
 from dwctl.output import Output, confirm
@@ -58,6 +58,7 @@ def create(
     lines += [f"expires    {format_utc(key.expires_unix_ms)}"] if key.expires_unix_ms else []
     lines += [f"secret     {key.secret}", "Save the secret now: it is not shown again."] if key.secret else []
     sink.print_result(as_document(key), "\n".join(lines))
+    warn_of_other_meaning(client, sink, request.policy)
 
 
 @app.command("list", epilog="Example: dwctl key list")

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import typer
@@ -13,6 +15,8 @@ from dwctl.iam_details import list_details
 from dwctl.output import Output, confirm
 from dwctl.session import Client, YesFlag, as_document
 from dwctl.tables import table
+from dwd.base.errors import DwError
+from dwd.base.formats.minio_policies import describe_differences
 from dwd.base.user_files import read_text
 
 if TYPE_CHECKING:
@@ -33,11 +37,11 @@ def set_(
     file: Annotated[str, typer.Argument(help="An IAM policy in JSON; - reads standard input.")],
 ) -> None:
     """Create a policy, or replace its document."""
-    policy = client.change(
-        client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=read_policy(file))
-    )
+    document = read_policy(file)
+    policy = client.change(client.iam.PutIamPolicy, client.iam_pb.PutIamPolicyRequest(name=name, document=document))
     sink.print_result(as_document(policy), f"saved policy {name}, attached to {_describe_attachments(policy)}")
     warn_of_absent_keys(sink, policy.absent_keys)
+    warn_of_other_meaning(client, sink, document)
 
 
 @app.command("list", epilog="Example: dwctl policy list")
@@ -113,6 +117,18 @@ def warn_of_absent_keys(sink: Output, keys: Sequence[str]) -> None:
     """Warns that a policy tests condition keys that dwd never sets on a request."""
     if keys:
         sink.note(f"warning: no request to dwd has {', '.join(keys)}, so such a condition always gives the same result")
+
+
+def warn_of_other_meaning(client: Client, sink: Output, document: str, bucket: str = "") -> None:
+    """Warns where MinIO and AWS read a saved policy differently. `bucket` is empty for an identity policy."""
+    describe = partial(describe_differences, document, of_bucket=bool(bucket))
+    if not (describe(as_minio=False) or describe(as_minio=True)):
+        return
+    kind = "policy" if bucket else "iam-policy"
+    request = client.configuration_pb.BucketDocumentRequest(bucket=bucket, kind=kind, document=document)
+    with suppress(DwError):  # the policy is saved, so the command has succeeded
+        for difference in describe(as_minio=client.ask(client.configuration.CheckDocument, request).as_minio):
+            sink.note(f"warning: {difference}")
 
 
 def indent_json(document: str) -> str:

@@ -20,7 +20,7 @@ from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import ROLE
-from dwd.objects.iam.logins import require_username_support
+from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.runtime.turns import run_in_steps
 
 _NAME = register_field(
@@ -129,9 +129,11 @@ async def validate_policy(document: str, context: AdminContext | None = None) ->
     """
     text = document.strip()
     blank_lines = "\n" * document.count("\n", 0, document.find(text))  # errors count the lines of the user's file
-    policy = await run_in_steps(read_new_policy((text[:1] + blank_lines + text[1:]).encode(), None))
-    if context is not None and policy.has_extended_syntax and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
+    data = (text[:1] + blank_lines + text[1:]).encode()
+    if context is None:
+        await run_in_steps(read_new_policy(data, None))
+        return text
+    policy = await read_policy_to_store(context.meta, data, None)
+    if policy.has_extended_syntax and context.meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
         raise version_needed_error("a policy that names another service or s3:LocationConstraint", EXTENDED_VERSION)
-    if context is not None:
-        require_username_support(context.meta, policy)
     return text

@@ -57,7 +57,9 @@ class Authenticator:
         options: GatewayOptions,
         middleware: Middleware,
         is_minio_compatible: Callable[[str], bool] = lambda _bucket: False,
+        stands_in_for_minio: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._stands_in_for_minio = stands_in_for_minio
         self._is_minio_compatible = is_minio_compatible
         self._middleware = middleware
         self._credentials = credentials
@@ -82,7 +84,11 @@ class Authenticator:
             return await self._authenticate_v2(head, sender, now_ms, request)
         if not is_signed(head):
             return await self.admit_anonymous(head, sender, request)
-        if self._takes_version_2_header and self._follows_minio(head, "AWS "):
+        if head.headers.get("authorization", "").startswith("AWS "):
+            if not (
+                (self._takes_version_2_header and self._follows_minio(head, "AWS ")) or self._stands_in_for_minio()
+            ):
+                raise sigv2_error()
             return await self._authenticate_v2(head, sender, now_ms, request)
         assumed = EMPTY_SHA256 if PAYLOAD_HASH not in head.headers and self._follows_minio(head, ALGORITHM) else None
         claim = parse_credentials(head, now_seconds=now_seconds, region=self._region, default_payload=assumed)

@@ -204,7 +204,10 @@ def s3_error(error: DwError) -> S3Error:
 
 def error_document(error: DwError, answer: S3Error, *, resource: str, request_id: str) -> bytes:
     """Renders the Error document. For errors in BY_CODE, each field becomes an element with a CamelCase name."""
-    content = [element("Code", answer.code), element("Message", answer.message or error.message)]
+    message = answer.message or error.message
+    if error.code == "s3.malformed_xml" and "why" in error.fields:  # most clients show only the message
+        message += f": {error.fields['why']}"
+    content = [element("Code", answer.code), element("Message", message)]
     if error.code in BY_CODE:
         content += [
             element(_FIELD_NAMES.get(name) or _to_camel_case(name), value)

@@ -41,6 +41,7 @@ from dwd.net.keys import access_keys, remote_keys
 from dwd.net.keys.vault import is_in_vault
 from dwd.net.pki.rewrap import RECORD_PURPOSE
 from dwd.objects import setting_history
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
 
 BUCKETS_A_TURN = 64
@@ -60,7 +61,9 @@ async def snapshot_control(dr: DrContext, scope: Scope) -> SavedControl:
     named = await meta.read(ListNamedKeys(), deadline=dr.deadline())
     named_keys = tuple((row.name, row.standing) for row in named.keys)
     keys = SavedControl(
-        named_keys=named_keys, vault_keys=tuple(k.name for k in named.keys if is_in_vault(k.sealed_key))
+        named_keys=named_keys,
+        vault_keys=tuple(k.name for k in named.keys if is_in_vault(k.sealed_key)),
+        as_minio=stands_in_for_minio(view),
     )
     portable, local = _split_settings(dr)
     if scope.bucket:

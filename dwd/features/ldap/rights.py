@@ -38,6 +38,7 @@ from dwd.meta.view import ControlView
 from dwd.objects.access.document import read_policy
 from dwd.objects.iam.logins import plan_login
 from dwd.objects.iam.policies import read_policy_document
+from dwd.objects.iam.stand_in import stands_in_for_minio
 
 MISSING = "the account is not in the directory"
 UNMAPPED = "none of the account's groups is mapped to a policy"
@@ -154,7 +155,9 @@ class RightsMapper:
             group = self._view.iam_attributes(kind, name) if kind is Entity.GROUP else {kind.reference(name): YES}
             documents = [read_policy_document(self._view, policy) for policy in Entity.POLICY.list_referenced(group)]
             documents += select_prefixed(group, INLINE).values()
-            self._effects[kind, name] = {effect for text in documents if text for effect in _list_effects(text)}
+            self._effects[kind, name] = {
+                effect for text in documents if text for effect in _list_effects(self._view, text)
+            }
         return self._effects[kind, name]
 
     def _drop_unchanged(self, user: str, wanted: Attributes) -> Attributes:
@@ -169,9 +172,11 @@ def entity_exists(view: ControlView, kind: Entity, name: str) -> bool:
     return (kind is Entity.POLICY and name in BUILT_IN_POLICIES) or bool(view.iam_attributes(kind, name))
 
 
-def _list_effects(document: str) -> list[str]:
+def _list_effects(view: ControlView, document: str) -> list[str]:
     try:
-        statements = run_to_completion(read_policy(document.encode(), None)).statements
+        statements = run_to_completion(
+            read_policy(document.encode(), None, as_minio=stands_in_for_minio(view))
+        ).statements
     except InvalidArgument:  # a later release has written it, and requests take it for a Deny
         return ["Deny"]
     return ["Allow" if statement.allows else "Deny" for statement in statements]

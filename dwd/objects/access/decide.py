@@ -179,9 +179,10 @@ def decide_cluster_access(request: Request) -> Decision:
         return refusal
     if request.principal.admin:
         return Decision(allowed=True, reason=Reason.ADMINISTRATOR)
-    if request.principal.user and (
-        rights is None or rights.creates_buckets or request.action is not Action.CREATE_BUCKET
-    ):
+    needs_policy = rights is not None and (
+        rights.as_minio or (request.action is Action.CREATE_BUCKET and not rights.creates_buckets)
+    )
+    if request.principal.user and not needs_policy:
         return Decision(allowed=True, reason=Reason.EVERY_USER)
     return _find_identity_permission(request) or Decision(allowed=False, reason=Reason.NOT_ALLOWED)
 

@@ -74,7 +74,7 @@ def _list_granting_values(
     statement: dict[str, Any], *, only_verified: bool
 ) -> Iterator[tuple[dict[str, Any], str, tuple[str, ...]]]:
     """Yields each place where a name gains access: the JSON object, its key, and the forms that a name has there."""
-    allows = statement["Effect"] == "Allow"
+    allows = statement.get("Effect") == "Allow"  # MinIO's spellings occur only where names grant nothing
     if isinstance(principals := statement.get("Principal" if allows else "NotPrincipal"), dict):
         for kind in principals.keys() - {"Service"}:
             yield principals, kind, _PRINCIPALS if only_verified else (*_PRINCIPALS, _ROOT)

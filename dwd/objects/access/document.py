@@ -13,9 +13,12 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from functools import cache
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.formats.minio_actions import expand_actions
+from dwd.base.formats.minio_policies import translate_for_evaluation
 from dwd.base.validation.fields import register_field
 from dwd.base.work import Work, run_to_completion
 from dwd.objects.access.actions import Action, is_other_service_action, match_actions
@@ -25,10 +28,11 @@ from dwd.objects.access.context import Context
 from dwd.objects.access.error_lines import add_error_location
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.keys import applies_to_actions
+from dwd.objects.access.minio_syntax import normalize_fields, select_s3_actions
 from dwd.objects.access.patterns import SCANS_MAX
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.policy_errors import FIELD, POLICY_BYTES_MAX, PolicyRule, policy_error, reword_for_identity
-from dwd.objects.access.principals import EVERYONE, read_principals
+from dwd.objects.access.principals import EVERYONE, Named, read_principals
 from dwd.objects.access.texts import compile_matcher, list_variables
 
 _OF_SESSIONS = re.compile(r'["{]jwt:|"arn:aws[a-z-]*:iam::[^:"]*:role/', re.IGNORECASE)
@@ -37,6 +41,7 @@ VERSIONS = ("2008-10-17", "2012-10-17")
 _ARN = "arn:aws:s3:::"
 _OTHER_ARN = re.compile(r"arn:[a-z-]+:(?:(?!s3:)[a-z0-9-]+:[^:]*:[^:]*:|s3:[^:]*:[^:]+:(?:access|job|storage-lens))")
 _LOCATION = "s3:locationconstraint"
+_LISTENING = frozenset({Action.LISTEN_BUCKET_NOTIFICATION})
 _OPEN = re.compile(r"[*$]")
 """Matches the first star or variable, which ends a pattern's fixed prefix."""
 _VARIABLE = re.compile(r"\$\{\s*+((?:aws|s3|jwt|ldap):[^{},]*+)([,}])", re.IGNORECASE)
@@ -74,26 +79,28 @@ class PolicyField:
 register_field(PolicyField())
 
 
-def read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
+def read_policy(data: bytes, bucket: str | None, *, as_minio: bool = False) -> Work[Policy]:
     """Parses a policy, and yields between statements so that other tasks can run.
 
-    If `bucket` is None, the document is an identity policy, which names no principal and may name any bucket. Raises
-    InvalidArgument access.malformed_policy.
+    If `bucket` is None, the document is an identity policy, which names no principal and may name any bucket. With
+    `as_minio`, it gets the meaning that it has in MinIO. Raises InvalidArgument access.malformed_policy.
     """
     try:
-        return (yield from _read_policy(data, bucket))
+        return (yield from _read_policy(data, bucket, as_minio=as_minio))
     except InvalidArgument as error:
         if bucket is None:
             reword_for_identity(error)
         raise
 
 
-def read_new_policy(data: bytes, bucket: str | None) -> Work[Policy]:
+def read_new_policy(data: bytes, bucket: str | None, *, as_minio: bool = False) -> Work[Policy]:
     """Parses a policy that is about to be stored. Unlike `read_policy`, it refuses parts that would have no effect.
 
     Earlier releases accepted those, so stored policies may have them.
     """
-    policy = yield from read_policy(data, bucket)
+    policy = yield from read_policy(data, bucket, as_minio=as_minio)
+    if as_minio:  # no earlier release has stored one, so every read makes all checks
+        return policy
     version, entries = read_statements(data)
     for number, (statement, entry) in enumerate(zip(policy.statements, entries, strict=True), start=1):
         yield
@@ -147,9 +154,21 @@ def read_statements(data: bytes) -> tuple[str, list[object]]:
     return str(version), entries
 
 
-def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
-    version, entries = read_statements(data)
-    statements = []
+def read_minio_statements(data: bytes) -> list[object]:
+    """Returns the unchecked statements of a MinIO policy, which may have none. Raises InvalidArgument."""
+    check_policy_size(len(data))
+    fields = normalize_fields(_parse(data), _FIELDS)
+    if fields.get("Version", "") not in ("", *VERSIONS):
+        raise policy_error(PolicyRule.VERSION, "The policy must contain a valid version string")
+    if (given := fields.get("Statement")) is None:
+        raise policy_error(PolicyRule.GRAMMAR, "Missing required field Statement")
+    entries = given if isinstance(given, list) else [given]
+    return [normalize_fields(entry, _STATEMENT_FIELDS) if isinstance(entry, dict) else entry for entry in entries]
+
+
+def _read_policy(data: bytes, bucket: str | None, *, as_minio: bool) -> Work[Policy]:
+    version, entries = ("", read_minio_statements(data)) if as_minio else read_statements(data)
+    statements = list[Statement]()
     for number, entry in enumerate(entries, start=1):
         yield
         if not isinstance(entry, dict):
@@ -157,7 +176,10 @@ def _read_policy(data: bytes, bucket: str | None) -> Work[Policy]:
                 PolicyRule.GRAMMAR, "Could not parse the policy: a statement is not an object", statement=number
             )
         try:
-            statements.append(_read_statement(entry, number, bucket, variables=version == "2012-10-17"))
+            if as_minio:
+                statements += _read_minio_statement(entry, number, bucket)
+            else:
+                statements.append(_read_statement(entry, number, bucket, variables=version == "2012-10-17"))
         except InvalidArgument as error:
             error.fields.setdefault("statement", str(entry.get("Sid") or number)[:128])
             raise add_error_location(error, data.decode(), number) from None
@@ -213,17 +235,65 @@ def _build_unique_dict(pairs: list[tuple[str, object]]) -> dict[str, object]:
     return fields
 
 
-def _read_statement(given: dict[str, object], number: int, bucket: str | None, *, variables: bool) -> Statement:
-    _refuse_unknown_fields(given, _STATEMENT_FIELDS)
+def _read_minio_statement(entry: dict[str, object], number: int, bucket: str | None) -> Iterator[Statement]:
+    """Yields the statements that together decide as this one does in MinIO."""
+    given = {name: value for name, value in entry.items() if value not in (None, [])}
+    _check_minio_statement(given, bucket)
+    try:
+        parts = list(translate_for_evaluation(given, of_bucket=bucket is not None))
+    except InvalidArgument as error:
+        raise policy_error(PolicyRule.GRAMMAR, f"Policy cannot be applied: {error.message[:256]}") from None
+    for part in parts:
+        part.pop("Principal", None)
+        statement = _read_statement(part, number, None, variables=True, is_translated=True)
+        _refuse_unknown_values(statement, variables=True)
+        yield replace(
+            statement,
+            principals=Named(everyone=True, only_unsigned=bucket is not None),
+            actions=_LISTENING if statement.names_listening else statement.actions - _LISTENING,
+        )
+
+
+def _check_minio_statement(given: dict[str, object], bucket: str | None) -> None:
+    """Raises InvalidArgument for a mistake that the translation would hide."""
+    allows = _read_effect(given, bucket)
+    if bucket is not None:
+        principals, others = _read_negatable(given, "Principal")
+        if others:
+            raise policy_error(PolicyRule.PRINCIPAL, "MinIO's policies have no NotPrincipal", hint="use Principal")
+        if principals != EVERYONE and not (isinstance(principals, dict) and principals.get("AWS")):
+            raise policy_error(PolicyRule.PRINCIPAL, "Invalid principal in policy", principal=str(principals)[:128])
+    listed, other_actions = _read_negatable(given, "Action")
+    names = select_s3_actions(
+        _read_strings(listed, "action"), allows_others=bucket is None and (allows or other_actions)
+    )
+    if names or other_actions:
+        element, other_resources = _read_negatable(given, "Resource")
+        resources = tuple(_read_resource(arn, bucket) for arn in _read_strings(element, "resource"))
+        _ = list(_read_conditions(given.get("Condition"), variables=True, allows=allows))
+        if bucket is not None and not (other_actions or other_resources):
+            named = {text: match_actions(text, on_cluster=True) for text in names if expand_actions([text])}
+            _refuse_ineffective(named, resources, ())
+
+
+def _read_effect(given: dict[str, object], bucket: str | None) -> bool:
+    """Returns whether the statement allows. Raises InvalidArgument, also for a principal in an identity policy."""
     effect = given.get("Effect")
     if effect is None:
         raise policy_error(PolicyRule.GRAMMAR, "Missing required field Effect")
     if effect not in ("Allow", "Deny"):
         raise policy_error(PolicyRule.GRAMMAR, f"Invalid effect: {str(effect)[:128]}")
-    allows = effect == "Allow"
     if bucket is None and given.keys() & {"Principal", "NotPrincipal"}:
         hint = "remove Principal: the policy applies to whoever it is attached to"
         raise policy_error(PolicyRule.PRINCIPAL, "Policy document should not specify a principal", hint=hint)
+    return effect == "Allow"
+
+
+def _read_statement(
+    given: dict[str, object], number: int, bucket: str | None, *, variables: bool, is_translated: bool = False
+) -> Statement:
+    _refuse_unknown_fields(given, _STATEMENT_FIELDS)
+    allows = _read_effect(given, bucket)
     principals, others = (EVERYONE, False) if bucket is None else _read_negatable(given, "Principal")
     if allows and others:
         raise policy_error(
@@ -246,7 +316,8 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
     if bucket is not None and _LOCATION in keys:
         raise policy_error(PolicyRule.CONDITION, "Policy has an invalid condition key", key=_LOCATION)
     patterns = add_role_ids(resources) if variables and allows == other_resources else resources
-    if not other_actions and (bucket is not None or not allows):  # MinIO and AWS accept an ineffective Allow
+    may_be_ineffective = is_translated or (bucket is None and allows)  # as in MinIO and AWS
+    if not (other_actions or may_be_ineffective):
         _refuse_ineffective(named, () if other_resources else resources, conditions)
     sid = given.get("Sid", "")
     if not isinstance(sid, str):
@@ -264,6 +335,7 @@ def _read_statement(given: dict[str, object], number: int, bucket: str | None, *
         conditions=conditions,
         keys=keys,
         is_extended=not all(named.values()) or len(resources) < len(arns) or _LOCATION in keys,
+        names_listening=_LISTENING in named.values(),
     )
 
 

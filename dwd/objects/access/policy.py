@@ -41,6 +41,8 @@ class Statement:
 
     Such a statement requires the cluster version EXTENDED_VERSION.
     """
+    names_listening: bool = False
+    """Whether the statement names s3:ListenBucketNotification, which releases before 1.5 cannot read."""
 
     def covers(self, principal: Principal, resource: str, context: Context) -> bool:
         """Returns whether the principal, resource and conditions match. The caller has already matched the action."""
@@ -67,6 +69,10 @@ class Policy:
     @property
     def has_extended_syntax(self) -> bool:
         return any(statement.is_extended for statement in self.statements)
+
+    @property
+    def names_listening(self) -> bool:
+        return any(statement.names_listening for statement in self.statements)
 
     def list_required_principals(self) -> list[str]:
         """Returns the users and roles that must exist. A denied account must too, or the Deny binds nobody."""

@@ -55,8 +55,12 @@ class Named:
     others: bool = False
     signed_in: bool = False
     """Whether every user and role is listed, by the account that they share."""
+    only_unsigned: bool = False
+    """Whether `everyone` means only anonymous clients, as in MinIO."""
 
     def matches(self, principal: Principal) -> bool:
+        if self.only_unsigned:
+            return principal == ANONYMOUS
         named = self.everyone or principal.user in self.users or principal.service in self.services
         return (named or (self.signed_in and bool(principal.user))) != self.others
 

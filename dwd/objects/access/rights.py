@@ -29,3 +29,5 @@ class Rights:
     """The condition keys that come from the tags, the path and the login of the user or role."""
     may_own: bool = True
     """Whether owning a bucket or object gives the caller rights to it. For people of a directory, it does not."""
+    as_minio: bool = False
+    """Whether the store stands in for MinIO, where a user has no rights without a policy."""

@@ -46,11 +46,13 @@ _PERMISSION_NAMES = {permission: name for name, permission in _PERMISSIONS.items
 _GROUP_NAMES = {group: name for name, group in _GROUPS.items()}
 
 
-def parse_bucket_rules(bucket: str, owner: str, documents: Mapping[str, bytes]) -> Work[BucketRules]:
+def parse_bucket_rules(
+    bucket: str, owner: str, documents: Mapping[str, bytes], *, as_minio: bool = False
+) -> Work[BucketRules]:
     """Combines a bucket's documents into its access rules. Raises Corrupt."""
     policy = None
     if POLICY in documents:
-        policy = yield from read_policy(documents[POLICY], bucket)
+        policy = yield from read_policy(documents[POLICY], bucket, as_minio=as_minio)
     return BucketRules(
         owner=owner,
         ownership=stored_ownership(documents) or Ownership.WRITER,

@@ -33,7 +33,6 @@ from dwd.meta.core.control.queries import ListAccessKeys
 from dwd.meta.core.control.rows import Standing
 from dwd.net.keys.access_keys import PURPOSE, AccessKey, decrypt_secret, encrypt_secret, new_access_key
 from dwd.net.keys.keyring import Keyring
-from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.patterns import Pattern, split_pattern
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import parse_role_name
@@ -41,7 +40,6 @@ from dwd.objects.authentication import Credential
 from dwd.objects.iam import session_groups
 from dwd.objects.iam.claims import list_session_claims, read_claim
 from dwd.objects.iam.directory import Directory, Person
-from dwd.objects.iam.logins import require_username_support
 from dwd.objects.iam.oidc import Claims, Provider, TokenVerifier
 from dwd.objects.iam.placeholder_role import is_placeholder_role
 from dwd.objects.iam.sessions import (
@@ -52,7 +50,7 @@ from dwd.objects.iam.sessions import (
     compute_key_digest,
     encrypt_session,
 )
-from dwd.runtime.turns import run_in_steps
+from dwd.objects.iam.stored_policies import read_policy_to_store
 
 SECONDS_MIN, SECONDS_DEFAULT, SECONDS_LIMIT = 900, 3_600, 12 * 3_600
 POLICY_CHARACTERS_MAX = 2_048
@@ -132,8 +130,7 @@ class SessionIssuer:
         if len(policy := request.policy.strip()) > POLICY_CHARACTERS_MAX:
             raise InvalidArgument("sts.validation", f"Policy must have at most {POLICY_CHARACTERS_MAX} characters.")
         if request.policy:
-            parsed = await run_in_steps(read_new_policy(policy.encode(), None))
-            require_username_support(self._meta, parsed)
+            parsed = await read_policy_to_store(self._meta, policy.encode(), None)
             if parsed.has_extended_syntax and self._meta.version(CONTROL_GROUP) < EXTENDED_VERSION:
                 raise version_needed_error("this session policy", EXTENDED_VERSION)
         return Session(

@@ -11,16 +11,18 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from dwd.base.errors import InvalidArgument
+from dwd.base.formats.minio_policies import limit_key_policy
 from dwd.meta.core.control.iam.details import INLINE, PATH, read_tags, select_prefixed
 from dwd.meta.core.control.iam.entities import DOCUMENT, LDAP_LOGIN, NO_NEW_BUCKETS, Attributes, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.caller_names import PRINCIPAL_PATH
-from dwd.objects.access.document import read_policy
+from dwd.objects.access.document import read_minio_statements, read_policy
 from dwd.objects.access.facts import principal_tag_keys
 from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.access.policy import Policy, Statement
 from dwd.objects.access.rights import Rights
 from dwd.objects.iam.logins import read_username
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
 
 PARSED_MAX = 1_000
@@ -38,6 +40,7 @@ BUILT_IN: Mapping[str, str] = {
 }
 """The built-in policies, which mean the same as in MinIO."""
 _DENY_ALL = _build_document("Deny", "s3:*")
+_NO_VERSION_LISTING = ("the policies allow different list actions", _build_document("Deny", "s3:ListBucketVersions"))
 Labelled = tuple[str, str]
 """A policy's display name and its document."""
 
@@ -52,15 +55,19 @@ class PolicyReader:
 
     def __init__(self, view: ControlView) -> None:
         self._view = view
-        self._parsed: dict[Labelled, tuple[Statement, ...]] = {}
+        self._parsed: dict[tuple[Labelled, bool], tuple[Statement, ...]] = {}
 
-    async def build_user_rights(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
+    async def build_user_rights(
+        self, own: Attributes, *, key: str = "", session: str = "", admin: bool = False
+    ) -> Rights | None:
         """Returns the rights of the user with attributes `own`, or None if no policy or restriction applies.
 
-        `key` and `session` are the policy documents that limit the access key and the session.
+        `key` and `session` are the policy documents that limit the access key and the session. `admin` only saves
+        work, for an administrator to whom nothing applies.
         """
         attached, limits = self._list_user_policies(own), _list_limiting_policies(key, session)
-        if not (attached or limits or NO_NEW_BUCKETS in own or LDAP_LOGIN in own or _list_principal_keys(own)):
+        is_restricted = NO_NEW_BUCKETS in own or LDAP_LOGIN in own or (not admin and stands_in_for_minio(self._view))
+        if not (attached or limits or is_restricted or _list_principal_keys(own)):
             return None
         return await self._build_rights(own, attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
 
@@ -108,29 +115,44 @@ class PolicyReader:
     async def _build_rights(
         self, own: Attributes, attached: Sequence[Labelled], limits: Sequence[Labelled], *, creates_buckets: bool
     ) -> Rights:
+        as_minio = stands_in_for_minio(self._view)
+        if as_minio and any(_disagree_on_listing(limit, attached) for _, limit in limits):
+            attached = [*attached, _NO_VERSION_LISTING]
         return Rights(
             attached=Policy(
                 tuple([statement for policy in attached for statement in await self._parse_statements(policy)])
             ),
             limits=tuple([Policy(await self._parse_statements(policy)) for policy in limits]),
-            creates_buckets=creates_buckets,
+            creates_buckets=creates_buckets and not as_minio,
             principal_keys=_list_principal_keys(own),
-            may_own=LDAP_LOGIN not in own,
+            may_own=LDAP_LOGIN not in own and not as_minio,
+            as_minio=as_minio,
             documents=tuple(text for policy in (*attached, *limits) for text in policy),
         )
 
     async def _parse_statements(self, policy: Labelled) -> tuple[Statement, ...]:
-        if (labeled := self._parsed.get(policy)) is None:
+        as_minio = stands_in_for_minio(self._view)
+        if (labeled := self._parsed.get((policy, as_minio))) is None:
             label, document = policy
             try:
-                statements = (await run_in_steps(read_policy(document.encode(), None))).statements
+                statements = (await run_in_steps(read_policy(document.encode(), None, as_minio=as_minio))).statements
             except InvalidArgument:  # a later release has written it
                 return await self._parse_statements((f"{label} cannot be read", _DENY_ALL))
             labeled = tuple(replace(statement, label=f"{label}, {statement.label}") for statement in statements)
             if len(self._parsed) >= PARSED_MAX:
                 self._parsed.clear()
-            self._parsed[policy] = labeled
+            self._parsed[policy, as_minio] = labeled
         return labeled
+
+
+def _disagree_on_listing(limit: str, attached: Sequence[Labelled]) -> bool:
+    """Returns whether MinIO would refuse to list versions, although each translated policy allows it."""
+    documents = (limit, *(document for _, document in attached))
+    try:
+        own, *others = ({"Statement": read_minio_statements(document.encode())} for document in documents)
+    except InvalidArgument:  # an unreadable policy denies everything anyway
+        return False
+    return limit_key_policy(own, others) is not own
 
 
 def _list_principal_keys(own: Attributes) -> tuple[tuple[str, tuple[str, ...]], ...]:

@@ -18,6 +18,7 @@ from dwd.objects.access.context import Context
 from dwd.objects.access.document import read_policy
 from dwd.objects.access.policy import Policy
 from dwd.objects.iam.sessions import Session
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.runtime.turns import run_in_steps
 
@@ -38,7 +39,7 @@ class GroupSelector:
         conditions, claims = await self._read_conditions(), dict(session.claims)
         if session.policy:
             conditions = conditions | _find_group_conditions(
-                await run_in_steps(read_policy(session.policy.encode(), None))
+                await run_in_steps(read_policy(session.policy.encode(), None, as_minio=stands_in_for_minio(self._view)))
             )
         groups, context = tuple(dict.fromkeys(claims.get("groups", ()))), Context(lambda _: ())
         kept = set(groups[:2])  # a single group would give the variable ${jwt:groups} a value

@@ -13,10 +13,12 @@ from dwd.base import gates
 from dwd.base.clock import Clock
 from dwd.base.errors import AlreadyExists
 from dwd.base.frozen import frozen
+from dwd.base.json_form import to_json
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import ChangeIam
 from dwd.meta.core.control.iam.details import IAM_API
 from dwd.meta.core.control.iam.entities import CREATED, DOCUMENT, YES, Entity, Verb, build_edit
+from dwd.meta.core.control.records.commands import SetRecord
 from dwd.meta.replicated.records import DEFAULT, RecordKind, ReplicatedRecords
 from dwd.meta.view import ControlView
 
@@ -28,6 +30,8 @@ class StandIn:
 
 STAND_IN = RecordKind(name="minio.stand-in", shape=StandIn, since=gates.MINIO_STAND_IN)
 MARKER_PATH = STAND_IN.build_path(DEFAULT)
+SET_MARKER = SetRecord(path=MARKER_PATH, body=to_json(StandIn()) + b"\n")
+"""The command with which a restore marks an empty cluster, before it adds any policy."""
 CONSOLE_ADMIN = "consoleAdmin"
 _EVERYWHERE = {"Resource": ["arn:aws:s3:::*"]}
 _DIAGNOSTICS = "BandwidthMonitor ConsoleLog OBDInfo Profiling Prometheus ServerInfo ServerTrace TopLocksInfo"

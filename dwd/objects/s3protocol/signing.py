@@ -89,5 +89,7 @@ def sigv2_error() -> InvalidArgument:
     return InvalidArgument(
         "s3.invalid_request",
         f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}. "
-        "For boto3 and aws-cli, set signature_version to s3v4.",
+        "For boto3 and aws-cli, set signature_version to s3v4. "
+        "The server accepts version 2 with the setting s3.signature_v2 = true; "
+        "in the Authorization header, it also needs objects.minio_compatible.",
     )

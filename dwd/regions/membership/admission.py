@@ -22,6 +22,8 @@ SERVICE = "dwd.federation.v1.Links"
 APPLY = f"/{SERVICE}/Application"
 APPLY_WITH_IAM = f"/{SERVICE}/ApplicationWithIam"
 """The join method of a cluster that uses the IAM API. Release 1.3 refuses it, whereas it would ignore a new field."""
+APPLY_AS_MINIO = f"/{SERVICE}/ApplicationAsMinio"
+"""The join method of a cluster that stands in for MinIO. Release 1.4 refuses it."""
 CERTIFICATES_KEPT_MAX = 4_096
 
 
@@ -48,7 +50,7 @@ class RegionAdmission:
         raise Unauthenticated("federation.stranger", "this listener accepts only nodes of other regions")
 
     def check(self, peer: Peer, method: str) -> None:
-        if (peer.kind is PeerKind.JOIN) != (method in {APPLY, APPLY_WITH_IAM}):
+        if (peer.kind is PeerKind.JOIN) != (method in {APPLY, APPLY_WITH_IAM, APPLY_AS_MINIO}):
             raise PermissionDenied("federation.method", f"{peer} is not allowed to call {method}")
 
     def authorize_region(self, peer: Peer, epoch: int, audience: Audience) -> Region:

@@ -23,8 +23,9 @@ from dwd.net.pki.peers import check_cluster_id
 from dwd.net.pki.tokens import decode_token
 from dwd.net.pki.trust import parse_ca_bundle
 from dwd.objects.iam.revoked_sessions import list_keys_of_revoked_sessions
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.regions.approval_delay import APPROVALS_VERSION, read_delay_seconds
-from dwd.regions.membership.admission import APPLY, APPLY_WITH_IAM
+from dwd.regions.membership.admission import APPLY, APPLY_AS_MINIO, APPLY_WITH_IAM
 from dwd.regions.membership.config_gossip import CHANGE_SECONDS, format_ca_bundle
 from dwd.regions.membership.config_paxos import ConfigPaxos
 from dwd.regions.membership.core import config_changes
@@ -79,13 +80,18 @@ class Enrolment:
             authorities=authorities,
             has_buckets=bool(buckets),
             version=self.meta.version(CONTROL_GROUP),
+            as_minio=stands_in_for_minio(self.meta.view),
         )
         await self.meta.refresh_view(deadline=deadline)
         path = APPLY_WITH_IAM if self._needs_iam_details() else APPLY
+        if application.as_minio:
+            path = APPLY_AS_MINIO
         try:
             reply = await send_join_request(token, application, self.clock, deadline=deadline, path=path)
         except DwError as error:
-            if path == APPLY_WITH_IAM and error.code in {UNKNOWN_METHOD, "federation.method"}:
+            if path != APPLY and error.code in {UNKNOWN_METHOD, "federation.method"}:
+                if application.as_minio:
+                    raise _make_other_meaning_error(application) from error
                 raise _make_older_regions_error("the inviting region") from error
             raise
         return await self.paxos.learn(reply.charter, deadline=deadline)
@@ -104,6 +110,8 @@ class Enrolment:
         check_cluster_id(application.cluster)
         parse_ca_bundle(application.authorities.encode())
         charter = (await self.paxos.read_federation(deadline=deadline)).charter
+        if application.as_minio != stands_in_for_minio(self.meta.view):
+            raise _make_other_meaning_error(application)
         if application.has_buckets and any(invite.token == token and invite.witness for invite in charter.invitations):
             raise SafetyRefused(
                 "federation.witness_has_buckets",
@@ -156,6 +164,15 @@ class Enrolment:
                 hint="try again once every node runs this release",
             )
         return format_ca_bundle(topology)
+
+
+def _make_other_meaning_error(application: Application) -> SafetyRefused:
+    which, command = ("joining", "dwd init") if application.as_minio else ("inviting", "dwd quickstart --as-minio")
+    return SafetyRefused(
+        "federation.policies_differ",
+        f"only the {which} cluster stands in for MinIO, so a shared policy would have two meanings",
+        hint=f"join with a new cluster from `{command}`",
+    )
 
 
 def _make_older_regions_error(regions: str) -> SafetyRefused:

@@ -49,3 +49,5 @@ class Application:
     has_buckets: bool
     version: int = 0
     """The cluster's active version, or 0 from releases before 1.4."""
+    as_minio: bool = False
+    """Whether the cluster stands in for MinIO."""

@@ -203,6 +203,9 @@ class MemoryObjects:
     def is_minio_compatible(self, bucket: str) -> bool:
         return False
 
+    def stands_in_for_minio(self) -> bool:
+        return False
+
     def known_document(self, bucket: str, kind: str) -> bytes:
         return self._buckets[bucket].documents.get(kind, b"") if bucket in self._buckets else b""
 

@@ -285,6 +285,7 @@ FIRING = [
         sound(rights=[ImplicitRight("ann", "owns b", "dwctl bucket set b --owner bob")]),
     ),
     ("older-region-access", "warning", "us: ignores it", sound(older_regions=[("us", "ignores it")])),
+    ("minio-admin-actions", "advice", "only S3 rights", sound(admin_policies=["consoleAdmin"])),
     ("reused-login", "warning", "had the login ann", sound(logins={"ldap-1": "ann"})),
     ("plain-http", "warning", "0.0.0.0:443 does not use TLS", listener(encrypted=False)),
     (

@@ -10,9 +10,9 @@ import pytest
 
 from dwctl.migration.minio_export import read_buckets, read_iam
 from dwctl.migration.minio_lifecycle import translate_lifecycle
-from dwctl.migration.minio_policies import limit_key_policy, translate_minio_policy
 from dwd.api.s3.core.lifecycle import read_lifecycle
 from dwd.base.errors import InvalidArgument
+from dwd.base.formats.minio_policies import limit_key_policy, translate_minio_policy
 from dwd.base.work import run_to_completion
 from dwd.objects.access.document import read_policy
 from tests.support.fakes.iam import policy

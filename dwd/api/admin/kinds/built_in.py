@@ -43,9 +43,11 @@ KINDS = (
         tables={"iam": Saved("IAM entity")},
         replication=Replication.ALL_REGIONS,
         rollback_checks=(
+            rollback_checks.MINIO_STAND_IN,
             rollback_checks.IAM_IN_USE,
             rollback_checks.EXTENDED_POLICY,
             rollback_checks.POLICY_WITH_LOGIN,
+            rollback_checks.POLICY_WITH_LISTENING,
             rollback_checks.IAM_DETAILS,
         ),
         handler="dwd.api.admin.kinds.iam:PolicyHandler",

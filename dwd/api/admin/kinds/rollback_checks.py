@@ -26,6 +26,7 @@ from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.stored_format import OWNERSHIP, POLICY
 from dwd.objects.iam import revoked_sessions
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.objects.revoked_links import REVOKED_LINKS
 
@@ -50,6 +51,15 @@ async def _list_extended_policies(state: StoredState) -> list[str]:
 async def _list_policies_with_login(state: StoredState) -> list[str]:
     stored = read_stored_policies(state.meta.view)
     return [f"{kind} {name}" async for kind, name, policy in stored if LDAP_USERNAME in policy.keys]
+
+
+async def _list_policies_with_listening(state: StoredState) -> list[str]:
+    stored = read_stored_policies(state.meta.view)
+    return [f"{kind} {name}" async for kind, name, policy in stored if policy.names_listening]
+
+
+async def _find_stand_in(state: StoredState) -> list[str]:
+    return ["this store"] if stands_in_for_minio(state.meta.view) else []
 
 
 async def _list_transferred_acls(state: StoredState) -> list[str]:
@@ -149,6 +159,20 @@ POLICY_WITH_LOGIN = RollbackCheck(
     find=_list_policies_with_login,
     message="earlier releases cannot read the policy document of {}",
     hint="remove ldap:username from these policies, and replace these keys",
+)
+POLICY_WITH_LISTENING = RollbackCheck(
+    version=gates.LISTEN_ACTION,
+    when="listening",
+    find=_list_policies_with_listening,
+    message="earlier releases cannot read the policy document of {}",
+    hint="remove s3:ListenBucketNotification from these policies, and replace these keys",
+)
+MINIO_STAND_IN = RollbackCheck(
+    version=gates.MINIO_STAND_IN,
+    when="MinIO's meanings",
+    find=_find_stand_in,
+    message="{} stands in for MinIO, and earlier releases would give its policies another meaning",
+    hint="stay on this release",
 )
 TRANSFERRED_ACLS = RollbackCheck(
     version=gates.BUCKET_OWNERS,

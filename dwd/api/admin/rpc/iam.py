@@ -22,7 +22,6 @@ from dwd.meta.core.control.iam.details import INLINE, select_prefixed
 from dwd.meta.core.control.iam.entities import DOCUMENT, Entity, Verb, build_edit
 from dwd.net.http.tls import require_certificates
 from dwd.net.rpc.guard import peer_of
-from dwd.objects.access.document import read_policy
 from dwd.objects.access.facts import list_absent_keys
 from dwd.objects.access.principals import ROLE, user_arn
 from dwd.objects.iam import oidc
@@ -30,9 +29,9 @@ from dwd.objects.iam.implicit_rights import find_implicit_rights
 from dwd.objects.iam.issuer import SECONDS_DEFAULT, SECONDS_LIMIT, SECONDS_MIN, ensure_sealing_key
 from dwd.objects.iam.key_use import read_last_uses
 from dwd.objects.iam.policies import BUILT_IN, read_policy_document
+from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.pb.admin.v1 import admin_pb2, iam_pb2_grpc
 from dwd.pb.admin.v1 import iam_pb2 as pb
-from dwd.runtime.turns import run_in_steps
 
 M = TypeVar("M")
 CLAIMS_MAX = 50
@@ -46,7 +45,8 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
         document = await iam.validate_policy(request.document, self._context)
         await iam.put_entity(self._context, Entity.POLICY, request.name, {DOCUMENT: document})
         reply = self._describe_policy(request.name)
-        reply.absent_keys.extend(list_absent_keys((await run_in_steps(read_policy(document.encode(), None))).keys))
+        policy = await read_policy_to_store(self._context.meta, document.encode(), None)
+        reply.absent_keys.extend(list_absent_keys(policy.keys))
         return reply
 
     async def GetIamPolicy(self, request: pb.IamName, context: Context) -> pb.IamPolicy:

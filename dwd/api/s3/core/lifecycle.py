@@ -9,7 +9,7 @@ Source: AWS PutBucketLifecycleConfiguration, GetBucketLifecycleConfiguration.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import replace
 
 from dwd.api.s3.core.lifecycle_checks import argument_error, check_rule, check_rules
@@ -42,6 +42,7 @@ _ACTIONS = frozenset(
 _MINIO_OPTIONS = frozenset(
     {"AllVersionsExpiration", "DelMarkerExpiration", "ExpiredObjectAllVersions", "MaxNoncurrentVersions"}
 )
+_IDLE_IN_MINIO = frozenset({("ExpiredObjectAllVersions", "false"), ("NewerNoncurrentVersions", "0")})
 _KNOWN = _ACTIONS | {"ID", "Status", "Prefix", "Filter"}
 
 
@@ -54,7 +55,9 @@ def read_lifecycle(data: bytes, *, as_minio: bool = False) -> Work[tuple[Rule, .
     rules: list[Rule] = []
     for child in tree.children:
         if child.name != "Rule":
-            raise malformed_xml_error("a LifecycleConfiguration can contain only Rule elements")
+            raise malformed_xml_error(
+                f"a LifecycleConfiguration can contain only Rule elements, not {child.name[:128]}"
+            )
         rules.append(_parse_rule(child, len(rules), as_minio=as_minio))
         if not len(rules) % RULES_A_PIECE:
             yield
@@ -89,11 +92,14 @@ def lifecycle_document(rules: Rules) -> Work[bytes]:
 
 
 def _parse_rule(node: Element, position: int, *, as_minio: bool) -> Rule:
+    if as_minio:
+        node = Element("Rule", children=list(_translate_minio_actions(node)))
     _reject_minio_options(node)
+    _reject_unknown(node, _KNOWN)
     names = {child.name for child in node.children}
     status, prefix, filters = find_child_text(node, "Status"), find_child_text(node, "Prefix"), children(node, "Filter")
-    if not names <= _KNOWN or status not in _STATUS:
-        raise malformed_xml_error("a Rule has an unknown element, or its Status is not Enabled or Disabled")
+    if status not in _STATUS:
+        raise malformed_xml_error("the Status of a Rule must be Enabled or Disabled")
     if as_minio and prefix is None and not filters:
         filters = [Element("Filter")]
     if len(filters) + (prefix is not None) != 1:
@@ -121,6 +127,25 @@ def _parse_rule(node: Element, position: int, *, as_minio: bool) -> Rule:
     return rule if rule.id else replace(rule, id=_generate_id(rule, position))
 
 
+def _translate_minio_actions(rule: Element) -> Iterator[Element]:
+    """Yields a rule's elements in AWS's form. The result never deletes sooner than MinIO would."""
+    for action in rule.children:
+        if action.name not in {"Expiration", "NoncurrentVersionExpiration"}:
+            yield action
+            continue
+        options = [option for option in action.children if (option.name, option.text) not in _IDLE_IN_MINIO]
+        if [option.name for option in options] == ["NewerNoncurrentVersions"]:
+            options.append(Element("NoncurrentDays", text="1"))
+        if options:
+            yield Element(action.name, children=options)
+
+
+def _reject_unknown(node: Element, known: Set[str]) -> None:
+    for child in node.children:
+        if child.name not in known:
+            raise malformed_xml_error(f"{node.name} has the unknown element {child.name[:128]}")
+
+
 def _reject_minio_options(rule: Element) -> None:
     for option in (part for action in rule.children for part in (action, *action.children)):
         if option.name in _MINIO_OPTIONS:
@@ -135,13 +160,7 @@ def _generate_id(rule: Rule, position: int) -> str:
 def _parse_filter(node: Element) -> Filter:
     parts = [*node.children, *(item for conjunction in children(node, "And") for item in conjunction.children)]
     flattened = Element("Filter", children=[item for item in parts if item.name != "And"])
-    if not {item.name for item in flattened.children} <= {
-        "Prefix",
-        "Tag",
-        "ObjectSizeGreaterThan",
-        "ObjectSizeLessThan",
-    }:
-        raise malformed_xml_error("a Filter has an unknown element")
+    _reject_unknown(flattened, {"Prefix", "Tag", "ObjectSizeGreaterThan", "ObjectSizeLessThan"})
     prefixes = {item.text for item in children(flattened, "Prefix")}
     # Two prefixes can match the same key only if one starts with the other.
     longest = max(prefixes, key=len, default=None)
@@ -169,7 +188,8 @@ def _parse_size(node: Element, name: str) -> int | None:
 def _parse_expiration(node: Element) -> When | None:
     """Parses an Expiration's time, or returns None if it concerns only expired delete markers."""
     names = {child.name for child in node.children}
-    if len(names) != 1 or len(node.children) != 1 or not names <= {"Days", "Date", "ExpiredObjectDeleteMarker"}:
+    _reject_unknown(node, {"Days", "Date", "ExpiredObjectDeleteMarker"})
+    if len(node.children) != 1:
         raise malformed_xml_error("an Expiration requires one of Days, Date or ExpiredObjectDeleteMarker")
     return None if "ExpiredObjectDeleteMarker" in names else _parse_time(node, lowest=1)
 

@@ -38,6 +38,8 @@ REGION_CHARACTERS_MAX = 255
 """Bounds the cache of signing keys, in which a client chooses the region."""
 
 _SIGNATURE_DIGITS = 64
+_CLOUDFRONT_ID = "x-amz-cf-id"
+"""CloudFront adds this header after the client has signed. It has no effect on a request."""
 
 
 @fast_dataclass
@@ -281,7 +283,7 @@ def _check_signed_headers(claim: Claim, head: RequestHead) -> None:
         raise _malformed_error("a signed header is listed twice", presigned=claim.presigned)
     covered: dict[str, str] = {}
     for name in head.sent_headers or head.headers:
-        if name in signed or not name.startswith("x-amz-"):
+        if name in signed or name == _CLOUDFRONT_ID or not name.startswith("x-amz-"):
             continue
         covered = covered or {PAYLOAD_HASH: claim.payload, **parse_query_headers(head)}
         if covered.get(name) != head.headers[name]:

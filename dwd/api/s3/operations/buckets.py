@@ -16,6 +16,8 @@ from dwd.base.work import Work
 from dwd.meta.core.control.documents import OBJECT_LOCK
 from dwd.objects.access.acl import AclSpec, Canned
 from dwd.objects.access.actions import Action
+from dwd.objects.access.decide import decide_cluster_access
+from dwd.objects.authorisation import build_access_request, require_allowed
 from dwd.objects.core.object_lock import LockRule, encode_rule
 from dwd.objects.s3protocol.xml_read import children, find_child_text, malformed_xml_error, parse_document
 from dwd.runtime.turns import run_in_steps
@@ -34,6 +36,9 @@ async def handle_list(exchange: Exchange) -> Reply:
     """Handles ListBuckets (GET /)."""
     query = read_buckets_query(exchange.head.query, exchange.options.region)
     buckets = await exchange.objects.buckets(exchange.caller, deadline=exchange.deadline())
+    if not buckets and (rights := exchange.caller.rights) and rights.as_minio:
+        request = build_access_request(exchange.caller, Action.LIST_ALL_MY_BUCKETS, "")
+        require_allowed(request.action, decide_cluster_access(request))
     return xml_reply(await run_in_steps(buckets_document(query, buckets, exchange.caller.user)))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.api.s3.copy_plus import resolve_plus_signs
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.conditions import parse_write_condition
@@ -22,6 +23,7 @@ from dwd.net.middleware.request import Effect
 
 
 async def handle(exchange: Exchange) -> Reply:
+    exchange = await resolve_plus_signs(exchange)
     head = exchange.head
     source = await normalize_copy_source(exchange, read_copy_source(head.headers, secure=exchange.allows_customer_keys))
     encryption = await read_requested_encryption(exchange)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dwd.api.s3.copy_plus import resolve_plus_signs
 from dwd.api.s3.core.access_lines import Touched
 from dwd.api.s3.core.access_lists import read_acl_headers
 from dwd.api.s3.core.conditions import parse_write_condition
@@ -78,6 +79,7 @@ async def handle_put_part(exchange: Exchange) -> Reply:
 
 async def handle_copy_part(exchange: Exchange) -> Reply:
     """Handles UploadPartCopy (PUT /bucket/key?partNumber&uploadId with x-amz-copy-source)."""
+    exchange = await resolve_plus_signs(exchange)
     head = exchange.head
     reject_sse_headers(head.headers)
     number = parse_part_number(head.query.get("partNumber", ""))

@@ -18,6 +18,7 @@ from dwd.base.errors import Conflict, InvalidArgument, NotFound, PermissionDenie
 from dwd.base.versions import LockMode, Versioning
 from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, SUSPENDED, VERSIONING
 from dwd.objects.access.document import read_new_policy
+from dwd.objects.access.policy import Policy
 from dwd.objects.access.public import is_public_policy
 from dwd.objects.core import lifecycle_rules, object_lock
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
@@ -67,7 +68,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
     async def SetBucketPolicy(self, request: pb.SetBucketPolicyRequest, context: object) -> pb.BucketConfigurationInfo:
         access, bucket = self._objects.access, request.bucket
         if document := request.document.strip().encode():
-            if request.allow_public and is_public_policy(await run_in_steps(read_new_policy(document, bucket))):
+            if request.allow_public and is_public_policy(await self._read_policy(document, bucket)):
                 with suppress(PermissionDenied):  # the block stays if anything else is wrong
                     await access.set_policy(self._caller, bucket, document, deadline=self._deadline())
                 await self._allow_public_policy(bucket)
@@ -81,10 +82,11 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         document = request.document.strip().encode()
         try:
             if request.kind in {"policy", "iam-policy"}:
-                policy = await run_in_steps(
-                    read_new_policy(document, request.bucket if request.kind == "policy" else None)
+                policy = await self._read_policy(document, request.bucket if request.kind == "policy" else None)
+                return pb.CheckDocumentReply(
+                    public=request.kind == "policy" and is_public_policy(policy),
+                    as_minio=self._objects.stands_in_for_minio(),
                 )
-                return pb.CheckDocumentReply(public=request.kind == "policy" and is_public_policy(policy))
             proposed = await _validate_and_encode(request.kind, document)
         except InvalidArgument as error:
             details = ", ".join(f"{name} {value}" for name, value in error.fields.items() if name not in _RULE_FIELDS)
@@ -94,6 +96,9 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         except NotFound:
             stored = b""
         return pb.CheckDocumentReply(unchanged=stored == proposed)
+
+    async def _read_policy(self, document: bytes, bucket: str | None) -> Policy:
+        return await run_in_steps(read_new_policy(document, bucket, as_minio=self._objects.stands_in_for_minio()))
 
     async def _read_if_unchanged(self, request: pb.BucketDocumentRequest) -> bytes:
         """Returns the stored document. Raises Conflict if it has changed since the client read it."""

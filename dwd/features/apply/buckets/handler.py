@@ -37,12 +37,14 @@ from dwd.meta.core.control.rows import BucketRow, Encryption
 from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.access.acl import Canned, canned_acl, is_public
 from dwd.objects.access.deleted_names import remove_grants
-from dwd.objects.access.document import read_new_policy, read_policy
+from dwd.objects.access.document import read_policy
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.public import is_public_policy
 from dwd.objects.access.stored_format import ACL, POLICY, read_public_access_block, stored_ownership
 from dwd.objects.core.content_rules import decode_rules
 from dwd.objects.core.content_validator import build_validator
+from dwd.objects.iam.stand_in import stands_in_for_minio
+from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.runtime.turns import run_in_steps
 
 _KEPT = Bucket.model_fields.keys() - set(Bucket.removed_by_prune)
@@ -126,7 +128,7 @@ class BucketHandler(Handler[Bucket]):
                 await run_in_steps(build_validator(decode_rules(CODECS["rules"].encode(wanted.rules))))
         if wanted.policy is not None and change.differs("policy"):
             with attribute_errors_to("policy"):
-                policy = await run_in_steps(read_new_policy(CODECS["policy"].encode(wanted.policy), name))
+                policy = await read_policy_to_store(self.context.meta, CODECS["policy"].encode(wanted.policy), name)
             public_policy = is_public_policy(policy)
         public_acl = change.differs("acl") and is_public(build_acl(wanted.acl or ()))
         self.warnings += check_access(
@@ -170,7 +172,7 @@ class BucketHandler(Handler[Bucket]):
             if isinstance(grant.grantee, str) and grant.grantee != entry.owner:
                 yield Reference("acl", "users", grant.grantee)
         if entry.policy:
-            yield from _list_principals(name, entry)
+            yield from () if stands_in_for_minio(self.view) else _list_principals(name, entry)
 
     def _list_regions(self, entry: Bucket) -> set[str]:
         federation, settings = self.view.federation(), Replication(regions=entry.replication.regions)

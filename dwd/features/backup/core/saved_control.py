@@ -112,3 +112,5 @@ class SavedControl:
     """The names of the encryption keys that HashiCorp Vault protected. Vault's address and login are not saved."""
     records: SavedRecords | None = None
     """The saved records. None in a backup of one bucket, and in a backup written before dwd 1.2."""
+    as_minio: bool = False
+    """Whether the saved store stands in for MinIO, which decides what its policies mean."""

@@ -34,6 +34,7 @@ from dwd.features.backup.core.control_kinds import PENDING_RESTORES
 from dwd.features.backup.core.saved_control import SavedBucket, SavedControl, SavedRemote, SavedUser
 from dwd.features.backup.restore.iam import IamRestore
 from dwd.features.backup.restore.source import Source
+from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.api_tokens import SINGLE_SIGN_ON
 from dwd.meta.core.control.commands import (
     KEY_OPTIONS_VERSION,
@@ -67,6 +68,7 @@ from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.objects.core.lifecycle_rules import LIFECYCLE
 from dwd.objects.documents import FENCED
 from dwd.objects.iam.generations import read_generation
+from dwd.objects.iam.stand_in import SET_MARKER, stands_in_for_minio
 
 TOKEN_LEFT_MS_MIN = 60_000
 _FIRST = (VERSIONING, OBJECT_LOCK)
@@ -87,8 +89,11 @@ class Settings:
         self._view = source.dr.meta.view
         self.notes: list[str] = []
         self._iam = IamRestore(self._view, self.notes)
+        self._policies_differ = False
+        """Whether the saved policies would have another meaning in this cluster."""
 
     def plan_commands(self, control: SavedControl) -> Iterator[ControlCommand]:
+        yield from self._keep_meaning_of_policies(control)
         for name, status in control.named_keys:
             key = self._view.named_key(name)
             is_unprotected = (
@@ -121,6 +126,25 @@ class Settings:
                 self.require_owner(row, bucket.name, bucket.owner)
                 yield from self._restore_documents(name, bucket, ACTING if self._spec.connect else ())
         yield from self._restore_remotes(control)
+
+    def _keep_meaning_of_policies(self, control: SavedControl) -> Iterator[ControlCommand]:
+        """Lets an empty cluster stand in for MinIO if the saved one did. Raises SafetyRefused."""
+        view = self._view
+        if self._spec.drill or control.as_minio == stands_in_for_minio(view):
+            return
+        has_accounts = control.records or control.entities or any(user.keys for user in control.users)
+        if not (self.restores_accounts and has_accounts):
+            self._policies_differ = True
+            return
+        if not control.as_minio or view.federation() or view.iam_entities() or any(view.bucket_pages()):
+            which = "the saved store" if control.as_minio else "this store"
+            message = f"only {which} stands in for MinIO, so the restored policies would have another meaning"
+            hint = "restore without --accounts, or into a new cluster with `dwd init --from-backup`"
+            raise SafetyRefused("restore.policies_differ", message, hint=hint)
+        if self._dr.meta.version(CONTROL_GROUP) < gates.MINIO_STAND_IN:
+            raise version_needed_error("restoring a store that stands in for MinIO", gates.MINIO_STAND_IN)
+        self.notes.append("this store will stand in for MinIO, like the saved one")
+        yield SET_MARKER
 
     @property
     def restores_accounts(self) -> bool:
@@ -263,7 +287,11 @@ class Settings:
                     f"bucket {name} is restored without its replication settings, which refer to other regions"
                 )
             yield from (*_FIRST, *sorted(documents.keys() - _SPECIAL - {OWNERS}))
-            if not renamed:
+            if self._policies_differ and POLICY in documents:
+                self.notes.append(
+                    f"bucket {name} is restored without its access rules, since only one store stands in for MinIO"
+                )
+            elif not renamed:
                 yield from (BLOCK,) if self._spec.drill else _ACCESS
             elif documents.keys() & _ACCESS:
                 self.notes.append(

@@ -39,6 +39,7 @@ from dwd.objects.access.decide import BucketRules
 from dwd.objects.access.ownership import Ownership
 from dwd.objects.access.principals import ROLE
 from dwd.objects.access.stored_format import parse_bucket_rules
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.runtime.turns import run_in_steps
 
 CANARY = "dwd:review-"
@@ -120,7 +121,8 @@ class Holders:
         with_acls = defaultdict[str, list[str]](list)
         for page in view.bucket_pages():
             for row in page:
-                rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, view.documents(row.name)))
+                documents, as_minio = view.documents(row.name), stands_in_for_minio(view)
+                rules = await run_in_steps(parse_bucket_rules(row.name, row.owner, documents, as_minio=as_minio))
                 for holder, right in _list_grants(row.name, rules):
                     granted[holder].append(right)
                 if rules.ownership is not Ownership.ENFORCED:

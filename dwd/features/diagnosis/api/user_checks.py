@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator
 
-from dwd.api.admin.kinds.rollback_checks import ACCOUNT_DENIAL, OWNED_BY_PERSON, POLICY_WITH_LOGIN, REUSED_NAME
+from dwd.api.admin.kinds.rollback_checks import (
+    ACCOUNT_DENIAL,
+    OWNED_BY_PERSON,
+    POLICY_WITH_LISTENING,
+    POLICY_WITH_LOGIN,
+    REUSED_NAME,
+)
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
 from dwd.base.limits import CALL_SECONDS
@@ -20,9 +27,11 @@ from dwd.objects.access.keys import LDAP_USERNAME
 from dwd.objects.iam.directory import explain_suspension
 from dwd.objects.iam.implicit_rights import ImplicitRight, find_implicit_rights
 from dwd.objects.iam.logins import WITHHELD, read_login
+from dwd.objects.iam.policies import read_policy_document
 from dwd.objects.iam.stored_policies import read_stored_policies
 
 RIGHTS, LOGINS, OLDER_REGIONS = "rights", "logins", "older_regions"
+ADMIN_POLICIES = "admin_policies"
 
 
 @frozen
@@ -44,6 +53,18 @@ async def _gather_rights(context: FeatureContext) -> list[ImplicitRight]:
     return [right async for right in find_implicit_rights(view, users)] if users else []
 
 
+async def _gather_admin_policies(context: FeatureContext) -> list[str]:
+    """Returns the attached policies that name MinIO's admin actions."""
+    view, names = context.meta.view, list[str]()
+    for name in view.iam_names(Entity.POLICY):
+        if '"admin:' in read_policy_document(view, name) and any(
+            view.iam_names(kind, Entity.POLICY.reference(name)) for kind in (Entity.USER, Entity.GROUP, Entity.ROLE)
+        ):
+            names.append(name)
+        await asyncio.sleep(0)
+    return names
+
+
 async def _gather_withheld_logins(context: FeatureContext) -> dict[str, str]:
     view = context.meta.view
     users = [user for user in view.iam_names(Entity.USER, WITHHELD) if not explain_suspension(view, user)]
@@ -61,7 +82,7 @@ async def _gather_older_regions(context: FeatureContext) -> list[tuple[str, str]
 
     state = _State(meta=meta, ring=context.keyring(), clock=context.clock)
     links = context.regions.links
-    for rule in (ACCOUNT_DENIAL, REUSED_NAME, OWNED_BY_PERSON, POLICY_WITH_LOGIN):
+    for rule in (ACCOUNT_DENIAL, REUSED_NAME, OWNED_BY_PERSON, POLICY_WITH_LOGIN, POLICY_WITH_LISTENING):
         if names := await rule.find(state):
             older = await list_older_regions(meta, links, federation, rule.version, deadline=context.deadline())
             gaps += [(region, rule.message.format(join_first_few(names))) for region in older]
@@ -102,8 +123,24 @@ def check_reused_logins(facts: Facts) -> Iterator[DoctorFinding]:
         yield warning(f"user {user}", f"somebody else had the login {login}", command)
 
 
+@check(
+    "minio-admin-actions",
+    "A policy names MinIO's admin actions",
+    "Policies such as consoleAdmin grant only their S3 rights. Managing users needs a separate grant.",
+    ADMIN_POLICIES,
+)
+def check_admin_policies(facts: Facts) -> Iterator[DoctorFinding]:
+    for name in facts.of_features.get(ADMIN_POLICIES, ()):
+        yield advice(f"policy {name}", "grants only S3 rights", "dwctl user set USER --iam-api # to allow `mc admin`")
+
+
 CHECKS = FeatureChecks(
-    checks=(check_implicit_rights, check_reused_logins, check_older_regions),
+    checks=(check_implicit_rights, check_reused_logins, check_older_regions, check_admin_policies),
     after="policy-keys",
-    sources={RIGHTS: _gather_rights, LOGINS: _gather_withheld_logins, OLDER_REGIONS: _gather_older_regions},
+    sources={
+        RIGHTS: _gather_rights,
+        LOGINS: _gather_withheld_logins,
+        OLDER_REGIONS: _gather_older_regions,
+        ADMIN_POLICIES: _gather_admin_policies,
+    },
 )

@@ -149,22 +149,26 @@ class CheckDocumentReply(_message.Message):
     PROBLEM_FIELD_NUMBER: _builtins.int
     PUBLIC_FIELD_NUMBER: _builtins.int
     UNCHANGED_FIELD_NUMBER: _builtins.int
+    AS_MINIO_FIELD_NUMBER: _builtins.int
     problem: _builtins.str
     """Empty if the document is valid."""
     public: _builtins.bool
     """The document is a bucket policy that lets in everybody."""
     unchanged: _builtins.bool
     """The bucket has this configuration already. Not set for policies."""
+    as_minio: _builtins.bool
+    """The document is a valid policy, and this store gives it the meaning that it has in MinIO."""
     def __init__(
         self,
         *,
         problem: _builtins.str = ...,
         public: _builtins.bool = ...,
         unchanged: _builtins.bool = ...,
+        as_minio: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["problem", b"problem", "public", b"public", "unchanged", b"unchanged"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "problem", b"problem", "public", b"public", "unchanged", b"unchanged"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

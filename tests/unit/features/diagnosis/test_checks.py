@@ -50,6 +50,7 @@ QUIET = [
     ("failover-not-ready", sound(readiness=())),
     ("implicit-rights", sound(rights=[])),
     ("older-region-access", sound(older_regions=[])),
+    ("minio-admin-actions", sound(admin_policies=[])),
     ("reused-login", sound(logins={})),
     ("no-alert-channel", sound(alerts=Alerting(channels=1))),
     ("undelivered-alerts", sound(alerts=Alerting(channels=1))),

@@ -35,6 +35,7 @@ from dwd.meta.core.control.replication.commands import ListAccounts, MergeAccoun
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.iam.issuer import SessionIssuer, ensure_sealing_key
 from dwd.objects.iam.sessions import SessionRequest
+from dwd.objects.iam.stand_in import SET_MARKER
 from dwd.regions.accounts import sender
 from dwd.regions.failover.lag_limit import list_older_regions
 from dwd.regions.membership import enrolment
@@ -260,6 +261,17 @@ async def test_iam_api_and_a_region_of_an_earlier_release_exclude_each_other(reg
     )
     with pytest.raises(SafetyRefused, match="IAM API"):
         await eu.context.regions.enrolment.admit("token", older)
+
+
+async def test_stand_in_for_minio_and_ordinary_cluster_exclude_each_other(regions) -> None:
+    both, eu, _ = regions
+    enrolment, other = both.sites[0].parts.enrolment, both.sites[1].region
+    ordinary = Application(cluster=other.cluster, endpoints=(), authorities=other.authorities, has_buckets=False)
+    with pytest.raises(SafetyRefused, match="only the joining"):
+        await enrolment.admit("token", replace(ordinary, as_minio=True))
+    await eu.context.meta.control(SET_MARKER, deadline=soon())
+    with pytest.raises(SafetyRefused, match="only the inviting"):
+        await enrolment.admit("token", ordinary)
 
 
 async def test_cluster_that_uses_the_iam_api_joins_no_older_regions(regions, monkeypatch) -> None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Set
 from fnmatch import fnmatchcase
+from functools import lru_cache
 from typing import Any
 
 
@@ -49,10 +50,31 @@ ON_BUCKETS = (
     | {"s3:CreateBucket", "s3:GetBucketLocation", "s3:GetBucketPolicyStatus"}
 )
 ACTIONS = ON_BUCKETS | ON_OBJECTS | ON_OBJECT_ACLS
+LISTEN = "s3:ListenBucketNotification"
+"""It is not in ACTIONS, because a migration may write its policies to a release that lacks it."""
+KNOWN_TO_MINIO = (
+    (ACTIONS - _build_actions("Get Put Delete", _LIKE_POLICY))
+    | {LISTEN, "s3:DeleteBucketCors", "s3:ForceDeleteBucket", "s3:HeadBucket", "s3:ListenNotification"}
+    | {"s3:PutObjectFanOut", "s3:ResetBucketReplicationState"}
+)
+"""The S3 actions that a MinIO policy can name."""
 
 
 def expand_actions(patterns: Iterable[str]) -> frozenset[str]:
-    return frozenset(action for pattern in patterns for action in ACTIONS if fnmatchcase(action, pattern))
+    return frozenset[str]().union(*map(_expand_pattern, patterns))
+
+
+@lru_cache(maxsize=1_024)
+def _expand_pattern(pattern: str) -> frozenset[str]:
+    return frozenset(action for action in ACTIONS if fnmatchcase(action, pattern))
+
+
+def covers_listening(statement: Mapping[str, Any]) -> bool:
+    is_named, is_excepted = (
+        any(fnmatchcase(LISTEN, pattern) for pattern in patterns)
+        for patterns in (statement.get("Action", ["s3:*"]), statement.get("NotAction", []))
+    )
+    return is_named and not is_excepted
 
 
 def match_actions(statement: Mapping[str, Any]) -> frozenset[str]:

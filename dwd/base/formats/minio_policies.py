@@ -15,18 +15,20 @@ import json
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from dwctl.migration.minio_actions import (
+from dwd.base.errors import InvalidArgument
+from dwd.base.formats.minio_actions import (
     ACTIONS,
+    LISTEN,
     ON_BUCKETS,
     ON_OBJECT_ACLS,
     ON_OBJECTS,
     build_action_element,
+    covers_listening,
     expand_actions,
     match_actions,
     translate_actions,
 )
-from dwctl.migration.minio_conditions import OF_SIGNED_REQUESTS, translate_conditions
-from dwd.base.errors import InvalidArgument
+from dwd.base.formats.minio_conditions import OF_SIGNED_REQUESTS, translate_conditions
 from dwd.base.frozen import frozen
 
 Statement = dict[str, Any]
@@ -75,6 +77,60 @@ def translate_minio_policy(policy: Any, *, of_bucket: bool = False) -> Translati
         json.dumps({"Version": "2012-10-17", "Statement": translated}, separators=(",", ":")) if translated else ""
     )
     return Translation(document=document, dropped=tuple(dict.fromkeys(dropped)), denies=denies)
+
+
+def translate_for_evaluation(given: Statement, *, of_bucket: bool) -> Iterator[Statement]:
+    """Translates one statement of a policy that is stored as it was given. Raises InvalidArgument.
+
+    The caller must apply a bucket's statements only to unsigned requests. Only a result whose Action is exactly
+    [LISTEN] decides on listening.
+    """
+    (statement,) = _read_statements({"Statement": [given]})
+    if of_bucket and not _has_wildcard_principal(statement):
+        return
+    yield from _translate_statement(statement, of_bucket=of_bucket, is_stored=False)
+    if covers_listening(statement):  # its resources match like those of any other action on a bucket
+        similar = statement | {"Action": ["s3:GetBucketNotification"], "NotAction": []}
+        yield from (part | {"Action": [LISTEN]} for part in _translate_statement(similar, of_bucket=of_bucket))
+
+
+def describe_differences(document: str, *, of_bucket: bool, as_minio: bool) -> list[str]:
+    """Describes where a policy's author may expect another meaning. `as_minio` says which meaning the store applies."""
+    try:
+        statements = _read_statements(json.loads(document))
+    except (InvalidArgument, ValueError, RecursionError):
+        return []
+    if of_bucket:
+        return list(dict.fromkeys(_compare_bucket_statements(statements, as_minio=as_minio)))
+    return [] if as_minio else list(dict.fromkeys(_compare_user_statements(statements)))
+
+
+def _compare_bucket_statements(statements: list[Statement], *, as_minio: bool) -> Iterator[str]:
+    for statement in statements:
+        if not _has_wildcard_principal(statement):
+            if as_minio:
+                yield "as in MinIO, a statement for named principals has no effect; attach a policy to them instead"
+        elif statement["Effect"] == "Deny" and not _depends_on_caller(statement):
+            if as_minio:
+                yield 'as in MinIO, a Deny for "*" applies only to unsigned requests'
+            else:
+                yield 'unlike in MinIO, a Deny for "*" also applies to users and to the owner'
+
+
+def _compare_user_statements(statements: list[Statement]) -> Iterator[str]:
+    for effect in ("Allow", "Deny"):
+        alike = [statement for statement in statements if statement["Effect"] == effect and "Resource" in statement]
+        on_buckets = (statement for statement in alike if match_actions(statement) & ON_BUCKETS)
+        patterns = {pattern for statement in on_buckets for pattern in _get_resource_patterns(statement)}
+        for bucket in () if "*" in patterns else sorted(_to_bucket_patterns(patterns) - patterns):
+            yield (
+                f"unlike in MinIO, the {effect} on {bucket}/* does not cover actions on the bucket, such as listing; "
+                f"for those, add the resource {_ARN}{bucket}"
+            )
+    denied = {action for rule in statements if rule["Effect"] == "Deny" for action in match_actions(rule)}
+    for action in ("s3:GetObject", "s3:DeleteObject"):
+        if action in denied and f"{action}Version" not in denied:
+            yield f"unlike in MinIO, the Deny of {action} does not cover versions; for those, add {action}Version"
 
 
 def describe_stricter_access(document: str) -> Iterator[str]:
@@ -166,13 +222,20 @@ def _is_well_formed(statement: Any) -> bool:
     )
 
 
-def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[Statement]:
+def _translate_statement(statement: Statement, *, of_bucket: bool, is_stored: bool = True) -> Iterator[Statement]:
+    """Yields the equivalent statements. `is_stored` says that clients will read and edit them.
+
+    Nothing is then added to a bucket's Allow. The reason is `mc anonymous set none`, which makes a bucket private. It
+    removes only the entries that it knows, so added entries would stay public.
+    """
     if not (actions := translate_actions(statement)):
         return
     if not _get_resource_patterns(statement):
         raise InvalidArgument("migrate.export", "a statement has no resource")
     if (conditions := translate_conditions(statement.get("Condition", {}), is_anonymous=of_bucket)) is None:
         return
+    if of_bucket and is_stored and statement["Effect"] == "Allow":
+        actions &= match_actions(statement)
     rest = {name: value for name, value in statement.items() if name not in {*_LISTS, "Condition"}}
     rest |= {"Condition": conditions} if conditions else {}
     element = "NotResource" if "NotResource" in statement else "Resource"
@@ -183,16 +246,10 @@ def _translate_statement(statement: Statement, *, of_bucket: bool) -> Iterator[S
 
 
 def _split_bucket_statement(statement: Statement, actions: frozenset[str]) -> Iterator[tuple[frozenset[str], set[str]]]:
-    """Splits a statement of a bucket policy into pairs of actions and resource patterns.
-
-    No action or resource is added to an Allow statement. The reason is MinIO's client command `mc anonymous set none`,
-    which makes a bucket private. It removes only the entries that it knows, so added entries would stay public.
-    """
+    """Splits a statement of a bucket policy into pairs of actions and resource patterns."""
     patterns = _get_resource_patterns(statement)
     buckets = {pattern for pattern in patterns if "/" not in pattern}
-    if statement["Effect"] == "Allow":
-        actions &= match_actions(statement)
-    else:
+    if statement["Effect"] == "Deny":
         yield actions & ON_OBJECT_ACLS, {f"{bucket}/*" for bucket in buckets}
         patterns = _add_trailing_slash_forms(patterns)
     yield (
