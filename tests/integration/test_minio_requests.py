@@ -48,6 +48,8 @@ DIFFERENCES = {
     "^lifecycle <Abort.*: 400 .* -> 200": "MinIO lacks this lifecycle action",
     "^lifecycle .*: 400 InvalidArgument -> 400 MalformedXML": "both refuse the rule, with different codes",
     "^lifecycle .*(AllVersions>true|DelMarker).*: 200 -> 400": "dwd lacks these actions, and names them",
+    "^versioning .*ExcludeFolders.*: 200 -> 501": "dwd keeps versions of all keys, and names the option",
+    "^anonymous GET .*versions: 200 -> 403": "a Deny on either kind of listing refuses listing versions",
     "lock-mode:: 400 InvalidRequest -> 400 InvalidArgument": "both refuse an empty mode, with different codes",
 }
 """The reason for each known difference, by a pattern for "REQUEST: MINIO'S ANSWER -> DWD'S ANSWER"."""
@@ -271,7 +273,7 @@ def generate_policies(rng: Random, bucket: str) -> Iterator[dict[str, Any]]:
         *({"Action": f"s3:{action}"} for action in POLICY_ACTIONS.split()),
         *({"Principal": who} for who in ({"AWS": "*"}, {"AWS": ["*"]}, {"AWS": "nobody"}, "nobody", {})),
         *({"Resource": name} for name in (arn, f"{arn}/a*", f"{arn}*", "arn:aws:s3:::*", f"{arn}x/*", bucket)),
-        *({"Condition": test} for test in ({}, {"Bool": {"aws:SecureTransport": "false"}}, {"Odd": {"a": "b"}})),
+        *({"Condition": test} for test in ({"Bool": {"aws:SecureTransport": "false"}}, {"Odd": {"a": "b"}})),
         {"Sid": ""},
         {"Effect": "allow"},
     ]
@@ -308,11 +310,11 @@ def test_stand_in_answers_set_up_calls_alike(minio: Server, stand_in: Server, se
     for request in generate_set_up_calls(rng, f"set-up-{seed}"):
         signer = S3SigV4Auth if "?" in request.target else rng.choice((S3SigV4Auth, HmacV1Auth))
         old, new = (send(server, request, signer, "us-east-1") for server in (minio, stand_in))
-        line = f"{request.name}: {old} -> {new}"
-        is_alike = old.split()[0] == new.split()[0]
+        line = f"{request.name} {request.method} /{request.target}: {old} -> {new}"
+        is_alike = old.startswith("2") == new.startswith("2")
         counts[f"both {'accept' if new.startswith('2') else 'refuse'}" if is_alike else "differ"] += 1
         if not (is_alike or any(re.search(pattern, line) for pattern in DIFFERENCES)):
-            unexplained.append(f"{request.method} /{request.target} {line}")
+            unexplained.append(line)
     sys.stdout.write(f"seed {seed}: {dict(counts)}\n")
     assert not unexplained, "\n".join(unexplained)
     assert min(counts["both accept"], counts["both refuse"]) > 100

@@ -17,7 +17,7 @@ from dataclasses import replace
 from functools import cache
 
 from dwd.base.errors import InvalidArgument
-from dwd.base.formats.minio_actions import expand_actions
+from dwd.base.formats.minio_actions import KNOWN_TO_MINIO, expand_actions
 from dwd.base.formats.minio_policies import translate_for_evaluation
 from dwd.base.validation.fields import register_field
 from dwd.base.work import Work, run_to_completion
@@ -265,14 +265,16 @@ def _check_minio_statement(given: dict[str, object], bucket: str | None) -> None
             raise policy_error(PolicyRule.PRINCIPAL, "Invalid principal in policy", principal=str(principals)[:128])
     listed, other_actions = _read_negatable(given, "Action")
     names = select_s3_actions(
-        _read_strings(listed, "action"), allows_others=bucket is None and (allows or other_actions)
+        _read_strings(listed, "action"), of_bucket=bucket is not None, denies=allows == other_actions
     )
     if names or other_actions:
         element, other_resources = _read_negatable(given, "Resource")
         resources = tuple(_read_resource(arn, bucket) for arn in _read_strings(element, "resource"))
         _ = list(_read_conditions(given.get("Condition"), variables=True, allows=allows))
         if bucket is not None and not (other_actions or other_resources):
-            named = {text: match_actions(text, on_cluster=True) for text in names if expand_actions([text])}
+            named = {
+                text: match_actions(text, on_cluster=True) for text in names if expand_actions([text]) & KNOWN_TO_MINIO
+            }
             _refuse_ineffective(named, resources, ())
 
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from fnmatch import fnmatchcase
 
-from dwd.base.formats.minio_actions import KNOWN_TO_MINIO
+from dwd.base.formats.minio_actions import ACTIONS, KNOWN_TO_MINIO
 from dwd.objects.access.policy_errors import PolicyRule, policy_error
 
 ACTIONS_MAX = 200
@@ -27,18 +27,22 @@ def normalize_fields(given: Mapping[str, object], known: Iterable[str]) -> dict[
     return fields
 
 
-def select_s3_actions(patterns: Collection[str], *, allows_others: bool) -> list[str]:
-    """Returns the patterns for S3. Raises InvalidArgument for one that the translation would silently drop."""
+def select_s3_actions(patterns: Collection[str], *, of_bucket: bool, denies: bool) -> list[str]:
+    """Returns the patterns for S3. Raises InvalidArgument if MinIO refuses one, or if a denial would be lost.
+
+    MinIO accepts unknown actions in a bucket policy, where they grant nothing.
+    """
     if len(patterns) > ACTIONS_MAX:
         raise policy_error(PolicyRule.ACTION, f"A statement has more than {ACTIONS_MAX} actions")
-    selected = []
+    selected, known = [], KNOWN_TO_MINIO | ACTIONS if of_bucket else KNOWN_TO_MINIO
+    may_be_unknown = of_bucket and not denies
     for text in patterns:
-        if _S3_ACTION.fullmatch(text) and any(fnmatchcase(action, text) for action in KNOWN_TO_MINIO):
+        if _S3_ACTION.fullmatch(text) and (may_be_unknown or any(fnmatchcase(action, text) for action in known)):
             selected.append(text)
         elif not _OTHER_ACTION.fullmatch(text):
             hint = "this store stands in for MinIO: use one of its actions, with the same capitals"
             raise policy_error(PolicyRule.ACTION, "Policy has invalid action", hint=hint, action=text[:128])
-        elif not allows_others:
+        elif of_bucket or denies:
             hint = "remove it: dwd enforces policies only for S3 actions"
             raise policy_error(PolicyRule.ACTION, "Policy has invalid action", hint=hint, action=text[:128])
     return selected

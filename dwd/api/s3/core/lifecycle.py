@@ -136,8 +136,7 @@ def _translate_minio_actions(rule: Element) -> Iterator[Element]:
         options = [option for option in action.children if (option.name, option.text) not in _IDLE_IN_MINIO]
         if [option.name for option in options] == ["NewerNoncurrentVersions"]:
             options.append(Element("NoncurrentDays", text="1"))
-        if options:
-            yield Element(action.name, children=options)
+        yield Element(action.name, children=options)
 
 
 def _reject_unknown(node: Element, known: Set[str]) -> None:
