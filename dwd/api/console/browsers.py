@@ -18,8 +18,8 @@ from dwd.base.errors import PermissionDenied
 CSRF_HEADER = "x-csrf-token"
 COOKIES_MAX = 8
 POLICY = (
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; "
-    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
+    "frame-src blob:; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 )
 STORED_POLICY = "default-src 'none'; sandbox; frame-ancestors 'none'"
 """The content security policy for stored objects, which must never run as console pages."""

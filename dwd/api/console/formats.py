@@ -76,7 +76,7 @@ def fill_tone(used: float) -> str:
 
 
 def render_time(unix_ms: int) -> Markup | str:
-    """Renders a time in UTC."""
+    """Renders a time in UTC, which the browser changes to its own time zone."""
     if not unix_ms:
         return UNKNOWN
     return Markup('<time datetime="{}">{}</time>').format(format_instant(unix_ms), format_time(unix_ms))

@@ -9,11 +9,15 @@ and each refresh would wake it.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from functools import partial
 
 from dwd.api.console.formats import url, with_query
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Page, Part, Section, Transfer, TransferRoute, Values, View
+from dwd.api.console.pages.archives import download_folder
 from dwd.api.console.pages.bucket_protection import load_protection
+from dwd.api.console.pages.downloads import download
+from dwd.api.console.pages.listing import QUERY, Listing, get_folder, load_rows
 from dwd.api.console.pages.lists import ROWS, ignore_not_found
 from dwd.api.console.pages.selection import SELECTED_MAX, delete_selected, encode_selection
 from dwd.api.console.rpc.api import Fields
@@ -72,34 +76,41 @@ async def load_bucket_heading(view: View) -> Values:
     listing = await view.read("Admin/ListBuckets", after=_make_cursor_before(name), limit=1, without_usage=True)
     if not listing.buckets or listing.buckets[0].name != name:
         raise NotFound("objects.no_such_bucket", f"bucket {name[:63]!r} not found", hint="see `dwctl bucket list`")
-    return {"bucket": listing.buckets[0], "folder": _get_folder(prefix), "public": await _is_public(view, name)}
+    return {"bucket": listing.buckets[0], "folder": get_folder(prefix), "public": await _is_public(view, name)}
+
+
+async def _list_keys(view: View, after: str, after_version: str, limit: int, *, delimiter: str = "/") -> Listing:
+    arguments = view.arguments
+    query = {"bucket": arguments["bucket"], "prefix": arguments["prefix"], "delimiter": delimiter, "limit": limit}
+    if arguments["show"] == "versions":
+        page = await view.read("Browsing/ListObjectVersions", **query, after_key=after, after_version=after_version)
+        return Listing(
+            prefixes=page.prefixes, entries=page.versions, next_key=page.next_key, next_version=page.next_version
+        )
+    page = await view.read("Admin/ListObjects", **query, after=after)
+    return Listing(prefixes=page.prefixes, entries=page.objects, next_key=page.next_after if page.truncated else "")
 
 
 async def _load_object_listing(view: View) -> Values:
-    arguments = view.arguments
-    query = {"bucket": arguments["bucket"], "prefix": arguments["prefix"], "delimiter": "/", "limit": KEYS_PER_PAGE}
-    if arguments["show"] == "versions":
-        after = {"after_key": arguments["after"], "after_version": arguments["after_version"]}
-        page = await view.read("Browsing/ListObjectVersions", **query, **after)
-        objects, last, last_version = page.versions, page.next_key, page.next_version
-    else:
-        page = await view.read("Admin/ListObjects", **query, after=arguments["after"])
-        objects, last, last_version = page.objects, page.next_after if page.truncated else "", ""
-    first = {"prefix": arguments["prefix"], "show": arguments["show"]}
-    configuration = await view.read("BucketConfiguration/GetBucketConfiguration", bucket=arguments["bucket"])
+    rows = await load_rows(view.path, view.arguments, partial(_list_keys, view))
+    configuration = await view.read("BucketConfiguration/GetBucketConfiguration", bucket=view.arguments["bucket"])
     return {
         "versioning": configuration.versioning,
         "encode_selection": encode_selection,
-        "folder": _get_folder(arguments["prefix"]),
-        "prefixes": page.prefixes,
-        "objects": objects,
-        "first": with_query(view.path, **first) if arguments["after"] else "",
-        "later": with_query(view.path, **first, after=last, after_version=last_version) if last else "",
+        "folder": get_folder(view.arguments["prefix"]),
+        **rows,
     }
 
 
-def _get_folder(prefix: str) -> str:
-    return prefix[: prefix.rfind("/") + 1]
+async def _download_folder(transfer: Transfer) -> Reply:
+    view, bucket = transfer.view, transfer.view.arguments["bucket"]
+    return await download_folder(
+        bucket,
+        view.arguments["prefix"],
+        partial(_list_keys, view, delimiter=""),
+        lambda key: download(key, view.stream("Admin/GetObject", bucket=bucket, key=key)),
+        lambda error: error.message,
+    )
 
 
 def build_folder_key(prefix: str, name: str) -> str:
@@ -107,7 +118,7 @@ def build_folder_key(prefix: str, name: str) -> str:
     name = name.removesuffix("/")
     if any(part.strip() in {"", ".", ".."} for part in name.split("/")):
         raise make_form_error("a folder's name cannot be blank, '.' or '..'", "enter a name such as reports")
-    return f"{_get_folder(prefix)}{name}/"
+    return f"{get_folder(prefix)}{name}/"
 
 
 async def _create_folder(view: View, form: Arguments) -> Done:
@@ -166,12 +177,15 @@ PAGES = (
         path="/ui/buckets/{bucket}",
         title="{bucket}",
         template="bucket.html",
-        query=("prefix", "show", "after", "after_version"),
+        query=QUERY,
         load=load_bucket_heading,
         parts=(Part(name="keys", load=_load_object_listing, seconds=None, personal=True),),
         actions={"delete": delete_selected, "create-folder": _create_folder},
         transfers=(
             TransferRoute(method="PUT", path="/ui/buckets/{bucket}/upload", query=("key", "replace"), handle=_upload),
+            TransferRoute(
+                method="GET", path="/ui/buckets/{bucket}/archive", query=("prefix",), handle=_download_folder
+            ),
         ),
         files=("pages.css", "upload.js", "selection.js"),
         has_large_forms=True,

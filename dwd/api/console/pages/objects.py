@@ -98,6 +98,6 @@ PAGES = (
                 handle=_create_shared_link,
             ),
         ),
-        files=("pages.css", "share.js"),
+        files=("pages.css", "share.js", "preview.js", "pdf-check.js"),
     ),
 )

@@ -40,6 +40,17 @@ async def delete_selected(view: View, form: Arguments) -> Done:
     return Done(message=message, go_to=with_query(view.path, **query))
 
 
+def require_versioning(current: str, shown: str) -> None:
+    """Raises Conflict if the versioning has changed, since the confirmation said whether data can be restored."""
+    if current != shown:
+        raise Conflict("meta.document_changed", "the bucket's versioning has changed", hint="reload the page")
+
+
+def describe_failure(key: str, error: DwError) -> str:
+    reason = "it has changed since it was listed" if error.code in _CHANGED else error.message
+    return f"{key[-80:]!r}: {reason}"
+
+
 async def delete_each(
     form: Arguments, versioning: str, delete_one: Callable[[Mapping[str, str]], Awaitable[object]]
 ) -> str:
@@ -50,8 +61,7 @@ async def delete_each(
     selected = [_decode_selection(value) for name, value in form.items() if name.startswith("selected.")]
     if not 0 < len(selected) <= SELECTED_MAX:
         raise make_form_error(f"{len(selected)} objects are selected", f"select 1 to {SELECTED_MAX}")
-    if versioning != form["versioning"]:  # the confirmation said whether the data can be restored
-        raise Conflict("meta.document_changed", "the bucket's versioning has changed", hint="reload the page")
+    require_versioning(versioning, form["versioning"])
 
     async def delete(target: dict[str, str]) -> str:
         try:
@@ -59,8 +69,7 @@ async def delete_each(
         except DwError as error:
             if error.code == "access.role":
                 raise
-            reason = "it has changed since it was listed" if error.code in _CHANGED else error.message
-            return f"{target['key'][-80:]!r}: {reason}"
+            return describe_failure(target["key"], error)
         return ""
 
     failures = sorted(filter(None, await map_concurrent(selected, delete)))

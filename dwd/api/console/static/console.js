@@ -1,4 +1,4 @@
-// What every page does: forms, messages, relative times, the menu and the theme.
+// What every page does: forms, messages, local and relative times, the menu and the theme.
 "use strict";
 {
   const THEMES = ["system", "light", "dark"];
@@ -16,7 +16,19 @@
   }
 
   const csrfToken = document.querySelector("meta[name=csrf-token]").content;
-  window.dwd = { toast, csrfToken };
+  const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
+
+  // Changes the times in a text to the browser's zone. They keep their offset, so they can be pasted into a command.
+  function localizeTimes(text) {
+    return text.replace(/\d{4}-\d\d-\d\d \d\d:\d\d:\d\dZ/g, (utc) => {
+      const time = new Date(utc.replace(" ", "T")), offsetMs = -time.getTimezoneOffset() * 60_000;
+      if (!offsetMs) return utc;
+      const local = new Date(time.getTime() + offsetMs).toISOString().slice(0, 19).replace("T", " ");
+      return `${local}${offsetMs < 0 ? "-" : "+"}${new Date(Math.abs(offsetMs)).toISOString().slice(11, 16)}`;
+    });
+  }
+
+  window.dwd = { toast, csrfToken, counted, localizeTimes };
 
   document.addEventListener("htmx:configRequest", ({ detail }) => (detail.headers["X-CSRF-Token"] = csrfToken));
   document.addEventListener("htmx:beforeSwap", ({ detail }) => {
@@ -57,7 +69,11 @@
   });
 
   function showTimes() {
+    for (const time of document.querySelectorAll("time:not([title]), #share option:not([title])")) {
+      Object.assign(time, { title: time.textContent, textContent: localizeTimes(time.textContent) });
+    }
     for (const one of document.querySelectorAll("time[data-relative]")) {
+      one.title = localizeTimes(one.title);
       const seconds = (Date.now() - Date.parse(one.dateTime)) / 1_000;
       const [size, unit] = STEPS.find(([step]) => Math.abs(seconds) >= (step > 60 ? 2 : 1) * step) ?? [1, "s"];
       const span = `${Math.round(Math.abs(seconds) / size)} ${unit}`;

@@ -1,4 +1,4 @@
-// Draws each <figure data-graph> with uPlot. dwd/console/graph.py writes the data. Times are UTC, as everywhere.
+// Draws each <figure data-graph> with uPlot. dwd/console/graph.py writes the data. Times are UTC.
 "use strict";
 {
   const plots = new Map();

@@ -17,6 +17,7 @@
   }
 
   document.addEventListener("dwd:uploaded", refresh);
+  document.addEventListener("dwd:deleted", refresh);
   document.addEventListener("htmx:afterRequest", ({ detail: { xhr } }) => {
     const isAnswer = xhr.getResponseHeader("Content-Type") === "application/json";
     if (isAnswer && !JSON.parse(xhr.responseText).go_to) refresh();

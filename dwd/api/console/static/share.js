@@ -10,7 +10,7 @@ document.getElementById("share")?.addEventListener("submit", async (event) => {
     const shared = document.getElementById("shared");
     shared.querySelector("code").textContent = shared.querySelector("button").dataset.copy = url;
     const asCode = (text) => Object.assign(document.createElement("code"), { textContent: text });
-    shared.querySelector("p").replaceChildren(...note.split("`").map((text, at) => (at % 2 ? asCode(text) : text)));
+    shared.querySelector("p").replaceChildren(...dwd.localizeTimes(note).split("`").map((text, at) => (at % 2 ? asCode(text) : text)));
     shared.hidden = false;
   } catch {
     dwd.toast("This node did not respond.", true);

@@ -1,12 +1,17 @@
-// Uploads files into the folder that the page shows, a few at a time, each with its progress.
+// Uploads files and folders into the folder that the page shows, a few at a time, each with its progress.
 // The browser reads a file while it sends it, so its size costs no memory.
 "use strict";
 {
   const AT_ONCE = 2; // a browser has six connections to a node, and the live parts need one
   const READ_BYTES = 8 << 20;
+  const ROWS_MAX = 50; // of waiting files, and of stored or cancelled ones
   const zone = document.getElementById("upload");
   const queue = [];
+  const backlog = []; // files that have no row yet, since a folder can have very many
+  const counts = { all: 0, good: 0, bad: 0, plain: 0 };
   let running = 0;
+  let walks = 0; // dropped folders that are still being read
+  let batch = new AbortController();
 
   function element(tag, properties) {
     return Object.assign(document.createElement(tag), properties);
@@ -33,47 +38,108 @@
     return btoa(String.fromCharCode(...[24, 16, 8, 0].map((shift) => (~crc >>> shift) & 255)));
   }
 
-  function add(file) {
-    const bar = element("progress", { className: "bar", max: 1, value: 0, ariaLabel: `Upload of ${file.name}` });
+  function showTotal() {
+    const total = document.getElementById("upload-total"), left = counts.all - counts.good - counts.bad - counts.plain;
+    const others = [[counts.bad, "failed"], [counts.plain, "cancelled"], [left, "to go"]].filter(([count]) => count);
+    const stored = `Stored ${counts.good.toLocaleString("en")} of ${dwd.counted(counts.all, "object")}`;
+    total.querySelector("b").textContent = [stored, ...others.map(([count, word]) => `${count.toLocaleString("en")} ${word}`)].join(", ") + (walks ? "…" : ".");
+    total.querySelector("button").hidden = !left && !walks;
+    total.hidden = false;
+  }
+
+  // `open` returns the file, or a promise of it.
+  function add(path, open, replaces = zone.querySelector("[name=replace]").checked) {
+    counts.all += 1;
+    backlog.push({ path, open, replaces });
+    next();
+  }
+
+  // Adds a dropped file, or all that is in a dropped folder. An empty folder becomes a folder marker.
+  async function addEntry(entry, path, replaces, signal) {
+    if (signal.aborted) return;
+    if (entry.isFile) return add(path, () => new Promise((done, fail) => entry.file(done, fail)), replaces);
+    const reader = entry.createReader(), readSome = () => new Promise((done, fail) => reader.readEntries(done, fail));
+    try {
+      let children = await readSome();
+      if (!children.length && !signal.aborted) add(`${path}/`, () => new Blob([], { type: "application/x-directory" }), false);
+      for (; children.length; children = await readSome()) {
+        for (const child of children) await addEntry(child, `${path}/${child.name}`, replaces, signal);
+      }
+    } catch (error) {
+      add(`${path}/`, () => Promise.reject(error));
+    }
+  }
+
+  async function addDropped(item) {
+    const entry = item.webkitGetAsEntry(), file = item.getAsFile();
+    if (!entry?.isDirectory) return file && add(file.name, () => file);
+    walks += 1;
+    await addEntry(entry, entry.name, zone.querySelector("[name=replace]").checked, batch.signal);
+    walks -= 1;
+    showTotal();
+  }
+
+  function addChosen({ target }) {
+    for (const file of target.files) add(file.webkitRelativePath || file.name, () => file);
+    target.value = "";
+  }
+
+  function cancelAll() {
+    batch.abort();
+    batch = new AbortController();
+    counts.plain += backlog.splice(0).length;
+    for (const button of [...zone.querySelectorAll("li button")].reverse()) button.click(); // waiting ones first
+    showTotal();
+  }
+
+  function addRow({ path, open, replaces }) {
+    const bar = element("progress", { className: "bar", max: 1, value: 0, ariaLabel: `Upload of ${path}` });
     const note = element("span", { className: "muted", textContent: "waiting" });
     const cancel = element("button", { type: "button", textContent: "Cancel" });
     const row = element("li");
-    row.append(element("bdi", { textContent: file.name }), bar, note, cancel);
+    row.append(element("bdi", { textContent: path }), bar, note, cancel);
     zone.querySelector("ul").append(row);
 
     const request = new XMLHttpRequest();
     const reading = new AbortController();
-    const replace = zone.querySelector("[name=replace]").checked ? "&replace=yes" : "";
+    const replace = replaces ? "&replace=yes" : "";
     function end(tone, text) {
       row.dataset.state = tone;
       bar.classList.add(tone);
       note.className = `toned ${tone}`;
       note.textContent = text;
       cancel.remove();
+      counts[tone] += 1;
+      const finished = zone.querySelectorAll("li[data-state]:not([data-state=bad])");
+      if (finished.length > ROWS_MAX) finished[0].remove();
+      showTotal();
     }
     async function send() {
       running += 1;
-      request.open("PUT", `${zone.dataset.address}?key=${zone.dataset.folder}${encodeURIComponent(file.name)}${replace}`);
-      request.setRequestHeader("X-CSRF-Token", dwd.csrfToken);
       try {
+        const file = await open();
+        request.open("PUT", `${zone.dataset.address}?key=${zone.dataset.folder}${encodeURIComponent(path)}${replace}`);
+        request.setRequestHeader("X-CSRF-Token", dwd.csrfToken);
         if ("checksum" in zone.dataset) request.setRequestHeader("X-Amz-Checksum-CRC32", await computeChecksum(file, note, reading.signal));
+        reading.signal.throwIfAborted();
+        request.send(file);
       } catch {
         if (reading.signal.aborted) end("plain", "cancelled");
-        else end("bad", "This file cannot be read, or it is a folder.");
-        return request.onloadend();
+        else end("bad", "This cannot be read.");
+        request.onloadend();
       }
-      request.send(file);
     }
     request.upload.onprogress = ({ loaded, total }) => {
       bar.value = total ? loaded / total : 1;
       note.textContent = loaded < total ? `${Math.floor((100 * loaded) / total)} %` : "storing";
     };
     request.onload = () => {
-      if (request.status !== 204) return end("bad", refusal(request));
+      const folderExists = path.endsWith("/") && request.responseText.includes("objects.precondition_failed");
+      if (request.status !== 204 && !folderExists) return end("bad", refusal(request));
       bar.value = 1;
       end("good", "stored");
     };
-    request.onerror = () => end("bad", "Interrupted, or this is a folder. Check whether it was stored.");
+    request.onerror = () => end("bad", "Interrupted. Check whether it was stored.");
     request.onabort = () => end("plain", bar.value < 1 ? "cancelled" : "Cancelled after sending. Check whether it was stored.");
     request.onloadend = () => {
       running -= 1;
@@ -87,7 +153,6 @@
       end("plain", "cancelled");
     };
     queue.push(send);
-    next();
   }
 
   function refusal(request) {
@@ -96,14 +161,16 @@
   }
 
   function next() {
+    while (queue.length < ROWS_MAX && backlog.length) addRow(backlog.shift());
     while (running < AT_ONCE && queue.length) queue.shift()();
+    showTotal();
   }
 
   if (zone) {
-    zone.querySelector("[type=file]").onchange = ({ target }) => {
-      [...target.files].forEach(add);
-      target.value = "";
-    };
+    const folderInput = element("input", { type: "file", webkitdirectory: true, onchange: addChosen });
+    zone.querySelector("[type=file]").onchange = addChosen;
+    zone.querySelector("#choose-folder").onclick = () => folderInput.click();
+    zone.querySelector("#upload-total button").onclick = cancelAll;
     zone.ondragover = (event) => {
       event.preventDefault();
       zone.classList.add("over");
@@ -112,8 +179,8 @@
     zone.ondrop = (event) => {
       event.preventDefault();
       zone.classList.remove("over");
-      [...event.dataTransfer.files].forEach(add);
+      [...event.dataTransfer.items].forEach(addDropped);
     };
-    addEventListener("beforeunload", (event) => running && event.preventDefault());
+    addEventListener("beforeunload", (event) => (running || walks) && event.preventDefault());
   }
 }

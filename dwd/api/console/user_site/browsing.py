@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 from urllib.parse import unquote_plus
 
 from dwd.api.admin.rpc.browsing import create_share_link, link_id_of_url
@@ -11,6 +12,7 @@ from dwd.api.console.formats import with_query
 from dwd.api.console.forms.fields import make_form_error
 from dwd.api.console.page import Arguments, Done, Values
 from dwd.api.console.pages.downloads import attachment_headers
+from dwd.api.console.pages.listing import Listing, get_folder, load_rows
 from dwd.api.console.pages.objects import LIFETIMES
 from dwd.api.console.pages.selection import SELECTED_MAX, delete_each, encode_selection
 from dwd.api.console.replies import json_reply
@@ -19,7 +21,6 @@ from dwd.api.console.user_site.uploads import create_folder
 from dwd.api.console.user_site.view import Content, UserPage, UserView, simplify_error
 from dwd.api.s3.exchange import Reply
 from dwd.base.errors import Conflict, DwError, NotFound
-from dwd.base.frozen import frozen
 from dwd.base.units import format_time
 from dwd.base.versions import NULL_VERSION
 from dwd.meta.core.control.commands import Holder
@@ -45,26 +46,29 @@ _FOR_RESUMING = ("ETag", "Last-Modified", "Accept-Ranges", "Content-Range")
 _UNTIL_EXPIRY = "expiry"
 
 
-@frozen
-class _Listing:
-    prefixes: tuple[str, ...] = ()
-    entries: tuple[ListedVersion, ...] = ()
-    next_key: str = ""
-    """Where the next page starts: a key marker for versions, and otherwise a continuation token."""
-    next_version: str = ""
-
-
-async def _list(view: UserView, prefix: str, after: str = "", after_version: str = "", *, versions: bool) -> _Listing:
-    query = {"prefix": prefix, "delimiter": "/", "max-keys": str(SELECTED_MAX), "encoding-type": "url"}
+async def list_keys(
+    view: UserView,
+    prefix: str,
+    after: str = "",
+    after_version: str = "",
+    limit: int = SELECTED_MAX,
+    *,
+    versions: bool = False,
+    recursive: bool = False,
+) -> Listing:
+    """Lists one page with the user's rights. With `recursive`, it has the objects of subfolders too."""
+    query = {"prefix": prefix, "max-keys": str(limit), "encoding-type": "url"} | (
+        {} if recursive else {"delimiter": "/"}
+    )
     markers = {"key-marker": after, "version-id-marker": after_version} if versions else {"continuation-token": after}
     query |= {name: value for name, value in markers.items() if value} | (
         {"versions": ""} if versions else {"list-type": "2"}
     )
-    reply = await view.s3.send(view.bucket, Request(method="GET", query=tuple(query.items())))
+    reply = await view.s3.send_with_retries(view.bucket, Request(method="GET", query=tuple(query.items())))
     tree = await run_in_steps(
         parse_response(bytes(reply.body), "ListVersionsResult" if versions else "ListBucketResult")
     )
-    return _Listing(
+    return Listing(
         prefixes=tuple(unquote_plus(find_child_text(row, "Prefix") or "") for row in children(tree, "CommonPrefixes")),
         entries=tuple(
             _parse_entry(row) for row in tree.children if row.name in {"Contents", "Version", "DeleteMarker"}
@@ -91,25 +95,20 @@ def _parse_entry(row: Element) -> ListedVersion:
 async def _load_bucket(view: UserView) -> Content:
     arguments, access = view.arguments, await view.load_access()
     prefix, versions = arguments["prefix"], arguments["show"] == "versions"
-    folder = prefix[: prefix.rfind("/") + 1]
+    folder = get_folder(prefix)
     lists_versions = may_list(access, prefix, Action.LIST_BUCKET_VERSIONS)
-    writes, listing = may_act_in(access, Action.PUT_OBJECT, folder), _Listing()
-    if not (versions or may_list(access, prefix)):
-        listing = _Listing(prefixes=tuple(list_granted_folders(access, folder)))
-    is_listed = versions or may_list(access, prefix) or not (writes or listing.prefixes)
+    writes, lists = may_act_in(access, Action.PUT_OBJECT, folder), versions or may_list(access, prefix)
+    granted = [] if lists else list_granted_folders(access, folder)
+    rows: Values = {"prefixes": granted, "objects": (), "first": "", "later": ""}
+    is_listed = lists or not (writes or granted)
     if is_listed:  # without any right here, this raises the refusal and has it audited
-        listing = await _list(view, prefix, arguments["after"], arguments["after_version"], versions=versions)
+        rows = await load_rows(view.path, arguments, partial(list_keys, view, prefix, versions=versions))
     reads = may_act_in(access, Action.GET_OBJECT_VERSION if versions else Action.GET_OBJECT, folder)
-    first = {"prefix": prefix, "show": arguments["show"]}
-    later = with_query(view.path, **first, after=listing.next_key, after_version=listing.next_version)
     keys = {
-        "versioning": _get_versioning(access),
+        "versioning": get_versioning(access),
         "encode_selection": encode_selection,
         "folder": folder,
-        "prefixes": listing.prefixes,
-        "objects": listing.entries,
-        "first": with_query(view.path, **first) if arguments["after"] else "",
-        "later": later if listing.next_key else "",
+        **rows,
         "is_listed": is_listed,
         "quota": await read_quota(view.services.node, Holder.BUCKET, view.bucket) if writes else None,
     }
@@ -126,7 +125,7 @@ async def _load_bucket(view: UserView) -> Content:
     return Content(values=values, parts={"keys": keys}, buttons=buttons)
 
 
-def _get_versioning(access: BucketAccess) -> str:
+def get_versioning(access: BucketAccess) -> str:
     return access.row.versioning.name.lower()
 
 
@@ -142,7 +141,7 @@ async def _delete_selected(view: UserView, form: Arguments) -> Done:
         except DwError as error:
             raise simplify_error(error) from None
 
-    message = await delete_each(form, _get_versioning(await view.load_access()), delete)
+    message = await delete_each(form, get_versioning(await view.load_access()), delete)
     return Done(message=message)
 
 
@@ -192,10 +191,10 @@ async def _read_metadata(view: UserView) -> Values | None:
 
 async def _load_versions(view: UserView, access: BucketAccess) -> Values:
     key, after = view.key, view.arguments["after"]
-    newest = await _list(view, key, versions=True)
-    page = await _list(view, key, key, after, versions=True) if after else newest
+    newest = await list_keys(view, key, versions=True)
+    page = await list_keys(view, key, key, after, versions=True) if after else newest
     return {
-        "found": {"versions": [row for row in page.entries if row.key == key], "versioning": _get_versioning(access)},
+        "found": {"versions": [row for row in page.entries if row.key == key], "versioning": get_versioning(access)},
         "seen": next((row.etag for row in newest.entries if row.latest and row.key == key), ""),
         "first": with_query(view.path, key=key) if after else "",
         "later": with_query(view.path, key=key, after=page.next_version) if page.next_key == key else "",
@@ -271,7 +270,7 @@ PAGES = (
         template="bucket.html",
         load=_load_bucket,
         actions={"delete": _delete_selected, "create-folder": create_folder},
-        files=("upload.js", "selection.js"),
+        files=("upload.js", "selection.js", "folders.js"),
     ),
     UserPage(
         path="/ui/buckets/{bucket}/object",
@@ -279,6 +278,6 @@ PAGES = (
         template="object.html",
         load=_load_object,
         actions={"restore": _restore_version},
-        files=("share.js",),
+        files=("share.js", "preview.js", "pdf-check.js"),
     ),
 )

@@ -5,12 +5,16 @@ Policies, the middleware and access logs see them as the user's own, with the br
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
+
 from dwd.api.console.context import UserServices
 from dwd.api.rest.mounts import MountRequest
 from dwd.api.s3.body import BodySource
 from dwd.api.s3.exchange import Reply
 from dwd.api.s3.telemetry import AccessRecord
-from dwd.base.errors import InvalidArgument
+from dwd.base.backoff import exponential
+from dwd.base.errors import Busy, InvalidArgument
 from dwd.objects.access.facts import RequestFacts
 from dwd.objects.s3client.core.address import ServerAddress
 from dwd.objects.s3client.core.requests import Keys, Request, Signer
@@ -19,6 +23,7 @@ from dwd.objects.s3protocol.signing import ALGORITHM
 _HOST = "console.invalid"
 _ORIGIN = f"http://{_HOST}"
 _PROBE_SECONDS = 60
+_RETRIES = 10
 
 
 class LocalS3Client:
@@ -37,6 +42,14 @@ class LocalS3Client:
         signed = Signer(bucket).sign(request, self._address, self._keys, unix_seconds=self._now_seconds())
         headers = {"content-length": str(len(request.document)), **signed.headers}
         return await self._execute(request.method, signed.url, headers, body or _Document(request.document))
+
+    async def send_with_retries(self, bucket: str, request: Request) -> Reply:
+        """Executes a request, and repeats it after SlowDown. The work on one folder can exceed a user's rate limit."""
+        for attempt in range(_RETRIES):
+            with suppress(Busy):
+                return await self.send(bucket, request)
+            await asyncio.sleep(exponential(attempt, first=0.1, longest=2.0))
+        return await self.send(bucket, request)
 
     async def try_link(self, bucket: str, key: str) -> None:
         """Raises the error with which a presigned link to the object would be refused."""

@@ -22,7 +22,7 @@ from dwd.api.console.options import FILES, ROOT, SIGN_IN, SIGN_OUT
 from dwd.api.console.page import Arguments
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.replies import JSON, LARGE_FORM_BYTES_MAX, build_error_reply, html_reply, json_reply, read_form
-from dwd.api.console.user_site import browsing, home, keys, uploads
+from dwd.api.console.user_site import browsing, folders, home, keys, uploads
 from dwd.api.console.user_site.s3_client import LocalS3Client
 from dwd.api.console.user_site.sessions import UserSession, UserSessions, record_user
 from dwd.api.console.user_site.sign_in import UserSignIn
@@ -52,6 +52,9 @@ _TARGETS: tuple[tuple[str, str, UserPage | Handler], ...] = (
     ("GET", FILES, _go_home),
     ("GET", "/ui/buckets/{bucket}/download", browsing.download),
     ("POST", "/ui/buckets/{bucket}/share", browsing.share),
+    ("GET", "/ui/buckets/{bucket}/archive", folders.download),
+    ("POST", "/ui/buckets/{bucket}/count-folder", folders.count_page),
+    ("POST", "/ui/buckets/{bucket}/delete-folder", folders.delete_page),
     ("PUT", "/ui/buckets/{bucket}/upload", uploads.upload),
     *((method, page.path, page) for page in PAGES for method in ("GET", "POST")),
 )
