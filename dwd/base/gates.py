@@ -25,6 +25,7 @@ DIRECTORY_PEOPLE = _gate(22, "People of a directory can count as named persons w
 ACCOUNT_DENIALS = _gate(22, "A bucket policy can deny the whole account.")
 MINIO_STAND_IN = _gate(22, "A new store can stand in for MinIO.")
 LISTEN_ACTION = _gate(22, "Policies can name `s3:ListenBucketNotification`.")
+WEBHOOK_ADDRESSES = _gate(22, "A webhook can have a path in its address, any token, and the name `_`.")
 REPLICATED_RECORDS = _gate(22, "Features store records that replicate between regions.")
 
 # Series 1.4

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Sequence
 from dataclasses import asdict
 from enum import StrEnum
@@ -32,6 +33,14 @@ MINIO_WEBHOOK = "webhook:minio"
 A rule cannot select this format, or any bucket owner could have an S3 remote's secret sent as a token.
 """
 MINIO_WEBHOOK_VERSION = gates.MINIO_WEBHOOKS
+WEBHOOK_KEYS = frozenset({"webhook", MINIO_WEBHOOK})
+"""The access key IDs of remotes whose address can have a path. In an S3 server's address, a path is a mistake."""
+UNNAMED_WEBHOOK = "_"
+"""The name that MinIO gives a target whose variables have no suffix."""
+_MINIO_EVENTS = re.compile(
+    r"s3:(Bucket(Created|Removed)(:\*)?|(ObjectAccessed|ObjectTransition|Replication|Scanner):(\*|\w+)"
+    r"|ObjectCreated:(PutTagging|DeleteTagging|PutRetention|PutLegalHold)|ObjectRemoved:(NoOP|DeleteAllVersions))"
+)
 _CURSOR_CHARACTERS_MAX = 64
 _EXACT_NAMES = b"\n"
 """A suffix that marks rules written since OUTBOX_VERSION.
@@ -97,6 +106,11 @@ class Rule:
 
     if TYPE_CHECKING:  # former names, written by `make former-names`
         wants = matches
+
+
+def is_minio_event(name: str) -> bool:
+    """Returns whether only MinIO has this event name. `mc` asks for some of them by default."""
+    return _MINIO_EVENTS.fullmatch(name) is not None
 
 
 def encode_rules(rules: Sequence[Rule]) -> bytes:

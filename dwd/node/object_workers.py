@@ -20,7 +20,7 @@ from dwd.objects.lifecycle.restores import RestoreWorker
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.notifications.disk_budget import DiskBudget
 from dwd.objects.notifications.outbox_worker import OutboxWorker
-from dwd.objects.notifications.webhook import HttpPoster, Webhook
+from dwd.objects.notifications.webhook import HttpPoster, Webhook, build_webhook_url
 from dwd.objects.notifications.worker import NotifyWorker
 from dwd.objects.tiering.orphan_sweep import TierSweep
 from dwd.objects.tiering.remote_tiers import RemoteTiers
@@ -78,7 +78,7 @@ def webhooks(view: ControlView, keyring: Keyring) -> Callable[[str], Webhook | N
         secret = decrypt_remote_keys(ring, remote, row.sealed_keys)[0] if row.source is KeySource.STORED else ""
         return Webhook(
             name=name,
-            url=f"{row.endpoint}/{path}",
+            url=build_webhook_url(row.endpoint, path),
             authority=row.authority,
             secret=secret,
             as_minio=row.access_key == MINIO_WEBHOOK,

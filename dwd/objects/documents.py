@@ -33,6 +33,7 @@ from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket
 from dwd.objects.context import Context, upgrade_pending_error
 from dwd.objects.core.encryption_options import ENCRYPTION_OPTIONS
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.setting_history import record_setting_change
 from dwd.objects.strong_settings import find_incompatible_setting
 from dwd.objects.values import Caller
@@ -121,6 +122,8 @@ async def set_document(
     row = await authorize_bucket(context, caller, (WRITES if document else _REMOVALS)[kind], bucket, deadline=deadline)
     if replaces is not None:
         require_control_version(context, _REPLACES_VERSION)
+    if kind == NOTIFICATION and document and stands_in_for_minio(context.meta.view):
+        await _require_known_targets(context, row.name, document, deadline=deadline)
     writer = UNKNOWN if kind == MIGRATION else identify_writer(context.meta, caller)
     await store_document(context, row.name, kind, document, replaces=replaces, writer=writer, deadline=deadline)
 
@@ -166,6 +169,19 @@ async def store_document(
         record_audit_change(kind, _format_for_audit(kind, previous), _format_for_audit(kind, document))
         await record_setting_change(context, bucket, kind, previous, document, writer, deadline=deadline)
     await context.meta.refresh_view(deadline=deadline)
+
+
+async def _require_known_targets(context: Context, bucket: str, rules: bytes, *, deadline: float) -> None:
+    """Refuses a new rule whose remote does not exist. Stored rules pass, so that they can be removed one by one."""
+    await context.meta.refresh_view(deadline=deadline)
+    stored = decode_rules(cached_document(context, bucket, NOTIFICATION))
+    for name in (rule.webhook.partition("/")[0] for rule in decode_rules(rules) if rule not in stored):
+        if (remote := context.meta.view.remote(name)) is None or not remote.endpoint:
+            raise InvalidArgument(
+                "s3.invalid_argument",
+                f"A specified destination ARN does not exist: there is no webhook target {name}. "
+                f"Define it with MINIO_NOTIFY_WEBHOOK_* or `dwctl remote add {name}`.",
+            )
 
 
 def _require_supported_events(rules: bytes) -> None:

@@ -15,10 +15,11 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.points import REMOTE_CHECKS
 from dwd.api.admin.storage_classes import forget_tiers, require_unused_tiers
 from dwd.api.admin.version_wait import propose
+from dwd.base import gates
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
-from dwd.base.notifications import MINIO_WEBHOOK, MINIO_WEBHOOK_VERSION
+from dwd.base.notifications import MINIO_WEBHOOK, MINIO_WEBHOOK_VERSION, UNNAMED_WEBHOOK, WEBHOOK_KEYS
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import RemoveRemote, SetRemote, SetSetting
 from dwd.meta.core.control.queries import ListRemotes
@@ -35,6 +36,9 @@ _BUCKET = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,254}")
 _KEY = re.compile(r"[!-~]{1,128}")
 _TOKEN = re.compile(r"[!-~]{1,4096}")
 """Matches printable ASCII without spaces, which is safe in an HTTP header."""
+_AUTHORIZATION = re.compile(r"(([!-~]{1,64} )?[!-~]{1,4096})?")
+_PATH = re.compile(r"(?!.*#)[!-~]{1,700}")
+_ORIGIN = re.compile(r"([A-Za-z]+://)?[^/?#]*")
 _log = structlog.get_logger("dwd.admin")
 
 
@@ -79,13 +83,19 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
     check_remote(spec)
     if spec.access_key == MINIO_WEBHOOK and context.meta.version(CONTROL_GROUP) < MINIO_WEBHOOK_VERSION:
         raise version_needed_error("MinIO's event format", MINIO_WEBHOOK_VERSION)
-    spec = replace(spec, endpoint=normalize_endpoint(spec.endpoint) if spec.endpoint else "")
+    spec = replace(spec, endpoint=normalize_address(spec.endpoint, spec.access_key) if spec.endpoint else "")
     existing = next((row for row in await list_remotes(context) if row.name == spec.name), None)
     if existing is not None and not spec.endpoint:
         spec = _merge_with_existing(spec, existing)
     elif existing is not None and spec.endpoint != existing.endpoint:
         await require_unused_by_features(context, spec.name)
         _ = await require_unused_tiers(context, spec.name)
+    origin, path = _split_address(spec.endpoint and normalize_address(spec.endpoint, spec.access_key))
+    has_new_token = spec.access_key == MINIO_WEBHOOK and not _KEY.fullmatch(spec.secret_key)
+    if (path or has_new_token or spec.name == UNNAMED_WEBHOOK) and context.meta.version(
+        CONTROL_GROUP
+    ) < gates.WEBHOOK_ADDRESSES:
+        raise version_needed_error("a webhook with such an address, token or name", gates.WEBHOOK_ADDRESSES)
     sealed = b""
     if spec.source is KeySource.STORED:
         ring = context.keyring()
@@ -103,11 +113,31 @@ async def set_remote(context: AdminContext, spec: RemoteSpec, *, by: str) -> Rem
         changed_by=by,
     )
     await propose(context, command, deadline=context.deadline())
-    _log.info("remote set", remote=spec.name, endpoint=command.endpoint or "AWS", by=by)
+    _log.info("remote set", remote=spec.name, endpoint=origin or "AWS", by=by)
     stored = await find_remote(context, spec.name)
     if existing is None or existing.endpoint != stored.endpoint:
         await record_route(context.meta, stored, deadline=context.deadline())
     return stored
+
+
+def normalize_address(url: str, access_key: str) -> str:
+    """Normalizes a remote's address. A webhook's keeps its path and query. Raises InvalidArgument remote.endpoint."""
+    origin, path = _split_address(url)
+    if not path.strip("/") or ("@" in path and access_key not in WEBHOOK_KEYS):
+        return normalize_endpoint(url)
+    if access_key not in WEBHOOK_KEYS:
+        hint = f"leave out the bucket; for a webhook, use the access key {' or '.join(sorted(WEBHOOK_KEYS))}"
+        raise InvalidArgument("remote.endpoint", "an address with a path is not a valid S3 endpoint", hint=hint)
+    if not _PATH.fullmatch(path):
+        message = "a webhook's path has up to 700 ASCII characters, without spaces or #"
+        raise InvalidArgument("remote.endpoint", message, hint="percent-encode other characters")
+    return f"{normalize_endpoint(origin)}/{path.removeprefix('/')}"
+
+
+def _split_address(url: str) -> tuple[str, str]:
+    """Returns the scheme with the host, and the rest."""
+    rest = _ORIGIN.sub("", url, count=1)
+    return url.removesuffix(rest), rest
 
 
 async def list_remotes(context: AdminContext) -> tuple[RemoteRow, ...]:
@@ -160,7 +190,9 @@ async def is_redirection(context: AdminContext, spec: RemoteSpec) -> bool:
     if old is None:
         return True  # a restored repository may name it already
     if spec.endpoint:
-        spec = replace(spec, endpoint=normalize_endpoint(spec.endpoint), region=spec.region or AWS_REGION)
+        spec = replace(
+            spec, endpoint=normalize_address(spec.endpoint, spec.access_key), region=spec.region or AWS_REGION
+        )
     else:
         spec = _merge_with_existing(spec, old)
     names = ("endpoint", "region", "virtual_host", "authority", "source", "profile", "access_key")
@@ -184,7 +216,11 @@ def check_remote(spec: RemoteSpec) -> None:
             "remote.region", f"{spec.region[:40]!r} is not a valid region name", hint="use a name such as eu-west-1"
         )
     stored = spec.source is KeySource.STORED
-    if stored and not (_KEY.fullmatch(spec.access_key) and _KEY.fullmatch(spec.secret_key)):
+    if stored and spec.access_key == MINIO_WEBHOOK:
+        if not _AUTHORIZATION.fullmatch(spec.secret_key):
+            hint = "give the token in printable ASCII, alone or after a scheme such as Bearer"
+            raise InvalidArgument("remote.keys", "the webhook's token is not valid", hint=hint)
+    elif stored and not (_KEY.fullmatch(spec.access_key) and _KEY.fullmatch(spec.secret_key)):
         raise InvalidArgument("remote.keys", "a remote requires an access key and a secret key", hint="see --help")
     if spec.session_token and _TOKEN.fullmatch(spec.session_token) is None:
         raise InvalidArgument("remote.keys", "the session token is not valid")

@@ -353,7 +353,8 @@ async def matches_key_secret(context: AdminContext, access_key: str, secret: str
 async def delete_access_key(context: AdminContext, access_key: str, *, revoke: bool = True) -> None:
     """Deletes an access key. With `revoke`, no cluster file can create it with that secret again. Raises NotFound."""
     row = await set_access_key(context, access_key, enabled=None)
-    if not child_keys.find_parent(context.meta.view, access_key):  # no cluster file has child keys
+    is_imported = GENERATION in context.meta.view.iam_attributes(Entity.KEY, access_key)
+    if is_imported or not child_keys.find_parent(context.meta.view, access_key):  # no file has the console's keys
         await DeletedKeys(context).add(row, revoke=revoke)
         await _delete_child_keys(context, row)
     receipt = await context.meta.control(DeleteAccessKey(access_key=access_key), deadline=context.deadline())

@@ -24,7 +24,9 @@ def require_grant(view: ControlView, credential: Credential) -> None:
         message = "sessions, and keys with a policy of their own, cannot call the IAM API"
         raise PermissionDenied("iam.denied", message, hint="use an access key without a policy")
     if parent := find_parent(view, caller.access_key):  # it could create keys that outlive it
-        raise PermissionDenied("iam.denied", "a key from the console cannot call the IAM API", hint=f"use key {parent}")
+        raise PermissionDenied(
+            "iam.denied", "a key that another key created cannot call the IAM API", hint=f"use key {parent}"
+        )
     if IAM_API not in view.iam_attributes(Entity.USER, caller.user):
         hint = f"no policy grants that, but an operator can run `dwctl user set {caller.user} --iam-api`"
         raise PermissionDenied("iam.denied", f"user {caller.user} may not call the IAM API", hint=hint)

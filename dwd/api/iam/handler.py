@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import asyncio
 import json
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TypeVar
 
 from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.middleware.fields import TEXT_CHARACTERS_MAX
 from dwd.api.iam.access import require_grant
-from dwd.api.iam.actions import ACTIONS, Run
-from dwd.api.iam.call import Call, Result
+from dwd.api.iam.actions import ACTIONS
+from dwd.api.iam.call import Call
 from dwd.api.iam.parameters import Parameters
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.sts.dispatch import render_iam_document
@@ -27,6 +28,8 @@ from dwd.objects.authentication import Credential
 from dwd.objects.s3protocol.xml_write import element
 
 _TARGETS = ("UserName", "GroupName", "RoleName", "PolicyArn", "PolicyName")
+C = TypeVar("C", bound=Call)
+R = TypeVar("R")
 
 
 class IamApi:
@@ -36,13 +39,10 @@ class IamApi:
         """Keeps this node's changes from conflicting with each other."""
 
     async def __call__(self, exchange: Exchange, credential: Credential, body: bytes) -> Reply:
-        meta, request, parameters = self._context.meta, exchange.request, Parameters(exchange.head.pairs, body)
+        request, parameters = exchange.request, Parameters(exchange.head.pairs, body)
         action = parameters.action
         request.action = f"iam:{action if action in ACTIONS else 'Unsupported'}"
-        await meta.refresh_view(deadline=self._context.deadline())
-        require_grant(meta.view, credential)
-        if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
-            raise version_needed_error("the IAM API", DETAILS_VERSION)
+        await self.authorize(credential)
         if action not in ACTIONS:
             hint = "it offers users, access keys, groups, roles and policies; add OIDC providers with `dwctl oidc set`"
             raise InvalidArgument("sts.invalid_action", f"dwd does not offer the action {action[:64]!r}", hint=hint)
@@ -52,14 +52,22 @@ class IamApi:
             _describe_change(request, parameters)
         await exchange.middleware.admit(request)
         call = Call(self._context, parameters, credential.caller.user)
-        result = await (self._change(run, call) if is_change else run(call))
+        result = await (self.run_change(run, call) if is_change else run(call))
         if isinstance(key := (result or {}).get("AccessKey"), Mapping):
             request.after = key["AccessKeyId"]
         content = _render(f"{action}Result", result) + _render("ResponseMetadata", {"RequestId": request.id})
         headers = {"Content-Type": "text/xml", "Cache-Control": "no-store", "x-amzn-RequestId": request.id}
         return Reply(headers=headers, body=render_iam_document(f"{action}Response", content))
 
-    async def _change(self, run: Run, call: Call) -> Result | None:
+    async def authorize(self, credential: Credential) -> None:
+        """Brings the local replica up to date, and checks the grant. Raises PermissionDenied or Conflict."""
+        meta = self._context.meta
+        await meta.refresh_view(deadline=self._context.deadline())
+        require_grant(meta.view, credential)
+        if meta.version(CONTROL_GROUP) < DETAILS_VERSION:
+            raise version_needed_error("the IAM API", DETAILS_VERSION)
+
+    async def run_change(self, run: Callable[[C], Awaitable[R]], call: C) -> R:
         """Runs an action, and starts it again whenever another node has changed its entity meanwhile."""
         deadline = self._context.deadline()
         async with self._changing:

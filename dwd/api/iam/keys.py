@@ -15,7 +15,7 @@ from dwd.objects.s3protocol.dates import iso_date
 
 
 async def create(call: Call) -> Result:
-    key = await users.create_access_key(call.context, (await _find_changeable_owner(call)).user.name)
+    key = await users.create_access_key(call.context, (await find_changeable_owner(call)).user.name)
     row = await users.set_access_key(call.context, key.id, enabled=None)
     return {"AccessKey": {**_describe(row), "SecretAccessKey": key.secret}}
 
@@ -45,7 +45,7 @@ async def get_last_use(call: Call) -> Result:
     return {"UserName": row.user, "AccessKeyLastUsed": use}
 
 
-async def _find_changeable_owner(call: Call) -> users.UserView:
+async def find_changeable_owner(call: Call) -> users.UserView:
     owner = await users.read_user(call.context, call.find_changeable(Entity.USER, call.user).name)
     for is_personal in await PERSONAL_KEYS.load_active(call.context):
         if any(is_personal(call.view, row.access_key) for row in owner.keys):
@@ -55,7 +55,7 @@ async def _find_changeable_owner(call: Call) -> users.UserView:
 
 async def _find_changeable_key(call: Call) -> str:
     key = call.parameters.require("AccessKeyId")
-    if all(row.access_key != key for row in (await _find_changeable_owner(call)).keys):
+    if all(row.access_key != key for row in (await find_changeable_owner(call)).keys):
         raise not_found_error("access key", key)
     return key
 

@@ -1,4 +1,4 @@
-"""Renders an error in the format that the client expects: S3 XML, STS XML, or an HTML page."""
+"""Renders an error in the format that the client expects: S3 XML, STS XML, MinIO's JSON, or an HTML page."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.core.sigv4 import is_signed_for_iam
 from dwd.api.s3.errors import S3Error, error_document, error_headers, s3_error
 from dwd.api.s3.exchange import XML_TYPE, Reply
+from dwd.api.s3.minio.endpoints import render_admin_error
 from dwd.api.s3.sts.dispatch import render_iam_error
 from dwd.api.s3.sts.documents import error_response
 from dwd.api.s3.telemetry import AccessRecord
@@ -22,6 +23,8 @@ def error_reply(error: DwError, target: str, record: AccessRecord, *, region: st
     if record.operation == Operation.STS.value:
         render = render_iam_error if record.head and is_signed_for_iam(record.head) else error_response
         answer, document = render(error, record.request_id)
+    elif record.operation == Operation.MINIO_ADMIN.value:
+        (answer, document), content_type = render_admin_error(error, record.request_id), "application/json"
     elif record.operation == Operation.WEBSITE.value:
         document, content_type = _render_error_page(error, answer, record.request_id), "text/html; charset=utf-8"
     else:

@@ -31,6 +31,7 @@ from dwd.runtime.files import Buffer
 from dwd.runtime.turns import run_in_steps
 
 if TYPE_CHECKING:
+    from dwd.api.s3.minio.services import MinioServices
     from dwd.objects.iam.issuer import SessionIssuer
 
 XML_TYPE = "application/xml"
@@ -62,6 +63,7 @@ class Exchange:
     request: Request
     issuer: LoadIssuer | None = None
     iam: LoadIam | None = None
+    minio: MinioServices | None = None
 
     @property
     def caller(self) -> Caller:

@@ -23,6 +23,7 @@ _OPERATIONS_BY_EFFECT = {
         Operation.LIST_BUCKETS,
         Operation.HEAD_BUCKET,
         Operation.STS,
+        Operation.MINIO_ADMIN,
     ),
     Effect.LIST: (
         Operation.LIST_OBJECTS,
@@ -30,6 +31,7 @@ _OPERATIONS_BY_EFFECT = {
         Operation.LIST_VERSIONS,
         Operation.LIST_UPLOADS,
         Operation.LIST_PARTS,
+        Operation.LISTEN,
     ),
     Effect.READ: (
         Operation.GET_OBJECT,

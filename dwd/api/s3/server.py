@@ -34,11 +34,12 @@ from dwd.api.s3.error_replies import build_overload_response, error_reply
 from dwd.api.s3.exchange import Exchange, LoadIam, LoadIssuer, Reply
 from dwd.api.s3.main_server import MainServer, OtherRegions
 from dwd.api.s3.middleware import build_middleware_request, run_request
-from dwd.api.s3.minio.endpoints import ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
+from dwd.api.s3.minio.endpoints import ADMIN_PREFIX, ENDPOINT_OPERATION, answer_endpoint, is_minio_endpoint
 from dwd.api.s3.minio.headers import drop_empty_headers
 from dwd.api.s3.minio.keys import normalize_head, require_unambiguous
 from dwd.api.s3.minio.listing_metadata import wants_metadata
 from dwd.api.s3.minio.options import check_options
+from dwd.api.s3.minio.services import MinioServices
 from dwd.api.s3.operations.table import HANDLERS
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.overload import OverloadQueue
@@ -73,6 +74,9 @@ from dwd.runtime.turns import run_in_steps
 HASH_THREADS = 2
 LAST_LOGS_SECONDS = 2.0
 _NO_REPLY = Reply()
+_LISTEN = Operation.LISTEN.value
+_ADMITTED_BY_HANDLER = (Operation.POST_OBJECT, Operation.STS, Operation.MINIO_ADMIN)
+"""The operations whose sender or action only the handler knows."""
 
 _check_bucket_name = lru_cache(maxsize=1_024)(BUCKET_NAME.check)
 """Validates a bucket name. Valid names are cached, because most requests name the same few buckets."""
@@ -96,8 +100,15 @@ class S3Server:
         self._options = options or GatewayOptions()
         self._middleware = middleware or Middleware()
         self._authenticator = Authenticator(
-            credentials, clock, self._options, self._middleware, objects.is_minio_compatible
+            credentials,
+            clock,
+            self._options,
+            self._middleware,
+            objects.is_minio_compatible,
+            objects.stands_in_for_minio,
         )
+        any_region = replace(self._options, any_region=True)  # admin clients sign without one
+        self._admin_authenticator = Authenticator(credentials, clock, any_region, self._middleware)
         self._filling = ByteBudget(clock, self._options.filling_bytes_max, name="bodies being received")
         self._executor = start_thread_pool(HASH_THREADS, "dwd-gateway-hash")
         self._id_prefix = secrets.token_hex(5).upper()
@@ -112,11 +123,13 @@ class S3Server:
         """If false, each response closes its connection, so that the client reconnects to another process."""
         self.admission: Callable[[], Admission] = lambda: Admission.OPEN
         """Returns whether the node is open for requests, failed over or stopping."""
+        self.is_setting_up: Callable[[], bool] = lambda: False
         self.health = Health()
         self.queue = OverloadQueue(clock)
         self.other_regions: OtherRegions | None = None
         self.issuer: LoadIssuer | None = None
         self.iam: LoadIam | None = None
+        self.minio: MinioServices | None = None
         self.meter = SloMeter()
         """Records the outcome and latency of requests, from which the SLOs are computed."""
         self._http: HttpServer | None = None
@@ -190,7 +203,7 @@ class S3Server:
             expects_continue=headers.get("expect", "").lower() == "100-continue",
             idle_seconds=self._options.idle_seconds,
         )
-        reply = _NO_REPLY
+        reply, answered = _NO_REPLY, 0.0
         record.trace = sampling.begin_request(self._clock)
         ticket = Ticket(request, record)
         try:
@@ -205,11 +218,14 @@ class S3Server:
             keep_alive = self.keeps_connections and not record.is_shed and self.admission() is Admission.OPEN
             close = not keep_alive or body.awaits_continue or body.silent or not can_keep_alive(request, headers)
             record.status = reply.status
+            if record.operation == _LISTEN:  # it stays open, which is neither load nor latency
+                ticket.release_slot()
+                answered = self._clock.monotonic()
             return await send(request, reply, record, close=close, idle_seconds=self._options.idle_seconds)
         finally:
             try:
                 record.bytes_in = body.received
-                seconds, waited = self._clock.monotonic() - started, ticket.transfer.waited_seconds
+                seconds, waited = (answered or self._clock.monotonic()) - started, ticket.transfer.waited_seconds
                 telemetry.record_request(
                     record, seconds, self._clock, log=self._options.access_log, waited_seconds=waited
                 )
@@ -282,11 +298,11 @@ class S3Server:
     async def _route_request(
         self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
     ) -> Reply:
-        if is_minio_endpoint(record.method, target, headers, self._options):
-            record.operation = ENDPOINT_OPERATION
-            if self._main_server is not None:
-                return await self._main_server.carry_out(target, headers, body, record)
-            return answer_endpoint(target, self.health)
+        if self.is_setting_up():
+            record.operation = ENDPOINT_OPERATION  # not a failure for the SLOs
+            raise Unavailable("s3.failed_over", "The store is still being set up. Please try again.")
+        if is_minio_endpoint(record.method, target, headers, self._options, self.minio):
+            return await self._serve_minio_endpoint(target, headers, body, record)
         site = parse_website_head(record.method, target, headers, self._options.website_domain)
         head = site or normalize_head(self._objects, parse_head(record.method, target, headers, self._options.domains))
         record.bucket, record.key = head.bucket[:64], head.key
@@ -315,6 +331,32 @@ class S3Server:
             record.credential = request.credential
             raise
 
+    async def _serve_minio_endpoint(
+        self, target: str, headers: dict[str, str], body: BodySource, record: AccessRecord
+    ) -> Reply:
+        is_admin_call = target.startswith(ADMIN_PREFIX)
+        record.operation = Operation.MINIO_ADMIN.value if is_admin_call else ENDPOINT_OPERATION
+        record.bucket = record.key = ""
+        if is_admin_call and (ticket := self.requests.admitted.get(record.request_id)) and ticket.turn:
+            ticket.turn.release()  # it may wait for a key derivation, which must not hold up others
+        if self._main_server is not None:
+            return await self._main_server.carry_out(target, headers, body, record)
+        if not is_admin_call or self.minio is None:
+            return answer_endpoint(target, self.health)
+        if self.admission() is Admission.CLOSED:
+            raise _build_out_of_service_error()
+        record.head = head = replace(parse_head(record.method, target, headers), bucket="", key="")
+        request = build_middleware_request(head, Operation.MINIO_ADMIN, record)
+
+        async def run() -> Reply:
+            identity = await self._admin_authenticator.authenticate(head, record.sender, request)
+            return await self._run_operation(head, Operation.MINIO_ADMIN, body, record, request, identity)
+
+        try:
+            return await run_request(self._middleware, request, run())
+        finally:
+            record.credential = request.credential
+
     async def _run_operation(
         self,
         head: RequestHead,
@@ -340,7 +382,7 @@ class S3Server:
                 request.refused = True
                 raise
         _check_head(head, operation)
-        if operation is not Operation.POST_OBJECT and operation is not Operation.STS:  # their form names the sender
+        if operation not in _ADMITTED_BY_HANDLER:
             await self._middleware.admit(request)
         if self.other_regions is not None and (home := self.other_regions.home_of(head)):
             return await self._admit_reply(await self.other_regions.forward(home, head, body, record), record)
@@ -359,6 +401,7 @@ class S3Server:
             request=request,
             issuer=self.issuer,
             iam=self.iam,
+            minio=self.minio,
         )
         try:
             if head.sent_key:

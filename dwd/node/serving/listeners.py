@@ -11,6 +11,7 @@ from dwd.api.admin.rpc.middleware.interceptor import GrpcInterceptor
 from dwd.api.admin.scopes import require_scope
 from dwd.api.points import LISTENERS
 from dwd.api.rest.server import RestServer
+from dwd.api.s3.minio.services import MinioServices
 from dwd.api.s3.options import GatewayOptions
 from dwd.api.s3.server import S3Server
 from dwd.api.s3.sockets import open_s3_sockets
@@ -40,6 +41,7 @@ from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.node.serving.token_listener import make_token_server
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.key_use import KeyUseRecorder
+from dwd.objects.notifications.live_feed import LiveFeed
 from dwd.runtime.config.values import Address
 from dwd.runtime.loop_lag import LoopLag
 from dwd.runtime.observability.health import Check, Health
@@ -122,6 +124,13 @@ def _make_s3_server(background: Background, context: FeatureContext, options: Ga
     server.health = context.health
     server.issuer = partial(context.build, "dwd.node.serving.sts:session_issuer")
     server.iam = partial(context.build, "dwd.api.iam.handler:IamApi")
+    server.minio = MinioServices(
+        objects=context.regions.objects,
+        credentials=credentials,
+        feed=LiveFeed(meta, node_context.clock, options.region),
+        admission=background.survival.door.admission,
+        load_admin=partial(context.build, "dwd.api.iam.minio.admin_api:MinioAdminApi"),
+    )
     key_uses = KeyUseRecorder(meta, node_context.clock)
     node_context.middleware.observers.append(key_uses.observe)
     background.workers.add(server.logs)

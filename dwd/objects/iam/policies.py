@@ -13,7 +13,7 @@ from dataclasses import replace
 from dwd.base.errors import InvalidArgument
 from dwd.base.formats.minio_policies import limit_key_policy
 from dwd.meta.core.control.iam.details import INLINE, PATH, read_tags, select_prefixed
-from dwd.meta.core.control.iam.entities import DOCUMENT, LDAP_LOGIN, NO_NEW_BUCKETS, Attributes, Entity
+from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, LDAP_LOGIN, NO_NEW_BUCKETS, Attributes, Entity
 from dwd.meta.view import ControlView
 from dwd.objects.access.caller_names import PRINCIPAL_PATH
 from dwd.objects.access.document import read_minio_statements, read_policy
@@ -97,6 +97,8 @@ class PolicyReader:
         attached = self._list_attached(user)
         for name in Entity.GROUP.list_referenced(user):
             group = self._view.iam_attributes(Entity.GROUP, name)
+            if DISABLED in group:
+                continue
             attached += (
                 self._list_attached(group, f" of group {name}") if group else [_build_deny_all_policy(f"group {name}")]
             )

@@ -155,7 +155,7 @@ class FeedSender:
         return more
 
     def _build_matching_event(self, change: Change, rules: Sequence[Rule]) -> ObjectEvent | None:
-        event = _classify_change(change)
+        event = classify_change(change)
         if not (rule_ids := [rule.rule_id for rule in rules if rule.matches(event, change.key)]):
             return None
         row = self._meta.view.bucket(change.bucket)
@@ -227,7 +227,7 @@ def _must_send_from_feed(change: Change, delivered: Stamp, recorded: Subscriptio
     return change.deleted or change.stamp > delivered
 
 
-def _classify_change(change: Change) -> Event:
+def classify_change(change: Change) -> Event:
     if change.deleted:
         return Event.DELETED if change.version == CURRENT else Event.MARKED
     return Event.COMPLETED if change.part_count else Event.PUT

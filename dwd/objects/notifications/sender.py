@@ -183,9 +183,8 @@ class Sender:
         until = self._clock.monotonic() + TURN_SECONDS
         for sent, event in enumerate(events):
             try:
-                await self._poster.post(
-                    webhook, encode_minio_message(event, self._region, await self._read_headers(event))
-                )
+                headers = await read_event_headers(self._meta, event, deadline=self._new_deadline())
+                await self._poster.post(webhook, encode_minio_message(event, self._region, headers))
             except Unavailable:
                 if not sent:
                     raise
@@ -193,16 +192,6 @@ class Sender:
             if self._clock.monotonic() >= until:
                 return sent + 1
         return len(events)
-
-    async def _read_headers(self, event: ObjectEvent) -> ObjectHeaders | None:
-        """Returns the metadata of the event's object, or None if it has since been deleted or replaced."""
-        if not event.details.etag or self._meta.view.bucket(event.bucket) is None:
-            return None
-        query = HeadObject(bucket=event.bucket, key=event.key, version=event.details.version)
-        row = (await self._meta.read(query, deadline=self._new_deadline())).object
-        if row is None or row.etag != event.details.etag or row.modified > event.stamp:
-            return None
-        return decode_headers(row.headers)
 
     def _filter_permitted(self, bucket: str, events: list[ObjectEvent]) -> list[ObjectEvent]:
         """Drops events that could reveal a new bucket owner's objects to the former owner.
@@ -221,3 +210,14 @@ class Sender:
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + CALL_SECONDS
+
+
+async def read_event_headers(meta: MetaClient, event: ObjectEvent, *, deadline: float) -> ObjectHeaders | None:
+    """Returns the metadata of the event's object, or None if it has since been deleted or replaced."""
+    if not event.details.etag or meta.view.bucket(event.bucket) is None:
+        return None
+    query = HeadObject(bucket=event.bucket, key=event.key, version=event.details.version)
+    row = (await meta.read(query, deadline=deadline)).object
+    if row is None or row.etag != event.details.etag or row.modified > event.stamp:
+        return None
+    return decode_headers(row.headers)

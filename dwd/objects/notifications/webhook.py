@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager
 from dataclasses import field
 from http import HTTPStatus
 from typing import Protocol
+from urllib.parse import quote, unquote, urlsplit
 
 import aiohttp
 
@@ -87,8 +88,9 @@ class HttpPoster:
     @asynccontextmanager
     async def _send_request(self, webhook: Webhook, body: bytes) -> AsyncIterator[aiohttp.ClientResponse]:
         headers = {"Content-Type": "application/json"}
-        if webhook.as_minio:
-            headers["Authorization"] = f"Bearer {webhook.secret}"
+        if webhook.as_minio and webhook.secret:
+            has_scheme = " " in webhook.secret
+            headers["Authorization"] = webhook.secret if has_scheme else f"Bearer {webhook.secret}"
         elif webhook.secret:
             headers[SIGNATURE] = "sha256=" + hmac.digest(webhook.secret.encode(), body, "sha256").hex()
         try:
@@ -100,6 +102,19 @@ class HttpPoster:
             if not error.code.startswith("outgoing."):
                 raise
             raise _build_delivery_error(webhook, error.message) from error
+
+
+def build_webhook_url(address: str, path: str) -> str:
+    """Appends a rule's path to a remote's address. It cannot lead out of the address's own path."""
+    parts = urlsplit(address)
+    if not parts.path:
+        return f"{address}/{path}"
+    if not path:
+        return address
+    path, _, query = path.partition("#")[0].partition("?")
+    segments = [quote(segment, safe=":@=,+") for segment in unquote(path).split("/") if segment != ".."]
+    joined = "/".join([parts.path.removesuffix("/"), *segments])
+    return parts._replace(path=joined, query="&".join(filter(None, (parts.query, query)))).geturl()
 
 
 def _build_delivery_error(webhook: Webhook, why: str, **fields: int) -> Unavailable:

@@ -42,6 +42,7 @@ Row = tuple[str, str, str, str]
 
 def test_every_member_of_the_model_has_a_probe() -> None:
     unmodelled = {"CORSPreflight", "GetBucketSetting", "GetWebsitePage", "PostObject", "STS"}
+    unmodelled |= {"ListenBucketNotification", "MinioAdmin"}
     assert {one.value for one in Operation} - MEMBERS.keys() == unmodelled
     assert [(name, one) for name, members in MEMBERS.items() for one in members if not PROBES.find(name, one)] == []
     assert [name for name in MEMBERS if PROBES.find(name, "NewMember")] == []

@@ -23,12 +23,15 @@ from dwd.api.admin.rpc.bucket_access import BucketAccessServicer
 from dwd.api.admin.rpc.iam import IamServicer
 from dwd.api.admin.rpc.servicer import AdminServicer
 from dwd.api.iam.handler import IamApi
+from dwd.api.iam.minio.admin_api import MinioAdminApi
+from dwd.api.s3.minio.services import MinioServices
 from dwd.api.s3.options import GatewayOptions
 from dwd.net.middleware.chain import Middleware
 from dwd.net.pki.peers import Peer, PeerKind
 from dwd.net.rpc.guard import bind_caller
 from dwd.objects.credentials import ControlCredentials
 from dwd.objects.iam.issuer import SessionIssuer
+from dwd.objects.notifications.live_feed import LiveFeed
 from dwd.objects.values import Caller, ObjectHeaders
 from dwd.pb.admin.v1 import access_pb2, admin_pb2, iam_pb2
 from tests.support.fakes.gateway import gateway
@@ -148,6 +151,14 @@ async def serving(node: Any, **options: Any) -> AsyncIterator[World]:
             world = World(node, admin_context(node, clock), ending, clock, f"http://127.0.0.1:{running.port}")
             iam_api = IamApi(world.context)
             running.server.iam = lambda: asyncio.sleep(0, iam_api)
+            admin_api = MinioAdminApi(world.context)
+            running.server.minio = MinioServices(
+                objects=node.context,
+                credentials=keys,
+                feed=LiveFeed(node.meta, CLOCK, "us-east-1"),
+                admission=running.server.admission,
+                load_admin=lambda: asyncio.sleep(0, admin_api),
+            )
             middleware.observers.append(world.seen.append)
             yield world
 

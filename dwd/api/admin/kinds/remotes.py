@@ -14,10 +14,11 @@ from dwd.api.admin.kinds.fields import (
 )
 from dwd.api.admin.kinds.handler import Call, Entry, Handler, InvalidField, Secret, require_unchanged, reveal_secret
 from dwd.api.admin.storage_classes import require_unused_tiers
+from dwd.base.notifications import MINIO_WEBHOOK, UNNAMED_WEBHOOK
 from dwd.meta.core.control.remotes import REMOTES_MAX
 from dwd.meta.core.control.rows import KeySource
 from dwd.net.keys.remote_keys import PURPOSE, decrypt_remote_keys
-from dwd.objects.s3client.core.address import AWS_REGION, normalize_endpoint
+from dwd.objects.s3client.core.address import AWS_REGION
 
 
 class RemoteEntry(Entry):
@@ -60,17 +61,19 @@ class RemoteHandler(Handler[RemoteEntry]):
     def normalize(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> RemoteEntry:
         """Normalizes the address, and keeps the stored secret only if the server and access key are unchanged."""
         with attribute_errors_to("endpoint"):
-            endpoint = wanted.endpoint and normalize_endpoint(wanted.endpoint)
+            endpoint = wanted.endpoint and remotes.normalize_address(wanted.endpoint, wanted.access_key)
         wanted = wanted.model_copy(update={"endpoint": endpoint, "region": wanted.region or AWS_REGION})
         is_same = current and (current.endpoint, current.access_key) == (endpoint, wanted.access_key)
         return super().normalize(name, wanted, current if is_same else None)
 
     async def plan_put(self, name: str, wanted: RemoteEntry, current: RemoteEntry | None) -> list[Call]:
-        check_plain_name(name)
+        if name != UNNAMED_WEBHOOK:
+            check_plain_name(name)
         reserve_name(self._names, name, REMOTES_MAX, "remotes")
         with attribute_errors_to("source"):
             source = remotes.parse_source(wanted.source)
-        if source is KeySource.STORED and not wanted.secret_key:
+        needs_no_token = wanted.access_key == MINIO_WEBHOOK and not (current and current.secret_key)
+        if source is KeySource.STORED and not wanted.secret_key and not needs_no_token:
             raise InvalidField(
                 "secret_key", "the secret key is missing", hint="add `secret_key` with a file or a variable"
             )

@@ -29,14 +29,18 @@ Responses show such a rule with the MinIO ARN again, because MinIO's client `mc`
 _FORMS = {"TopicConfiguration": "Topic", "QueueConfiguration": "Queue", "CloudFunctionConfiguration": "CloudFunction"}
 
 
-def read_rules(data: bytes) -> Work[tuple[Rule, ...]]:
-    """Parses a NotificationConfiguration. An empty one removes all rules. Raises InvalidArgument."""
+def read_rules(data: bytes, *, as_minio: bool = False) -> Work[tuple[Rule, ...]]:
+    """Parses a NotificationConfiguration. An empty one removes all rules. Raises InvalidArgument.
+
+    With `as_minio`, events for reads are left out of a rule that has others. `mc event add` asks for them by default.
+    """
     tree = yield from parse_document(data, "NotificationConfiguration")
     if children(tree, "EventBridgeConfiguration"):
         raise InvalidArgument("s3.not_implemented", "EventBridge is not supported", parameter="EventBridge")
     taken_ids = {find_child_text(child, "Id") or "" for child in tree.children}
     rules = [
-        _parse_rule(child, number, taken_ids) for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)
+        _parse_rule(child, number, taken_ids, as_minio=as_minio)
+        for number, child in enumerate(tree.children[: RULES_MAX + 1], start=1)
     ]
     if len(rules) > RULES_MAX or len({rule.rule_id for rule in rules}) < len(rules):
         raise malformed_xml_error(f"at most {RULES_MAX} configurations are allowed, each with a unique Id")
@@ -51,7 +55,7 @@ def _drop_duplicate_minio_rules(rules: Sequence[Rule]) -> tuple[Rule, ...]:
     return tuple(unique.values())
 
 
-def _parse_rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
+def _parse_rule(tree: Element, number: int, taken_ids: set[str], *, as_minio: bool) -> Rule:
     if tree.name not in _FORMS:
         raise malformed_xml_error(f"{tree.name[:64]} is not a valid notification configuration")
     target = find_child_text(tree, _FORMS[tree.name]) or ""
@@ -65,6 +69,8 @@ def _parse_rule(tree: Element, number: int, taken_ids: set[str]) -> Rule:
             hint=f"use {WEBHOOK}NAME or {WEBHOOK}NAME/PATH, where NAME is a remote of this cluster",
         )
     events = tuple(child.text.strip() for child in children(tree, "Event"))
+    if as_minio:
+        events = tuple(event for event in events if not event.startswith("s3:ObjectAccessed:")) or events
     unknown = next((event for event in events if event not in OFFERED), None)
     if unknown is not None or not events:
         advice = ". With mc, pass --event put,delete" if minio_target else ""

@@ -97,6 +97,8 @@ class Operation(Enum):
     DELETE_BUCKET_WEBSITE = "DeleteBucketWebsite"
     WEBSITE = "GetWebsitePage"
     STS = "STS"
+    MINIO_ADMIN = "MinioAdmin"
+    LISTEN = "ListenBucketNotification"
 
 
 BUCKET_SETTINGS = frozenset(
@@ -167,14 +169,15 @@ _BUCKET_EXTENSIONS = frozenset(
         "usage",
     }
 )
-"""The bucket sub-resources that other vendors add to S3. They are rejected as not implemented."""
+"""The bucket sub-resources that other vendors add to S3. All but `events` are rejected as not implemented."""
 
-_SERVICE = {("GET", ""): Operation.LIST_BUCKETS}
+_SERVICE = {("GET", ""): Operation.LIST_BUCKETS, ("GET", "events"): Operation.LISTEN}
 _BUCKET = {
     ("PUT", ""): Operation.CREATE_BUCKET,
     ("HEAD", ""): Operation.HEAD_BUCKET,
     ("DELETE", ""): Operation.DELETE_BUCKET,
     ("GET", ""): Operation.LIST_OBJECTS,
+    ("GET", "events"): Operation.LISTEN,
     ("GET", "uploads"): Operation.LIST_UPLOADS,
     ("POST", ""): Operation.POST_OBJECT,
     ("POST", "delete"): Operation.DELETE_OBJECTS,

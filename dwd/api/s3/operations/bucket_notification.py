@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from dwd.api.s3.core.notifications import read_rules, rules_document
 from dwd.api.s3.exchange import Exchange, Reply, xml_reply
 from dwd.base.notifications import KIND, decode_rules, encode_rules
 from dwd.base.units import KIB
+from dwd.objects.iam.stand_in import stands_in_for_minio
 
 DOCUMENT_BYTES_MAX = 128 * KIB
 
@@ -17,6 +20,7 @@ async def handle_get(exchange: Exchange) -> Reply:
 
 async def handle_put(exchange: Exchange) -> Reply:
     """Handles PutBucketNotificationConfiguration."""
-    rules = await exchange.parse_body(read_rules, DOCUMENT_BYTES_MAX)
+    as_minio = exchange.minio is not None and stands_in_for_minio(exchange.minio.objects.meta.view)
+    rules = await exchange.parse_body(partial(read_rules, as_minio=as_minio), DOCUMENT_BYTES_MAX)
     await exchange.store_document(KIND, encode_rules(rules))
     return Reply()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dwd.api.s3.core.routing import Operation
 from dwd.api.s3.exchange import Handler
+from dwd.api.s3.minio.endpoints import handle_admin
+from dwd.api.s3.minio.listen import handle_listen
 from dwd.api.s3.operations import (
     acls,
     bucket_access,
@@ -29,6 +31,8 @@ from dwd.base.errors import InvariantViolation
 
 HANDLERS: dict[Operation, Handler] = {
     Operation.STS: handle_sts_or_iam,
+    Operation.MINIO_ADMIN: handle_admin,
+    Operation.LISTEN: handle_listen,
     Operation.WEBSITE: website.handle_page,
     Operation.GET_BUCKET_WEBSITE: website.handle_get,
     Operation.PUT_BUCKET_WEBSITE: website.handle_put,

@@ -12,6 +12,7 @@ from typing import assert_never
 from dwd.base import gates
 from dwd.base.errors import Busy, Conflict, InvalidArgument, NotFound
 from dwd.base.ids import JobId, Stamp, job_name
+from dwd.base.notifications import UNNAMED_WEBHOOK
 from dwd.meta.core.control.commands import RemoteCommand, RemoveRemote, SetRemote
 from dwd.meta.core.control.job_rows import OVER, decode_arguments
 from dwd.meta.core.control.keyring_version import require_current_key
@@ -71,7 +72,8 @@ def apply(control: Control, command: RemoteCommand, at: At) -> Receipt:
 
 
 def set_remote(control: Control, command: SetRemote, at: At) -> Receipt:
-    if _NAME.fullmatch(command.name) is None:
+    is_unnamed_webhook = command.name == UNNAMED_WEBHOOK and has_version(control.tx, gates.WEBHOOK_ADDRESSES)
+    if _NAME.fullmatch(command.name) is None and not is_unnamed_webhook:
         raise InvalidArgument("meta.remote", "a remote's name has 1 to 63 letters, digits, dots, dashes, underscores")
     check_text(command.endpoint, command.region, command.profile, command.access_key, command.changed_by)
     if len(command.authority) > AUTHORITY_BYTES_MAX or len(command.sealed_keys) > SEALED_BYTES_MAX:

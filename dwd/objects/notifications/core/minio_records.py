@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from urllib.parse import quote_plus
 
 from dwd.base.ids import stamp_ms
@@ -23,9 +24,23 @@ _NAMES: dict[str, str] = {
 
 def encode_minio_message(event: ObjectEvent, region: str, headers: ObjectHeaders | None = None) -> bytes:
     """Returns the JSON body for one event. `headers` are those of its object, if that still exists."""
+    record = _build_record(event, region, headers)
+    message = {"EventName": record["eventName"], "Key": f"{event.bucket}/{event.key}", "Records": [record]}
+    return json.dumps(message, separators=(",", ":")).encode()
+
+
+def encode_minio_line(event: ObjectEvent, region: str, headers: ObjectHeaders | None) -> bytes:
+    """Returns the line that tells a listener of one event. Unlike in a webhook's message, the key is not escaped."""
+    record = _build_record(event, region, headers, escape=str)
+    return json.dumps({"Records": [record]}, separators=(",", ":")).encode() + b"\n"
+
+
+def _build_record(
+    event: ObjectEvent, region: str, headers: ObjectHeaders | None, escape: Callable[[str], str] = quote_plus
+) -> dict[str, object]:
     details, sequencer = event.details, f"{event.sequence:016X}"
     name, request_id = f"s3:{_NAMES.get(details.event, details.event)}", details.request_id or sequencer
-    subject: dict[str, object] = {"key": quote_plus(event.key), "sequencer": sequencer}
+    subject: dict[str, object] = {"key": escape(event.key), "sequencer": sequencer}
     if not name.startswith("s3:ObjectRemoved:"):
         subject |= {"size": details.size, "eTag": details.etag, **_describe_metadata(headers or ObjectHeaders())}
     if version := version_name(details.version):
@@ -35,7 +50,7 @@ def encode_minio_message(event: ObjectEvent, region: str, headers: ObjectHeaders
         "ownerIdentity": {"principalId": details.owner},
         "arn": f"arn:aws:s3:::{event.bucket}",
     }
-    record = {
+    return {
         "eventVersion": "2.0",
         "eventSource": "minio:s3",
         "awsRegion": region,
@@ -47,8 +62,6 @@ def encode_minio_message(event: ObjectEvent, region: str, headers: ObjectHeaders
         "s3": {"s3SchemaVersion": "1.0", "configurationId": "Config", "bucket": bucket, "object": subject},
         "source": {"host": details.address, "port": "", "userAgent": ""},
     }
-    message = {"EventName": name, "Key": f"{event.bucket}/{event.key}", "Records": [record]}
-    return json.dumps(message, separators=(",", ":")).encode()
 
 
 def _describe_metadata(headers: ObjectHeaders) -> dict[str, object]:

@@ -136,4 +136,5 @@ def test_no_operation_that_changes_something_counts_as_looking() -> None:
     assert {one for one in changing if EFFECTS[one] in {Effect.LOOK, Effect.LIST, Effect.READ}} == {
         Operation.DELETE_OBJECTS,
         Operation.STS,
+        Operation.MINIO_ADMIN,
     }

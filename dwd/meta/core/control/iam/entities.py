@@ -5,10 +5,10 @@ An entity is a set of attributes with text values. An attribute named KIND:NAME 
 
     policy     created, document
     provider   created, issuer, audiences, authority, keys
-    group      created, policy:NAME
+    group      created, policy:NAME, disabled
     role       created, policy:NAME, provider:NAME, claims, seconds-max, disabled, generation
     user       policy:NAME, group:NAME, role:NAME (the user may assume it), no-new-buckets, minio-compatible
-    key        expires, document, generation (set if the key was imported)
+    key        expires, document, generation (set if the key was imported), name, description
 
 The module `details` defines more attributes, such as tags and inline policies.
 """

@@ -1,0 +1,1 @@
+"""Translates the calls of MinIO's admin API into the actions of the IAM API."""
