@@ -74,6 +74,7 @@ def sound(**changes: Any) -> Facts:
             "rights",
             "logins",
             "older_regions",
+            "admin_policies",
         )
         if source in changes
     }

@@ -123,6 +123,11 @@ def test_signature_holds_when_a_client_signs_bare_characters() -> None:
     check(head)
 
 
+def test_cloudfronts_id_needs_no_signature() -> None:
+    head = signed_head("GET", "/bkt/key", {})
+    assert check(parse_head("GET", head.raw_path, {**head.headers, "x-amz-cf-id": "abc"})) == check(head)
+
+
 def test_header_that_is_not_signed_is_refused_when_it_is_amz() -> None:
     head = signed_head("GET", "/bkt/key", {})
     smuggled = parse_head("GET", head.raw_path, {**head.headers, "x-amz-copy-source": "secret/key"})

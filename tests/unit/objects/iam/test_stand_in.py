@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from botocore.exceptions import ClientError
 
 from dwd.api.admin.access_review import ANONYMOUS, AccessReview
 from dwd.api.admin.kinds.rollback_checks import MINIO_STAND_IN
@@ -66,6 +67,28 @@ async def test_every_kind_of_policy_has_the_meaning_of_its_store(tmp_path: Path,
             grants = await review.find_grants(subject, "one", rules)
             kinds.append({kind for grant in grants for kind in grant.access})
         assert (kinds[0], {"list", "write"} <= kinds[1], not kinds[2]) == ({"read"}, stands_in, stands_in)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("stands_in", "allowed"), [(True, True), (True, False), (False, True)])
+async def test_version_2_works_or_names_the_setting(tmp_path: Path, stands_in: bool, allowed: bool) -> None:
+    async with iam_world(tmp_path, signature_v2=allowed) as world:
+        root = await set_up(world, stands_in=stands_in)
+        root.of("s3").meta.events.register_first("choose-signer.s3.ListBuckets", lambda **_: "s3")
+        if stands_in and allowed:
+            assert await root.buckets() == ["one", "two"]
+        else:
+            with pytest.raises(ClientError, match=r"s3\.signature_v2"):
+                await root.buckets()
+
+
+@pytest.mark.slow
+async def test_refused_lifecycle_rule_is_explained_in_the_message(tmp_path: Path) -> None:
+    rules = {"Rules": [{"Status": "On", "Expiration": {"Days": 1}}]}
+    async with iam_world(tmp_path) as world:
+        root = await set_up(world, stands_in=False)
+        with pytest.raises(ClientError, match="Status of a Rule"):
+            await root.call("put_bucket_lifecycle_configuration", Bucket="one", LifecycleConfiguration=rules)
 
 
 @pytest.mark.slow
