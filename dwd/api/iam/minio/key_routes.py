@@ -99,8 +99,11 @@ async def remove(call: AdminCall) -> None:
 
 async def get(call: AdminCall) -> Result:
     row = _find_account(call, call.parameters.require("accessKey"))
-    policy = call.view.iam_attributes(Entity.KEY, row.access_key).get(DOCUMENT) or _merge_user_policies(call, row.user)
-    return {**_describe(call, row), "policy": policy, "userType": "Service Account", "userProvider": "builtin"}
+    limits, fields = call.view.iam_attributes(Entity.KEY, row.access_key), dict(_describe(call, row))
+    if EXPIRES not in limits:  # mc reads 1970 as "never" only in lists
+        del fields["expiration"]
+    policy = limits.get(DOCUMENT) or _merge_user_policies(call, row.user)
+    return {**fields, "policy": policy, "userType": "Service Account", "userProvider": "builtin"}
 
 
 async def list_for_user(call: AdminCall) -> Result:

@@ -19,7 +19,7 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.state import NAME_CHARACTERS_MAX
 from dwd.objects.iam.stand_in import stands_in_for_minio
 
-_SERVING = frozenset({"active", "draining"})
+_SERVING = frozenset({"active", "draining", "full"})
 
 
 class _Quota(Body):

@@ -120,6 +120,10 @@ def verify(head: RequestHead, claim: Claim, key: bytes) -> None:
     # Some clients leave characters bare that AWS encodes, and sign what they sent.
     if path != head.raw_path and _signature_matches(head.method, head.raw_path, tail, claim, key):
         return
+    if len(head.pairs) > len(head.query) and not claim.presigned:  # MinIO's Go clients leave repeated values unsorted
+        query = "&".join(canonical_query((pair,)) for pair in sorted(head.pairs, key=lambda pair: pair[0]))
+        if _signature_matches(head.method, path, query + tail[tail.index("\n") :], claim, key):
+            return
     if "expect" in claim.signed_headers and "expect" not in head.headers:  # proxies answer it, and then remove it
         verify(replace(head, headers={**head.headers, "expect": "100-continue"}), claim, key)
         return

@@ -1,0 +1,154 @@
+"""MinIO's admin calls, event listeners and webhook targets, on one node."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+from botocore.auth import S3SigV4Auth
+from botocore.awsrequest import AWSRequest
+from botocore.credentials import Credentials
+from yarl import URL
+
+from dwd.api.admin import remotes
+from dwd.api.iam.minio import admin_api
+from dwd.api.iam.minio.encryption import PBKDF2_AES, BodyCipher
+from dwd.base.errors import InvalidArgument
+from dwd.meta.core.control.rows import KeySource
+from dwd.node.object_workers import webhooks
+from dwd.objects.iam.stand_in import mark_new_store
+from tests.support.fakes.iam import DENIED, OK, Client, World, iam_world, policy
+from tests.support.fakes.meta_nodes import CLOCK, soon
+
+SECRET = "first-secret"
+CIPHER = BodyCipher(SECRET, bytes([PBKDF2_AES]) * 64)
+FROM_MC = bytes.fromhex(
+    "182f3e6b424dfa2c38f521d5cf51fc341ea1fe61d694b16d57d2af0bc5d37a14009961ad3ff85a8a79ac4755ee8f2504a7019140"
+    "60a7e97bfeeffc3838d80b701ee69ac60d09ec44f49af24bfdbf44c3f2fc53c3d6392da7884fbeee5935d48c4e40b02a0cbe"
+)
+
+
+@pytest.fixture
+async def world(tmp_path: Path) -> AsyncIterator[World]:
+    async with iam_world(tmp_path) as world:
+        await world.admin("CreateUser", name="chief", admin=True)
+        await world.key("chief", id="root", secret=SECRET)
+        await mark_new_store(world.node.meta, CLOCK, "chief", deadline=soon())
+        assert await call(world, "PUT add-user?accessKey=shop", secretKey=SECRET) == 200
+        yield world
+
+
+@asynccontextmanager
+async def send(world: World, method: str, path: str, key: str, body: bytes = b"") -> AsyncIterator[Any]:
+    request = AWSRequest(method, world.url + path, data=body)
+    S3SigV4Auth(Credentials(key, SECRET), "s3", "us-east-1").add_auth(request)
+    async with aiohttp.request(
+        method, URL(request.url, encoded=True), data=body, headers=dict(request.headers)
+    ) as reply:
+        yield reply
+
+
+async def call(world: World, route: str, plain: str = "", key: str = "root", **fields: Any) -> int:
+    method, path = route.split()
+    body = CIPHER.encrypt(json.dumps(fields).encode()) if fields else plain.encode()
+    async with send(world, method, f"/minio/admin/v4/{path}", key, body) as reply:
+        return reply.status
+
+
+def test_cipher_reads_mc_and_detects_a_missing_chunk() -> None:
+    assert b"shopsecret" in BodyCipher("rootsecret", FROM_MC).decrypt(FROM_MC)
+    body = CIPHER.encrypt(bytes(16_385))
+    assert CIPHER.decrypt(body) == bytes(16_385)
+    with pytest.raises(InvalidArgument):
+        CIPHER.decrypt(body[:-17])
+
+
+@pytest.mark.parametrize(
+    ("add", "fields", "remove"),
+    [
+        ("add-user?accessKey=app", {}, "remove-user"),
+        ("add-service-account", {"accessKey": "app"}, "delete-service-account"),
+    ],
+)
+async def test_repeat_succeeds_but_revives_no_secret(world: World, add: str, fields: Any, remove: str) -> None:
+    for _ in range(2):
+        assert await call(world, f"PUT {add}", secretKey=SECRET, **fields) == 200
+    assert await call(world, f"DELETE {remove}?accessKey=app") < 300
+    assert await call(world, f"PUT {add}", secretKey=SECRET, **fields) == 400
+    assert await call(world, f"PUT {add}", secretKey="second-secret", **fields) == 200
+    audited = "".join(request.fields for request in world.seen)
+    assert '"app"' in audited
+    assert SECRET not in audited
+
+
+async def test_no_call_leads_to_the_grant(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert await call(world, "PUT add-service-account", accessKey="child", secretKey=SECRET) == 200
+    assert await call(world, "POST idp/builtin/policy/attach", user="shop", policies=["consoleAdmin"]) == 200
+    assert await call(world, "PUT add-user?accessKey=chief", secretKey=SECRET) == 403
+    assert await call(world, "PUT add-user?accessKey=root", secretKey=SECRET) == 400
+    assert await call(world, "POST update-service-account?accessKey=root", newStatus="off") == 404
+    monkeypatch.setattr(admin_api, "DERIVATIONS_WAITING_MAX", 0)
+    statuses = [await call(world, "GET list-users", key=key) for key in ("child", "shop", "nobody", "root")]
+    assert statuses == [403, 403, 403, 503]
+    assert await call(world, "POST service") == 501
+
+
+async def test_redefined_policy_and_disabled_group_limit_members(world: World) -> None:
+    shop = Client(world, "shop", SECRET)
+    await call(world, "PUT update-group-members", '{"group": "g", "members": ["shop"]}')
+    await call(world, "POST idp/builtin/policy/attach", group="g", policies=["readonly"])
+    await call(world, "PUT add-canned-policy?name=readonly", policy(("Allow", "GetObject", "one/*")))
+    assert (await shop.get("one/a/k"), await shop.get("two/a/k")) == (OK, DENIED)
+    await call(world, "PUT set-group-status?group=g&status=disabled")
+    assert await shop.get("one/a/k") == DENIED
+
+
+async def test_listeners_get_new_events_until_their_right_ends(world: World) -> None:
+    root, query = Client(world, "root", SECRET), "?events=s3%3AObjectCreated%3A%2A&prefix=a"
+    await call(world, "POST idp/builtin/policy/attach", user="shop", policies=["readwrite"])
+    async with (
+        asyncio.timeout(30),
+        send(world, "GET", f"/one{query}", "shop") as one,
+        send(world, "GET", f"/{query}", "root") as every,
+    ):
+        for path in ("one/b", "one/a/n w"):
+            await root.put(path)
+        for stream in (one, every):
+            assert json.loads(await stream.content.readline())["Records"][0]["s3"]["object"]["key"] == "a/n w"
+        await call(world, "POST idp/builtin/policy/detach", user="shop", policies=["readwrite"])
+        await root.put("one/a/later")
+        assert not (await one.read()).strip()
+
+
+async def test_repeated_parameter_may_be_signed_in_the_order_sent(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(S3SigV4Auth, "canonical_query_string", lambda *_: "user=b&user=a")
+    assert await call(world, "GET idp/builtin/policy-entities?user=b&user=a") == 200
+    assert await call(world, "GET idp/builtin/policy-entities?user=b&user=c") == 403
+
+
+async def test_rule_needs_a_target_whose_address_keeps_its_path(world: World) -> None:
+    root, url = Client(world, "root", SECRET), "http://127.0.0.1:9/hooks?a=b"
+    rule = {"QueueArn": "arn:minio:sqs::_:webhook", "Events": ["s3:ObjectCreated:*", "s3:ObjectAccessed:*"]}
+    rules = {"Bucket": "one", "NotificationConfiguration": {"QueueConfigurations": [rule]}}
+    assert await root.code("put_bucket_notification_configuration", **rules) == "InvalidArgument"
+    spec = remotes.RemoteSpec(
+        name="_",
+        endpoint=url,
+        region="",
+        virtual_host=False,
+        authority=b"",
+        source=KeySource.STORED,
+        access_key="webhook:minio",
+    )
+    await remotes.set_remote(world.context, spec, by="test")
+    assert await root.code("put_bucket_notification_configuration", **rules) == OK
+    find = webhooks(world.node.meta.view, world.node.ring)
+    assert (find("_").url, find("_/%2e%2e/x").url) == (url, url.replace("?", "/x?"))
