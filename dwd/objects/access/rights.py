@@ -30,4 +30,4 @@ class Rights:
     may_own: bool = True
     """Whether owning a bucket or object gives the caller rights to it. For people of a directory, it does not."""
     as_minio: bool = False
-    """Whether the store stands in for MinIO, where a user has no rights without a policy."""
+    """Whether the store stands in for MinIO, where listing all buckets needs a policy too."""

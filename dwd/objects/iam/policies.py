@@ -127,7 +127,7 @@ class PolicyReader:
             limits=tuple([Policy(await self._parse_statements(policy)) for policy in limits]),
             creates_buckets=creates_buckets and not as_minio,
             principal_keys=_list_principal_keys(own),
-            may_own=LDAP_LOGIN not in own and not as_minio,
+            may_own=LDAP_LOGIN not in own,
             as_minio=as_minio,
             documents=tuple(text for policy in (*attached, *limits) for text in policy),
         )

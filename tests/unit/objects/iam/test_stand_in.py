@@ -51,9 +51,10 @@ async def test_every_kind_of_policy_has_the_meaning_of_its_store(tmp_path: Path,
         session = await root.session("assume_role", **role, Policy=ALL_OF_ONE)
         for client in (ann, await world.key("root", policy=ALL_OF_ONE), session):
             assert [await client.code("list_objects", Bucket=name) for name in ("one", "two")] == [in_minio, DENIED]
-        assert await owner.get("one/a/k") == in_aws
-        assert await owner.code("list_buckets") == in_aws
-        assert await owner.code("create_bucket", Bucket="new") == in_aws
+        assert await owner.get("one/a/k") == OK  # in a stand-in, only an operator can make somebody an owner
+        bob = await world.user("bob")
+        assert await bob.code("list_buckets") == in_aws
+        assert await bob.code("create_bucket", Bucket="new") == in_aws
 
         await root.call("put_bucket_policy", Bucket="one", Policy=PUBLIC)
         assert await ann.put("one/k") == in_minio
@@ -63,10 +64,10 @@ async def test_every_kind_of_policy_has_the_meaning_of_its_store(tmp_path: Path,
 
         review, view, kinds = AccessReview(world.context), world.node.meta.view, []
         rules = await review.rules.load_rules(view.bucket("one"))
-        for subject in (ANONYMOUS, *[await review.describe_user(view.user(name)) for name in ("ann", "owner")]):
+        for subject in (ANONYMOUS, *[await review.describe_user(view.user(name)) for name in ("ann", "bob")]):
             grants = await review.find_grants(subject, "one", rules)
             kinds.append({kind for grant in grants for kind in grant.access})
-        assert (kinds[0], {"list", "write"} <= kinds[1], not kinds[2]) == ({"read"}, stands_in, stands_in)
+        assert (kinds[0], {"list", "write"} <= kinds[1], kinds[2]) == ({"read"}, stands_in, set())
 
 
 @pytest.mark.slow
