@@ -25,7 +25,7 @@ def require_grant(view: ControlView, credential: Credential) -> None:
         raise PermissionDenied("iam.denied", message, hint="use an access key without a policy")
     if parent := find_parent(view, caller.access_key):  # it could create keys that outlive it
         raise PermissionDenied(
-            "iam.denied", "a key that another key created cannot call the IAM API", hint=f"use key {parent}"
+            "iam.denied", "a key from the console or `mc admin` cannot call the IAM API", hint=f"use key {parent}"
         )
     if IAM_API not in view.iam_attributes(Entity.USER, caller.user):
         hint = f"no policy grants that, but an operator can run `dwctl user set {caller.user} --iam-api`"
