@@ -14,6 +14,7 @@ from dwd.features.backup.catalogue.entries import policies
 from dwd.features.backup.repository.core import nodes
 from dwd.features.backup.repository.core.pages import decode_page
 from dwd.features.backup.repository.targets.directory import DirectoryTarget
+from dwd.meta.core.versions import NEWEST
 from tests.unit.features.backup.maintenance.conftest import Keep, flip
 
 pytestmark = pytest.mark.slow
@@ -23,7 +24,7 @@ async def test_only_format_one_is_written_until_the_version_is_active(
     keep: Keep, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr(lookup, "FORMAT_2_VERSION", lookup.FORMAT_2_VERSION + 1)
+        patch.setattr(lookup, "FORMAT_2_VERSION", NEWEST + 1)
         keep.directory = keep.directory.with_name("older")
         await keep.call("AddRepository", "older", location=str(keep.directory), recipients=[keep.identity.recipient])
         await policies(keep.parts).put("p", replace(keep.policy, repo="older"))
