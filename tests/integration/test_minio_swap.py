@@ -67,6 +67,8 @@ class Project:
         self.name, self.mounts = f"swap-{uuid.uuid4().hex}", []
         write_certificates(folder / "certs", "127.0.0.1")
         (folder / "password").write_text("root-secret\n")
+        (folder / "hosts").write_text("127.0.0.1 localhost minio setup\n")
+        self.hosts = f"--volume={folder}/hosts:/etc/hosts:ro"
         for mount in self.server["volumes"]:
             source, target = mount.split(":")
             if source in compose.get("volumes", {}):
@@ -79,7 +81,7 @@ class Project:
     @contextmanager
     def serve(self) -> Iterator[None]:
         variables = self.server["environment"] | {"MINIO_UPDATE": "off", "MINIO_CALLHOME_ENABLE": "off"}
-        options = ["--network=none", "--add-host=minio:127.0.0.1", "--add-host=setup:127.0.0.1", *self.mounts]
+        options = ["--network=none", self.hosts, *self.mounts]
         options += [f"--env={name}={value}" for name, value in variables.items()]
         if self.is_minio:
             options += [mount_program("minio"), mount_program("mc"), "--env=HOME=/root"]
@@ -97,7 +99,7 @@ class Project:
             assert podman("wait", self.name).stdout.strip() == "0"
             assert "-secret" not in self.read_log()
         finally:
-            podman("rm", "--force", "--volumes", "--time=0", self.name)
+            podman("rm", "--force", "--depend", "--volumes", "--time=0", self.name)
 
     def read_log(self) -> str:
         log = podman("logs", self.name)
@@ -126,7 +128,7 @@ class Project:
     def run(self) -> tuple[list[str], str]:
         """Returns a line for each failed command and each request, and the script's error messages."""
         shell, flag, script = split_command(self.compose["services"]["setup"]["entrypoint"])
-        options = ["--rm", "--no-healthcheck", f"--network=container:{self.name}", f"--entrypoint={shell}"]
+        options = ["--rm", self.hosts, "--no-healthcheck", f"--network=container:{self.name}", f"--entrypoint={shell}"]
         with self.serve():
             done = podman(
                 *RUN, *options, mount_program("mc"), IMAGE, flag, REPORT_FAILURES + script + self.render_probes()

@@ -37,7 +37,8 @@ def read_certificates(certs_dir: Path | None) -> tuple[dict[str, str], bytes]:
     directory = (certs_dir or Path(os.path.expanduser("~/.minio/certs"))).absolute()  # noqa: PTH111 - never raises
     if certs_dir is None and not os.path.lexists(directory):
         return {}, b""
-    certificate, key, settings = directory / "public.crt", directory / "private.key", {}
+    certificate, key = directory / "public.crt", directory / "private.key"
+    settings: dict[str, str] = {}
     try:
         entries = [path for path in directory.iterdir() if not path.name.startswith(".") and path.name != "CAs"]
         if any(key.name in list_names(path) for path in entries):
