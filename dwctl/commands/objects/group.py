@@ -37,7 +37,8 @@ def list_(client: Client, sink: Output) -> None:
     """List groups with their policies and members."""
     reply = client.ask(client.iam.ListIamGroups, client.iam_pb.ListIamRequest())
     rows = (
-        (group.name, ", ".join(_list_policies(group)) or "-", ", ".join(group.users) or "-") for group in reply.groups
+        (_format_name(group), ", ".join(_list_policies(group)) or "-", ", ".join(group.users) or "-")
+        for group in reply.groups
     )
     sink.table(table("groups", ("name", "policies", "members"), rows), as_document(reply))
 
@@ -66,6 +67,10 @@ def delete(client: Client, sink: Output, name: NameArgument, yes: YesFlag = Fals
     sink.print_result({"deleted": name}, f"deleted group {name}")
 
 
+def _format_name(group: iam_pb2.IamGroup) -> str:
+    return f"{group.name} (disabled)" if group.disabled else group.name
+
+
 def _list_policies(group: iam_pb2.IamGroup) -> list[str]:
     return [*group.policies, *(f"{name} (inline)" for name in group.inline_policies)]
 
@@ -73,4 +78,6 @@ def _list_policies(group: iam_pb2.IamGroup) -> list[str]:
 def _print_group(sink: Output, group: iam_pb2.IamGroup) -> None:
     policies, users = (", ".join(names) or "none" for names in (_list_policies(group), group.users))
     notes = "".join(f"\nnote: {right}" for right in group.implicit_rights)
-    sink.print_result(as_document(group), f"group {group.name}\n  policies  {policies}\n  members   {users}{notes}")
+    sink.print_result(
+        as_document(group), f"group {_format_name(group)}\n  policies  {policies}\n  members   {users}{notes}"
+    )

@@ -86,6 +86,7 @@ def show(client: Client, sink: Output, key: IdArgument) -> None:
     info = client.ask(client.iam.GetAccessKey, client.iam_pb.GetAccessKeyRequest(id=key))
     lines = [
         f"key {info.id} of user {info.user}, {describe_key_state(info)}",
+        *(f"  {label:<9}  {text}" for label, text in (("name", info.name), ("about", info.description)) if text),
         f"  created    {format_utc(info.created_unix_ms)}",
         f"  expires    {_format_time(info.expires_unix_ms)}",
         f"  last used  {_format_time(info.last_used_unix_ms)}",

@@ -7,19 +7,30 @@ from dataclasses import replace
 
 from dwd.api.admin import name_reuse
 from dwd.api.admin.context import AdminContext
-from dwd.base.errors import VersionRefused
+from dwd.base.errors import InvalidArgument, VersionRefused
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.validation.fields import Refusal, TextField, register_field
 from dwd.base.validation.rules import length_rule, pattern_rule
 from dwd.meta.core.command_versions import version_needed_error
 from dwd.meta.core.control.commands import ChangeIam, CreateAccessKey, CreateUser
 from dwd.meta.core.control.iam.details import AFFECT_ACCESS, DETAILS_VERSION, compute_digest
-from dwd.meta.core.control.iam.entities import CREATED, VERSION, YES, Attributes, Entity, IamEdit, Verb, build_edit
+from dwd.meta.core.control.iam.entities import (
+    CREATED,
+    DISABLED,
+    VERSION,
+    YES,
+    Attributes,
+    Entity,
+    IamEdit,
+    Verb,
+    build_edit,
+)
 from dwd.meta.core.control.iam.table import not_found_error
 from dwd.meta.replicated.release_1_4 import require_ordinary
 from dwd.objects.access.document import read_new_policy
 from dwd.objects.access.policy import EXTENDED_VERSION
 from dwd.objects.access.principals import ROLE
+from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_policy_to_store
 from dwd.runtime.turns import run_in_steps
 
@@ -110,6 +121,14 @@ async def put_entity(context: AdminContext, kind: Entity, name: str, attributes:
     await commit_iam_edits(
         context, build_edit(kind, name, attributes) if exists else build_create_edit(context, kind, name, attributes)
     )
+
+
+def encode_group_state(context: AdminContext, *, enabled: bool) -> dict[str, str]:
+    """Returns the attributes that enable or disable a group. Raises InvalidArgument."""
+    if not (enabled or stands_in_for_minio(context.meta.view)):  # others can have regions on 1.4, which would ignore it
+        message = "only a store that stands in for MinIO can disable a group"
+        raise InvalidArgument("iam.invalid", message, hint="detach its policies instead")
+    return {DISABLED: "" if enabled else YES}
 
 
 def build_references(kind: Entity, names: Iterable[str]) -> dict[str, str]:

@@ -243,9 +243,9 @@ class AdminMethods(ABC):
         'Calls Admin/CreateBucket.\n\nowner: The user who owns the bucket. Empty means the first administrator.\n\nprofile: The fault-tolerance profile. Empty means the cluster\'s default.\n\nencryption: Either "off" or "on". Empty means the cluster\'s default.'
         return self._call('admin', 'Admin', 'CreateBucket', {'name': name, 'owner': owner, 'profile': profile, 'tier': tier, 'criticality': criticality, 'allow_fallback': allow_fallback, 'compression': compression, 'encryption': encryption, 'named_key': named_key}, changing=True)
 
-    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, implicit_rights: Iterable[str] | None = None) -> iam_pb2.IamGroup:
-        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\nimplicit_rights: After a change: what the affected users may do without any policy.'
-        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'implicit_rights': implicit_rights}, changing=True)
+    def create_iam_group(self, *, name: str | None = None, users: Iterable[str] | None = None, policies: Iterable[str] | None = None, inline_policies: Iterable[str] | None = None, implicit_rights: Iterable[str] | None = None, disabled: bool | None = None) -> iam_pb2.IamGroup:
+        'Creates a group. Errors: AlreadyExists, NotFound (a user or a policy).\n\ninline_policies: Their names. Only SetIamDetails changes them.\n\nimplicit_rights: After a change: what the affected users may do without any policy.\n\ndisabled: Its policies do not apply. Only a store that stands in for MinIO allows this.'
+        return self._call('iam', 'Iam', 'CreateIamGroup', {'name': name, 'users': users, 'policies': policies, 'inline_policies': inline_policies, 'implicit_rights': implicit_rights, 'disabled': disabled}, changing=True)
 
     def create_iam_role(self, *, name: str | None = None, policies: Iterable[str] | None = None, users: Iterable[str] | None = None, provider: str | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
         'Creates a role. Errors: InvalidArgument, AlreadyExists, NotFound (a user, a policy or the provider).\n\nclaims: Required with a provider.\n\nseconds_max: From 900 to 43,200. 0 means 3,600.'
@@ -1303,9 +1303,9 @@ class AdminMethods(ABC):
         'Replaces the path, tags, inline policies and other details of a user, a group, a role or a policy. It requires active version 21 in every region. Errors: InvalidArgument, NotFound.\n\nkind: "user", "group", "role" or "policy".'
         return self._call('iam', 'Iam', 'SetIamDetails', {'name': name, 'kind': kind, 'details': details}, changing=True)
 
-    def set_iam_group(self, *, name: str | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None) -> iam_pb2.IamGroup:
+    def set_iam_group(self, *, name: str | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None, enabled: bool | None = None) -> iam_pb2.IamGroup:
         'Adds and removes members. Errors: NotFound.'
-        return self._call('iam', 'Iam', 'SetIamGroup', {'name': name, 'add_users': add_users, 'remove_users': remove_users}, changing=True)
+        return self._call('iam', 'Iam', 'SetIamGroup', {'name': name, 'add_users': add_users, 'remove_users': remove_users, 'enabled': enabled}, changing=True)
 
     def set_iam_role(self, *, name: str | None = None, enabled: bool | None = None, revoke_sessions: bool | None = None, add_users: Iterable[str] | None = None, remove_users: Iterable[str] | None = None, claims: Iterable[str] | None = None, seconds_max: int | None = None) -> iam_pb2.IamRole:
         'Changes a role, or revokes its sessions. Errors: InvalidArgument, NotFound.\n\nenabled: Disabling a role also revokes its sessions.\n\nclaims: If not empty, these replace the conditions, and all sessions are revoked.\n\nseconds_max: 0 leaves it unchanged.'

@@ -44,6 +44,8 @@ class PolicyEntry(Entry):
 
 
 class GroupEntry(Entry):
+    enabled: bool = True
+    """Only a store that stands in for MinIO can disable a group."""
     policies: Names = ()
     inline_policies: dict[str, PolicyDocument] = Field(default={})
     path: str = "/"
@@ -123,20 +125,29 @@ class GroupHandler(EntityHandler[GroupEntry]):
 
     def decode(self, attributes: Attributes) -> GroupEntry:
         return GroupEntry(
-            policies=tuple(Entity.POLICY.list_referenced(attributes)), **decode_fields(self.entity, attributes)
+            enabled=entities.DISABLED not in attributes,
+            policies=tuple(Entity.POLICY.list_referenced(attributes)),
+            **decode_fields(self.entity, attributes),
         )
 
     def list_references(self, _name: str, entry: GroupEntry) -> Iterable[Reference]:
         return build_policy_references(entry.policies)
 
     async def plan_put(self, name: str, wanted: GroupEntry, current: GroupEntry | None) -> list[Call]:
-        """Returns the calls that create the group, or attach and detach its policies."""
+        """Returns the calls that create the group, or change its state and policies."""
         self.check_and_reserve_name(name)
         links = plan_links(Entity.GROUP, name, Entity.POLICY, wanted.policies, current.policies if current else ())
         details = await plan_fields(self.context, self.entity, name, wanted)
-        if current:
-            return insert_details(links, details)
-        return [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies}), *details]
+        with attribute_errors_to("enabled"):
+            _ = iam.encode_group_state(self.context, enabled=wanted.enabled)
+        if current is None:
+            state = {} if wanted.enabled else {"disabled": True}
+            return [Call("Iam/CreateIamGroup", {"name": name, "policies": wanted.policies, **state}), *details]
+        calls = insert_details(links, details)
+        if wanted.enabled == current.enabled:
+            return calls
+        switch = Call("Iam/SetIamGroup", {"name": name, "enabled": wanted.enabled})
+        return [*calls, switch] if wanted.enabled else [switch, *calls]
 
 
 class RoleHandler(EntityHandler[RoleEntry]):

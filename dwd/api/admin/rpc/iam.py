@@ -83,9 +83,10 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
     async def CreateIamGroup(self, request: pb.IamGroup, context: Context) -> pb.IamGroup:
         if request.inline_policies:
             raise InvalidArgument("iam.invalid", "a new group has no inline policies", hint="call SetIamDetails next")
-        group = iam.build_create_edit(
-            self._context, Entity.GROUP, request.name, iam.build_references(Entity.POLICY, request.policies)
-        )
+        attributes = iam.build_references(Entity.POLICY, request.policies)
+        if request.disabled:
+            attributes |= iam.encode_group_state(self._context, enabled=False)
+        group = iam.build_create_edit(self._context, Entity.GROUP, request.name, attributes)
         members = await self._build_link_edits(Entity.USER, Entity.GROUP.reference(request.name), request.users)
         await iam.commit_iam_edits(self._context, group, *members)
         reply = self._describe_group(request.name)
@@ -97,10 +98,11 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
 
     async def SetIamGroup(self, request: pb.SetIamGroupRequest, context: Context) -> pb.IamGroup:
         reference = Entity.GROUP.reference(request.name)
-        await iam.commit_iam_edits(
-            self._context,
-            *await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users),
-        )
+        edits = await self._build_link_edits(Entity.USER, reference, request.add_users, request.remove_users)
+        if request.HasField("enabled"):
+            state = iam.encode_group_state(self._context, enabled=request.enabled)
+            edits.append(build_edit(Entity.GROUP, request.name, state))
+        await iam.commit_iam_edits(self._context, *edits)
         reply = self._describe_group(request.name)
         reply.implicit_rights.extend(await self._list_implicit_rights(request.add_users))
         return reply
@@ -300,6 +302,7 @@ class IamServicer(Servicer, iam_pb2_grpc.IamServicer):
             users=self._list_linked_entities(Entity.USER, Entity.GROUP.reference(name)),
             policies=Entity.POLICY.list_referenced(group),
             inline_policies=list(select_prefixed(group, INLINE)),
+            disabled=entities.DISABLED in group or None,
         )
 
     def _describe_role(self, name: str) -> pb.IamRole:

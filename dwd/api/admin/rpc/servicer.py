@@ -18,7 +18,7 @@ from dwd.base.ids import NodeId, hex_id, parse_hex_id, stamp_ms
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.policy import Goal, tier_name
 from dwd.base.work import collect
-from dwd.meta.core.control.iam.details import IAM_API
+from dwd.meta.core.control.iam.details import DESCRIPTION, IAM_API, KEY_NAME
 from dwd.meta.core.control.iam.entities import DOCUMENT, EXPIRES, LDAP_LOGIN, MINIO_USER, NO_NEW_BUCKETS, Entity
 from dwd.meta.core.control.lookup import resolve_node
 from dwd.meta.core.control.queries import GetBucket, ListBuckets
@@ -332,6 +332,8 @@ def key_message(control: ControlView, row: AccessKeyRow, uses: Mapping[str, int]
         created_unix_ms=stamp_ms(row.created),
         expires_unix_ms=int(limits.get(EXPIRES, 0)),
         has_policy=DOCUMENT in limits,
+        name=limits.get(KEY_NAME),
+        description=limits.get(DESCRIPTION),
         parent=find_parent(control, row.access_key) if limits else "",
         last_used_unix_ms=used if used >= stamp_ms(row.created) else 0,  # else an earlier key had this id
     )

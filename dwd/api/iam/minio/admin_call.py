@@ -13,13 +13,17 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.middleware.fields import TEXT_CHARACTERS_MAX
 from dwd.api.iam import access
 from dwd.api.iam.call import Call, Stored
+from dwd.api.iam.minio.removals import RecentRemovals
 from dwd.api.iam.parameters import Parameters, validation_error
 from dwd.api.s3.exchange import Exchange
 from dwd.base.errors import NotFound
 from dwd.base.redaction import REDACTED, redact_text
 from dwd.meta.core.control.iam.entities import BUILT_IN_POLICIES, Entity
 from dwd.meta.core.control.state import NAME_CHARACTERS_MAX
+from dwd.objects.iam.stand_in import stands_in_for_minio
 
+_ADMIN, _ORDINARY_ADMIN = "admin", "minio.admin"
+"""In MinIO, admin is an ordinary name. Here that user owns the root key, so admin calls get another in its place."""
 _REPEATABLE = frozenset({"user", "users", "group", "policy"})
 _TARGETS = ("accessKey", "targetUser", "user", "group", "userOrGroup", "bucket", "name")
 _WITHHELD = ("secretkey", "description", "comment")
@@ -37,13 +41,15 @@ B = TypeVar("B", bound=Body)
 class AdminCall(Call):
     """One authorized admin call. Unlike in the IAM API, the case of names matters."""
 
-    def __init__(self, context: AdminContext, exchange: Exchange) -> None:
+    def __init__(self, context: AdminContext, exchange: Exchange, removals: RecentRemovals) -> None:
         self._pairs, self.request = exchange.head.pairs, exchange.request
         pairs = [(name, exchange.head.query[name] if name in _REPEATABLE else value) for name, value in self._pairs]
         if not all(value.isprintable() for _, value in self._pairs):
             raise validation_error("a parameter has a character that is not printable")
         super().__init__(context, Parameters(pairs, b""), exchange.caller.user)
         self.access_key = exchange.caller.access_key
+        self.removals = removals
+        self._is_admin_taken = stands_in_for_minio(self.view) and bool((row := self.view.user(_ADMIN)) and row.admin)
         self.body = b""
         self._audited: dict[str, str] = {}
 
@@ -75,7 +81,17 @@ class AdminCall(Call):
     def build_iam_call(self, **parameters: str) -> Call:
         return Call(self.context, Parameters(parameters.items(), b""), self.user)
 
+    def to_stored_name(self, kind: Entity, name: str) -> str:
+        return _ORDINARY_ADMIN if self._is_admin_taken and (kind, name) == (Entity.USER, _ADMIN) else name
+
+    def to_shown_name(self, kind: Entity, name: str) -> str:
+        return _ADMIN if self._is_admin_taken and (kind, name) == (Entity.USER, _ORDINARY_ADMIN) else name
+
+    def list_holders(self, kind: Entity, reference: str) -> list[str]:
+        return [self.to_shown_name(kind, name) for name in self.view.iam_names(kind, reference)]
+
     def exists(self, kind: Entity, name: str) -> bool:
+        name = self.to_stored_name(kind, name)
         is_built_in = kind is Entity.POLICY and name in BUILT_IN_POLICIES
         return is_built_in or (bool(name) and self.resolve(kind, name) == name)
 
@@ -83,12 +99,13 @@ class AdminCall(Call):
         """Returns an entity. Raises NotFound."""
         if not self.exists(kind, name):
             raise missing_error(kind.label, name)
+        name = self.to_stored_name(kind, name)
         return Stored(kind=kind, name=name, attributes=self.view.iam_attributes(kind, name))
 
     def read_changeable(self, kind: Entity, name: str) -> Stored:
         """Like `read`, but raises PermissionDenied for a protected entity."""
         entity = self.read(kind, name)
-        access.require_changeable(self.view, kind, name)
+        access.require_changeable(self.view, kind, entity.name)
         return entity
 
     def read_status(self) -> bool:

@@ -1,7 +1,7 @@
 """The calls of `mc admin accesskey` and `mc admin user svcacct`. A service account is an access key.
 
 Invariants: a key that callers make for themselves is a child key, so it never has the grant. No call stores a secret
-that was revoked for the same ID.
+that was revoked for the same ID, except as `removals` allows.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from dwd.api.iam.keys import find_changeable_owner
 from dwd.api.iam.minio.admin_call import AdminCall, Body, missing_error
 from dwd.api.iam.parameters import validation_error
 from dwd.base.errors import AlreadyExists, InvalidArgument
-from dwd.meta.core.control.iam.details import DESCRIPTION, INLINE, PARENT, select_prefixed
+from dwd.meta.core.control.iam.details import DESCRIPTION, INLINE, KEY_NAME, PARENT, select_prefixed
 from dwd.meta.core.control.iam.entities import DISABLED, DOCUMENT, EXPIRES, Attributes, Entity, build_edit
 from dwd.meta.core.control.rows import AccessKeyRow, Standing
 from dwd.meta.core.control.state import NAME_CHARACTERS_MAX
@@ -32,7 +32,6 @@ from dwd.objects.iam.child_keys import build_parent_reference, find_parent, list
 from dwd.objects.iam.policies import BUILT_IN, read_policy_document
 from dwd.objects.s3protocol.dates import iso_date
 
-_NAME = "name"
 _OFF = frozenset({"off", "disabled"})
 _EXPIRY_UNIX_MS_MAX = 253_402_300_799_000
 """The last second of the year 9999."""
@@ -94,7 +93,8 @@ async def update(call: AdminCall) -> None:
 
 async def remove(call: AdminCall) -> None:
     row = await _find_changeable_account(call, call.parameters.require("accessKey"))
-    await users.delete_access_key(call.context, row.access_key)
+    with call.removals.record(call.access_key, row):
+        await users.delete_access_key(call.context, row.access_key)
 
 
 async def get(call: AdminCall) -> Result:
@@ -140,7 +140,9 @@ async def validate_key(call: AdminCall, key: AccessKey) -> None:
     """Raises InvalidArgument if the ID or the secret is malformed, or if storing the key would undo a revocation."""
     users.check_imported_key(key)
     is_current = find_key(call, key.id) and await users.matches_key_secret(call.context, key.id, key.secret)
-    if not is_current and is_revoked(call.view, call.context.keyring(), key.id, key.secret):
+    if is_current or call.removals.may_undo(call.access_key, key):
+        return
+    if is_revoked(call.view, call.context.keyring(), key.id, key.secret):
         message = f"this secret was revoked when the key {key.id} was removed or got another secret"
         raise validation_error(message, "use a new secret")
 
@@ -163,7 +165,7 @@ async def store_key(
             replace=row is not None,
             parent=wanted.get(PARENT, ""),
         )
-        if labels := {name: wanted[name] for name in (_NAME, DESCRIPTION) if name in wanted}:
+        if labels := {name: wanted[name] for name in (KEY_NAME, DESCRIPTION) if name in wanted}:
             await call.commit(build_edit(Entity.KEY, key.id, labels))
         return
     if changed := {name: value for name, value in changes.items() if value != old.get(name, "")}:
@@ -176,13 +178,13 @@ async def store_key(
 
 
 async def _plan_attributes(call: AdminCall, body: _KeyFields, parent: str) -> dict[str, str]:
-    """Returns the attributes that the body sets. A policy without statements, or a date up to 1970, removes a limit."""
-    labels = {_NAME: body.name, DESCRIPTION: body.description or body.comment}
+    """Returns the attributes that the body sets. The policy {}, or a date up to 1970, removes a limit."""
+    labels = {KEY_NAME: body.name, DESCRIPTION: body.description or body.comment}
     if not "".join(labels.values()).isprintable():
         raise validation_error("a key's name and description must be printable")
     changes = {name: text for name, text in labels.items() if text}
     if body.policy is not None:
-        is_empty = not any(value for name, value in body.policy.items() if name != "Version")
+        is_empty = not any(body.policy.values())
         document = json.dumps(body.policy, ensure_ascii=False, separators=(",", ":"))
         changes[DOCUMENT] = "" if is_empty else await iam.validate_policy(document, call.context)
     if body.expiration is not None:
@@ -207,13 +209,13 @@ def _resolve_user(call: AdminCall, name: str) -> str:
 
 
 def _format_user(call: AdminCall, user: str) -> str:
-    return call.access_key if user == call.user else user
+    return call.access_key if user == call.user else call.to_shown_name(Entity.USER, user)
 
 
 def _is_account(call: AdminCall, row: AccessKeyRow) -> bool:
     if row.user == call.user:
         return find_parent(call.view, row.access_key) == call.access_key
-    return row.access_key != row.user and not access.is_hidden(Entity.USER, row.user)
+    return row.access_key != _format_user(call, row.user) and not access.is_hidden(Entity.USER, row.user)
 
 
 def _find_account(call: AdminCall, key_id: str) -> AccessKeyRow:
@@ -242,7 +244,7 @@ def _describe(call: AdminCall, row: AccessKeyRow) -> Result:
         "parentUser": _format_user(call, row.user),
         "accountStatus": "on" if row.standing is Standing.ENABLED else "off",
         "impliedPolicy": DOCUMENT not in attributes,
-        "name": attributes.get(_NAME, ""),
+        "name": attributes.get(KEY_NAME, ""),
         "description": attributes.get(DESCRIPTION, ""),
         "expiration": iso_date(int(attributes.get(EXPIRES, 0))),
     }

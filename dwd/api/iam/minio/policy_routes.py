@@ -11,7 +11,7 @@ import json
 
 from dwd.api.admin import iam
 from dwd.api.admin.iam_details import validate_document
-from dwd.api.iam import entities
+from dwd.api.iam import access, entities
 from dwd.api.iam.call import Result, Stored
 from dwd.api.iam.minio.admin_call import AdminCall, Body
 from dwd.api.iam.parameters import validation_error
@@ -45,11 +45,11 @@ async def put(call: AdminCall) -> None:
         await entities.create(_POLICY, call.build_iam_call(PolicyName=name, PolicyDocument=document))
     else:
         old, new = _POLICY.reference(given), _POLICY.reference(name)
-        moves = [
-            call.read_changeable(kind, holder).build_edit({old: "", new: YES})
-            for kind in entities.HOLDERS
-            for holder in call.view.iam_names(kind, old)
-        ]
+        moves = []
+        for kind in entities.HOLDERS:
+            for holder in call.view.iam_names(kind, old):
+                access.require_changeable(call.view, kind, holder)
+                moves.append(call.read(kind, holder).build_edit({old: "", new: YES}))
         await call.commit(iam.build_create_edit(call.context, _POLICY, name, {DOCUMENT: document}), *moves)
 
 
@@ -105,7 +105,7 @@ async def list_entities(call: AdminCall) -> Result:
     for name in policies:
         references = [_POLICY.reference(stored) for stored in {name, _find_stored_name(call, name)}]
         holders = {
-            field: sorted({holder for reference in references for holder in call.view.iam_names(kind, reference)})
+            field: sorted({holder for reference in references for holder in call.list_holders(kind, reference)})
             for field, kind in (("users", _USER), ("groups", _GROUP))
         }
         if any(holders.values()):
@@ -130,7 +130,7 @@ def _list_mappings(call: AdminCall, kind: Entity, names: list[str]) -> list[Resu
         groups = _list_mappings(call, _GROUP, _GROUP.list_referenced(holder.attributes))
         if (policies := list_attached(holder.attributes)) or groups:
             inherited = {"memberOfMappings": groups} if groups else {}
-            mappings.append({kind.label: holder.name, "policies": policies, **inherited})
+            mappings.append({kind.label: call.to_shown_name(kind, holder.name), "policies": policies, **inherited})
     return mappings
 
 

@@ -12,12 +12,10 @@ from dwd.api.iam.keys import find_changeable_owner
 from dwd.api.iam.minio.admin_call import AdminCall, Body, missing_error
 from dwd.api.iam.minio.key_routes import find_key, key_taken_error, store_key, validate_key
 from dwd.api.iam.minio.policy_routes import list_attached
-from dwd.base.errors import InvalidArgument
 from dwd.base.ids import stamp_ms
 from dwd.meta.core.control.iam.entities import DISABLED, YES, Entity, Verb
 from dwd.meta.core.control.rows import Standing, UserRow
 from dwd.net.keys.access_keys import AccessKey
-from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.s3protocol.dates import iso_date
 
 _USER, _GROUP = Entity.USER, Entity.GROUP
@@ -38,10 +36,10 @@ class _Membership(Body):
 async def add(call: AdminCall) -> None:
     """Creates a user, or changes the secret. A disabled user or key stays disabled, because scripts repeat this."""
     name, body = call.parameters.require("accessKey"), call.parse_body(_NewUser)
-    key = AccessKey(id=name, secret=body.secret_key)
+    key, name = AccessKey(id=name, secret=body.secret_key), call.to_stored_name(_USER, name)
     access.require_changeable(call.view, _USER, name)
-    if (row := find_key(call, name)) and row.user != name:
-        raise key_taken_error(name)
+    if ((row := find_key(call, key.id)) and row.user != name) or call.to_shown_name(_USER, name) != key.id:
+        raise key_taken_error(key.id)
     await validate_key(call, key)
     if not call.exists(_USER, name):
         await entities.create(_USER, call.build_iam_call(UserName=name))
@@ -62,13 +60,15 @@ async def list_all(call: AdminCall) -> Result:
     described = {}
     for entry in await users.list_users(call.context):
         if not (entry.user.admin or access.is_hidden(_USER, entry.user.name)):
-            described[entry.user.name] = _describe(call, entry.user)
+            described[call.to_shown_name(_USER, entry.user.name)] = _describe(call, entry.user)
         await asyncio.sleep(0)
     return described
 
 
 async def remove(call: AdminCall) -> None:
-    await users.delete_user(call.context, await _find_changeable_user(call))
+    name = await _find_changeable_user(call)
+    with call.removals.record(call.access_key, *call.view.user_keys(name)):
+        await users.delete_user(call.context, name)
 
 
 async def set_status(call: AdminCall) -> None:
@@ -94,7 +94,7 @@ async def get_group(call: AdminCall) -> Result:
     return {
         "name": group.name,
         "status": "disabled" if DISABLED in group.attributes else "enabled",
-        "members": call.view.iam_names(_USER, _GROUP.reference(group.name)),
+        "members": call.list_holders(_USER, _GROUP.reference(group.name)),
         "policy": ",".join(list_attached(group.attributes)),
     }
 
@@ -105,10 +105,7 @@ async def list_groups(call: AdminCall) -> list[str]:
 
 async def set_group_status(call: AdminCall) -> None:
     group, enabled = call.read_changeable(_GROUP, call.parameters.require("group")), call.read_status()
-    if not enabled and not stands_in_for_minio(call.view):  # others can have regions on 1.4, which would ignore it
-        message = "only a store that stands in for MinIO can disable a group"
-        raise InvalidArgument("s3.not_implemented", message, hint="detach its policies instead")
-    await call.commit(group.build_edit({DISABLED: "" if enabled else YES}))
+    await call.commit(group.build_edit(iam.encode_group_state(call.context, enabled=enabled)))
 
 
 async def _find_changeable_user(call: AdminCall) -> str:

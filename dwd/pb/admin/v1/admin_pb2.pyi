@@ -2716,6 +2716,8 @@ class AccessKey(_message.Message):
     POLICY_FIELD_NUMBER: _builtins.int
     LAST_USED_UNIX_MS_FIELD_NUMBER: _builtins.int
     PARENT_FIELD_NUMBER: _builtins.int
+    NAME_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     user: _builtins.str
     secret: _builtins.str
@@ -2732,6 +2734,9 @@ class AccessKey(_message.Message):
     """The last use in this region, to within an hour. 0 if none was recorded."""
     parent: _builtins.str
     """The key with which a user created this one in the console. It works only while that key does."""
+    name: _builtins.str
+    """Set with `mc admin accesskey`, like the description."""
+    description: _builtins.str
     def __init__(
         self,
         *,
@@ -2745,12 +2750,21 @@ class AccessKey(_message.Message):
         policy: _builtins.str = ...,
         last_used_unix_ms: _builtins.int = ...,
         parent: _builtins.str = ...,
+        name: _builtins.str | None = ...,
+        description: _builtins.str | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_description", b"_description", "_name", b"_name", "description", b"description", "name", b"name"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["created_unix_ms", b"created_unix_ms", "enabled", b"enabled", "expires_unix_ms", b"expires_unix_ms", "has_policy", b"has_policy", "id", b"id", "last_used_unix_ms", b"last_used_unix_ms", "parent", b"parent", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_description", b"_description", "_name", b"_name", "created_unix_ms", b"created_unix_ms", "description", b"description", "enabled", b"enabled", "expires_unix_ms", b"expires_unix_ms", "has_policy", b"has_policy", "id", b"id", "last_used_unix_ms", b"last_used_unix_ms", "name", b"name", "parent", b"parent", "policy", b"policy", "secret", b"secret", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__description: _TypeAlias = _typing.Literal["description"]  # noqa: Y015
+    _WhichOneofArgType__description: _TypeAlias = _typing.Literal["_description", b"_description"]  # noqa: Y015
+    _WhichOneofReturnType__name: _TypeAlias = _typing.Literal["name"]  # noqa: Y015
+    _WhichOneofArgType__name: _TypeAlias = _typing.Literal["_name", b"_name"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__description) -> _WhichOneofReturnType__description | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__name) -> _WhichOneofReturnType__name | None: ...
 
 Global___AccessKey: _TypeAlias = AccessKey  # noqa: Y015
 

@@ -297,7 +297,10 @@ class IamGroup(_message.Message):
     POLICIES_FIELD_NUMBER: _builtins.int
     INLINE_POLICIES_FIELD_NUMBER: _builtins.int
     IMPLICIT_RIGHTS_FIELD_NUMBER: _builtins.int
+    DISABLED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
+    disabled: _builtins.bool
+    """Its policies do not apply. Only a store that stands in for MinIO allows this."""
     @_builtins.property
     def users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -318,12 +321,15 @@ class IamGroup(_message.Message):
         policies: _abc.Iterable[_builtins.str] | None = ...,
         inline_policies: _abc.Iterable[_builtins.str] | None = ...,
         implicit_rights: _abc.Iterable[_builtins.str] | None = ...,
+        disabled: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["implicit_rights", b"implicit_rights", "inline_policies", b"inline_policies", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_disabled", b"_disabled", "disabled", b"disabled", "implicit_rights", b"implicit_rights", "inline_policies", b"inline_policies", "name", b"name", "policies", b"policies", "users", b"users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__disabled: _TypeAlias = _typing.Literal["disabled"]  # noqa: Y015
+    _WhichOneofArgType__disabled: _TypeAlias = _typing.Literal["_disabled", b"_disabled"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__disabled) -> _WhichOneofReturnType__disabled | None: ...
 
 Global___IamGroup: _TypeAlias = IamGroup  # noqa: Y015
 
@@ -334,7 +340,9 @@ class SetIamGroupRequest(_message.Message):
     NAME_FIELD_NUMBER: _builtins.int
     ADD_USERS_FIELD_NUMBER: _builtins.int
     REMOVE_USERS_FIELD_NUMBER: _builtins.int
+    ENABLED_FIELD_NUMBER: _builtins.int
     name: _builtins.str
+    enabled: _builtins.bool
     @_builtins.property
     def add_users(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
@@ -345,12 +353,15 @@ class SetIamGroupRequest(_message.Message):
         name: _builtins.str = ...,
         add_users: _abc.Iterable[_builtins.str] | None = ...,
         remove_users: _abc.Iterable[_builtins.str] | None = ...,
+        enabled: _builtins.bool | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "enabled", b"enabled"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["add_users", b"add_users", "name", b"name", "remove_users", b"remove_users"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_enabled", b"_enabled", "add_users", b"add_users", "enabled", b"enabled", "name", b"name", "remove_users", b"remove_users"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__enabled: _TypeAlias = _typing.Literal["enabled"]  # noqa: Y015
+    _WhichOneofArgType__enabled: _TypeAlias = _typing.Literal["_enabled", b"_enabled"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__enabled) -> _WhichOneofReturnType__enabled | None: ...
 
 Global___SetIamGroupRequest: _TypeAlias = SetIamGroupRequest  # noqa: Y015
 

@@ -20,6 +20,7 @@ from dwd.meta.core.control.iam.entities import Attributes, Entity
 
 DETAILS_VERSION = gates.IAM_DETAILS
 IAM_API, PATH, DESCRIPTION, TRUST, ANY_USER = "iam-api", "path", "description", "trust", "any-user"
+KEY_NAME = "name"
 DEFAULT_VERSION, LAST_VERSION = "default-version", "last-version"
 TAG, INLINE, POLICY_VERSION, VERSION_CREATED = "tag:", "inline:", "version:", "version-created:"
 TAG_MARK = "="
