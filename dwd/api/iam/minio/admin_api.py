@@ -18,7 +18,6 @@ from dwd.api.iam.handler import IamApi
 from dwd.api.iam.minio import key_routes, policy_routes, store_routes, user_routes
 from dwd.api.iam.minio.admin_call import AdminCall
 from dwd.api.iam.minio.encryption import BodyCipher
-from dwd.api.iam.minio.removals import RecentRemovals
 from dwd.api.s3.exchange import Exchange, Reply
 from dwd.api.s3.minio.endpoints import unsupported_call_error
 from dwd.api.s3.sts.dispatch import IAM_BODY_BYTES_MAX
@@ -93,7 +92,6 @@ _WITHOUT_CONTENT = (key_routes.update, key_routes.remove)
 class MinioAdminApi:
     def __init__(self, context: AdminContext) -> None:
         self._context, self._iam = context, IamApi(context)
-        self._removals = RecentRemovals(context)
         self._waiting = 0
         self._turn = asyncio.Lock()
         self._deriving = threading.Lock()
@@ -112,7 +110,7 @@ class MinioAdminApi:
                 raise
             hint = "create your own key in the console, or ask an administrator to create one for your user"
             raise PermissionDenied("iam.denied", error.message, hint=hint) from None
-        call = AdminCall(self._context, exchange, self._removals)
+        call = AdminCall(self._context, exchange)
         call.parameters.refuse_others(route.parameters.split())
         if is_change := head.method != "GET":
             request.effect = Effect.ADMIN

@@ -13,7 +13,6 @@ from dwd.api.admin.context import AdminContext
 from dwd.api.admin.rpc.middleware.fields import TEXT_CHARACTERS_MAX
 from dwd.api.iam import access
 from dwd.api.iam.call import Call, Stored
-from dwd.api.iam.minio.removals import RecentRemovals
 from dwd.api.iam.parameters import Parameters, validation_error
 from dwd.api.s3.exchange import Exchange
 from dwd.base.errors import NotFound
@@ -41,14 +40,13 @@ B = TypeVar("B", bound=Body)
 class AdminCall(Call):
     """One authorized admin call. Unlike in the IAM API, the case of names matters."""
 
-    def __init__(self, context: AdminContext, exchange: Exchange, removals: RecentRemovals) -> None:
+    def __init__(self, context: AdminContext, exchange: Exchange) -> None:
         self._pairs, self.request = exchange.head.pairs, exchange.request
         pairs = [(name, exchange.head.query[name] if name in _REPEATABLE else value) for name, value in self._pairs]
         if not all(value.isprintable() for _, value in self._pairs):
             raise validation_error("a parameter has a character that is not printable")
         super().__init__(context, Parameters(pairs, b""), exchange.caller.user)
         self.access_key = exchange.caller.access_key
-        self.removals = removals
         self._is_admin_taken = stands_in_for_minio(self.view) and bool((row := self.view.user(_ADMIN)) and row.admin)
         self.body = b""
         self._audited: dict[str, str] = {}

@@ -1,7 +1,7 @@
 """The calls of `mc admin accesskey` and `mc admin user svcacct`. A service account is an access key.
 
 Invariants: a key that callers make for themselves is a child key, so it never has the grant. No call stores a secret
-that was revoked for the same ID, except as `removals` allows.
+that was revoked for the same ID.
 """
 
 from __future__ import annotations
@@ -93,8 +93,7 @@ async def update(call: AdminCall) -> None:
 
 async def remove(call: AdminCall) -> None:
     row = await _find_changeable_account(call, call.parameters.require("accessKey"))
-    with call.removals.record(call.access_key, row):
-        await users.delete_access_key(call.context, row.access_key)
+    await users.delete_access_key(call.context, row.access_key)
 
 
 async def get(call: AdminCall) -> Result:
@@ -140,11 +139,9 @@ async def validate_key(call: AdminCall, key: AccessKey) -> None:
     """Raises InvalidArgument if the ID or the secret is malformed, or if storing the key would undo a revocation."""
     users.check_imported_key(key)
     is_current = find_key(call, key.id) and await users.matches_key_secret(call.context, key.id, key.secret)
-    if is_current or call.removals.may_undo(call.access_key, key):
-        return
-    if is_revoked(call.view, call.context.keyring(), key.id, key.secret):
+    if not is_current and is_revoked(call.view, call.context.keyring(), key.id, key.secret):
         message = f"this secret was revoked when the key {key.id} was removed or got another secret"
-        raise validation_error(message, "use a new secret")
+        raise validation_error(message, "use a new secret; a script can repeat `add` without removing first")
 
 
 async def store_key(

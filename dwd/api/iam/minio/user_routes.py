@@ -66,9 +66,7 @@ async def list_all(call: AdminCall) -> Result:
 
 
 async def remove(call: AdminCall) -> None:
-    name = await _find_changeable_user(call)
-    with call.removals.record(call.access_key, *call.view.user_keys(name)):
-        await users.delete_user(call.context, name)
+    await users.delete_user(call.context, await _find_changeable_user(call))
 
 
 async def set_status(call: AdminCall) -> None:

@@ -96,10 +96,6 @@ async def test_repeat_succeeds_but_revives_no_secret(world: World, add: str, fie
     for _ in range(2):
         assert await call(world, f"PUT {add}", secretKey=SECRET, **fields) == 200
     assert await call(world, f"DELETE {remove}?accessKey=app") < 300
-    assert await call(world, f"PUT {add}", secretKey=SECRET, **fields) == 200, "a script removes, and then adds"
-    assert await call(world, f"DELETE {remove}?accessKey=app") < 300
-    world.clock.seconds += 16
-    world.context.deadline = lambda: soon() + 16
     assert await call(world, f"DELETE {remove}?accessKey=app") == 404
     assert await call(world, f"PUT {add}", secretKey=SECRET, **fields) == 400
     assert await call(world, f"PUT {add}", secretKey="second-secret", **fields) == 200
@@ -185,8 +181,6 @@ async def test_rule_needs_a_target_whose_address_keeps_its_path(world: World) ->
     ],
 )
 async def test_removing_and_adding_undoes_no_revocation(world: World, method: str, fields: Any) -> None:
-    await call(world, "DELETE remove-user?accessKey=shop")
-    assert await call(world, "PUT add-user?accessKey=shop", secretKey=SECRET) == 200
     await world.admin(method, **fields)
     assert await call(world, "DELETE remove-user?accessKey=shop") == 200
     assert await call(world, "PUT add-user?accessKey=shop", secretKey=SECRET) == 400
