@@ -9,7 +9,7 @@ services:
       MINIO_VOLUMES: /data/minio
       MINIO_ADDRESS: ":3200"
       MINIO_CONSOLE_ADDRESS: ":3201"
-      MINIO_REGION_NAME: eu-central-2
+      MINIO_REGION: eu-central-2
       MINIO_SERVER_URL: http://localhost:3200
       MINIO_BROWSER_REDIRECT_URL: http://localhost:3201/
       MINIO_API_CORS_ALLOW_ORIGIN: "*"
