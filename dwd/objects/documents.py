@@ -6,7 +6,6 @@ which is the Raft group for cluster-wide state.
 
 from __future__ import annotations
 
-from contextlib import nullcontext
 from hashlib import sha256
 
 from dwd.base import gates
@@ -27,7 +26,7 @@ from dwd.meta.core.control.documents import ENABLED, OBJECT_LOCK, RULES, RULES_V
 from dwd.meta.core.control.documents import VERSION as DOCUMENTS_VERSION
 from dwd.meta.core.control.queries import GetBucketDocuments
 from dwd.net.middleware.current import guard_change, has_current_request, record_audit_change
-from dwd.net.middleware.guard import ReplicationChange
+from dwd.net.middleware.guard import DocumentChange, ReplicationChange
 from dwd.objects.access.actions import Action
 from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket
@@ -152,10 +151,12 @@ async def store_document(
             previous = await read_document(context, bucket, kind, deadline=deadline)
             replaces = previous if context.meta.version(CONTROL_GROUP) >= _REPLACES_VERSION else None
         change = (
-            ReplicationChange(bucket=bucket, before=previous or b"", after=document) if kind == REPLICATION else None
+            ReplicationChange(bucket=bucket, before=previous or b"", after=document)
+            if kind == REPLICATION
+            else DocumentChange(bucket=bucket, kind=kind, before=previous or b"", after=document)
         )
         try:
-            async with guard_change(change) if change else nullcontext():
+            async with guard_change(change):
                 await context.meta.set_bucket_document(
                     bucket, kind, document, fenced=kind in FENCED, replaces=replaces, deadline=deadline
                 )

@@ -162,3 +162,8 @@ class Feature:
 
     It sets up anything that must already be in effect for the first request.
     """
+    removes_protection: Mapping[str, bool] = field(default_factory=dict)
+    """Whether each method that changes something (as "Service/Method"), job and setting can remove protection.
+
+    If so, using it raises an alert and obeys `approvals.delay`. One that is left out alerts while a delay is set.
+    """

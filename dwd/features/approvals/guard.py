@@ -31,7 +31,7 @@ from dwd.features.approvals.notices import DirectNotice
 from dwd.features.approvals.sharing import Sharing
 from dwd.features.approvals.store import LOCAL, RECORDS_MAX, OperationStore, fit_text
 from dwd.features.context import FeatureContext
-from dwd.net.middleware.guard import APPROVAL_REQUIRED, ReplicationChange
+from dwd.net.middleware.guard import APPROVAL_REQUIRED, Change
 from dwd.net.middleware.request import Request
 from dwd.regions.approval_delay import APPROVALS_VERSION, DELAY, read_delay_seconds
 from dwd.regions.failover.lag_limit import list_older_regions
@@ -66,7 +66,7 @@ class ApprovalGuard:
         self._recordings: set[asyncio.Task[None]] = set()
 
     @asynccontextmanager
-    async def wrap(self, request: Request, change: Proposal | ReplicationChange | None = None) -> AsyncIterator[None]:
+    async def wrap(self, request: Request, change: Change | None = None) -> AsyncIterator[None]:
         new_delay = await self._prepare_delay(change) if isinstance(change, Proposal) else None
         threat = None if request.canary else await threats.assess(self._context, request, change)
         if threat is None or (not threat.treatment.always_alerts and not read_delay_seconds(self._view)):

@@ -1,9 +1,9 @@
 """Decides which calls, jobs and changes remove protection.
 
-A test requires every method that changes something, and every kind of job, to be listed here or declared harmless.
+Every method that changes something, every kind of job and every setting is listed here or in `declarations`.
 Jobs that the cluster starts itself are not calls. They follow policies, and weakening a policy is a call.
 
-Settings and replication are judged where they are committed, because many calls lead there.
+Settings and bucket documents are judged where they are committed, because many calls lead there.
 """
 
 from __future__ import annotations
@@ -11,13 +11,18 @@ from __future__ import annotations
 import inspect
 import re
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
+from math import inf
+from operator import gt, lt
 from typing import Any
 
 from dwd.api.admin import remotes
 from dwd.api.admin.job_access import require_job_permission
 from dwd.api.admin.operators import get_operator_state, parse_role
+from dwd.api.admin.settings.changes import parse_edit
+from dwd.api.plugins import registry
+from dwd.api.plugins.access import PREFIX
 from dwd.api.plugins.registry import CATALOGUE
 from dwd.base.errors import Conflict, SafetyRefused
 from dwd.base.ids import parse_job_name
@@ -30,11 +35,13 @@ from dwd.features.alerting.core.typed_matchers import parse_alert_matchers
 from dwd.features.alerting.engine.core.overrides import rule_named
 from dwd.features.alerting.wiring import alert_service
 from dwd.features.approvals.alerts import REMOVED, RULES
+from dwd.features.approvals.bucket_settings import assess_document
 from dwd.features.approvals.core.operation import Threat, Treatment
+from dwd.features.approvals.declarations import find_declared_treatment
 from dwd.features.approvals.signals import LABELS
 from dwd.features.context import FeatureContext
 from dwd.net.keys import vault
-from dwd.net.middleware.guard import ReplicationChange
+from dwd.net.middleware.guard import Change, DocumentChange
 from dwd.net.middleware.request import Request
 from dwd.regions.approval_delay import DELAY, read_delay_seconds
 
@@ -42,6 +49,11 @@ BYPASS, URGENT = Treatment.BYPASS, Treatment.URGENT
 _ALERT_WORKERS = ("alerting.", "approvals.", "metrics.history")
 _BACKUP_WORKERS = ("backup.", "dr.schedule")
 _BACKUP_JOBS = ("backup.run", "backup.lock", "backup.verify")
+_CHECKING_WORKERS = ("audit.", "blocks.repair", "blocks.scrub", "blocks.walk", "geo.", "meta.checkpoint", "siem.")
+_RECOVERY_RULES = ("Backup", "BucketEmptied", "MetadataCopy", "Trash")
+"""How the names of the alert rules begin which report that data may not be recoverable."""
+_SILENT_ANSWERS = ("off", "note")
+_GOALS = ("none", "device", "node", "rack", "zone")
 
 Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | None]
 
@@ -51,23 +63,52 @@ SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
     "lifecycle.day_seconds": lambda before, after: after is not None and (before is None or after < before),
 }
 """The settings that protect data, each with a test of whether a change weakens it."""
+OPERATING_SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
+    **dict.fromkeys(("audit.objects", "objects.default_encryption", "security.monitor"), gt),
+    **dict.fromkeys(("heal.deadline", "heal.exposure_minutes", "scrub.period"), lt),
+    **dict.fromkeys(("security.mass_delete.limit", "security.ransomware.limit"), lt),
+    **dict.fromkeys(("heal.pace", "scrub.yearly_budget"), lambda before, after: (after or inf) < (before or inf)),
+    **dict.fromkeys(
+        ("security.mass_delete.answer", "security.ransomware.answer"),
+        lambda before, after: after in _SILENT_ANSWERS and before not in _SILENT_ANSWERS,
+    ),
+    "geo.bandwidth": lambda _, after: after != "unlimited",
+    "survival.goal": lambda before, after: _GOALS.index(after) < _GOALS.index(before),
+}
+"""The same for the settings that an overloaded or damaged cluster may need weakened at once. They never wait."""
 
 
-async def assess(
-    context: FeatureContext, request: Request, change: Proposal | ReplicationChange | None
-) -> Threat | None:
+async def assess(context: FeatureContext, request: Request, change: Change | None) -> Threat | None:
     """Returns the threat of a change, or else of the request's admin call. Raises if the call is not allowed at all."""
     message: Any = request.message
     if isinstance(change, Proposal):
-        return _assess_settings((each.setting.name, each.before.value, each.after.value) for each in change.effects())
+        return _assess_settings(change)
+    if isinstance(change, DocumentChange):
+        return assess_document(change)
     if change is not None:
         before, after = decode_replication(change.before), decode_replication(change.after)
         return _assess_replication(context, change.bucket, before, after)
     if request.action == "Jobs/StartJob" and message.kind in JOBS:
         require_job_permission(parse_role(request.role), message.kind, message.arguments)
         return assess_job(message.kind, message.arguments, force=message.force)
-    threat = METHODS[request.action](context, message) if request.action in METHODS else None
+    if request.action not in METHODS:
+        return _assess_by_declaration(request)
+    threat = METHODS[request.action](context, message)
     return await threat if inspect.isawaitable(threat) else threat
+
+
+def _assess_by_declaration(request: Request) -> Threat | None:
+    """Judges a call or job without an assessor. Its arguments may hold secrets, so only its target is shown."""
+    call: Any = request.message
+    if request.action == "Jobs/StartJob" and call.kind in registry.JOBS:
+        if (treatment := find_declared_treatment(call.kind)) is None:
+            return None
+        require_job_permission(parse_role(request.role), call.kind, call.arguments)
+        arguments = repr((sorted(call.arguments.items()), call.force)).encode()
+        return Threat(f"start a {call.kind} job", request.bucket, treatment, hidden=arguments)
+    if PREFIX + request.action in registry.METHODS and (treatment := find_declared_treatment(request.action)):
+        return Threat(f"call {request.action}", request.target or request.bucket, treatment, hidden=_encode(call))
+    return None
 
 
 async def predict(context: FeatureContext, request: Request) -> Threat | None:
@@ -77,12 +118,15 @@ async def predict(context: FeatureContext, request: Request) -> Threat | None:
     if request.action == "BucketRegions/SetBucketRegions" and message.regions and view.bucket(message.bucket):
         after = Replication(regions=tuple(message.regions))
         return _assess_replication(context, message.bucket, view.replication(message.bucket), after)
+    if request.action == "BucketConfiguration/SetBucketConfiguration":
+        old = view.documents(message.bucket).get(message.kind, b"")
+        new = await (await context.servicer("BucketConfiguration")).encode_document(message)
+        return assess_document(DocumentChange(bucket=message.bucket, kind=message.kind, before=old, after=new))
     if request.action == "ClusterSettings/ChangeSettings":
-        wishes = ((CATALOGUE[wish.name], wish.value) for wish in message.wishes if wish.name in SETTINGS)
-        return _assess_settings(
-            (setting.name, setting.effective_value(view.topology()), setting.parse(text) if text else setting.default)
-            for setting, text in wishes
-        )
+        wishes = (wish for wish in message.wishes if wish.name in CATALOGUE and not (wish.node or wish.region))
+        edits = (parse_edit(CATALOGUE[wish.name], wish.value or None, bucket=wish.bucket) for wish in wishes)
+        stored = {row.name: row.value for row in view.topology().settings}
+        return _assess_settings(Proposal(CATALOGUE, stored, {edit.key: edit.value for edit in edits}))
     return await assess(context, request, None)
 
 
@@ -118,13 +162,39 @@ def _assess_replication(context: FeatureContext, bucket: str, before: Replicatio
     return Threat(f"drop copies of bucket {bucket} in {', '.join(each.name for each in losers)}", "; ".join(filters))
 
 
-def _assess_settings(changes: Iterable[tuple[str, Any, Any]]) -> Threat | None:
-    weakened = {
-        f"{name} to {CATALOGUE[name].kind.show(after)}"
-        for name, before, after in changes
-        if name in SETTINGS and SETTINGS[name](before, after)
-    }
-    return Threat(f"set {', '.join(sorted(weakened))}") if weakened else None
+def _assess_settings(proposal: Proposal) -> Threat | None:
+    weakened = dict(_list_weakened_settings(proposal))
+    for treatment in (Treatment.DESTRUCTIVE, URGENT):
+        if changes := sorted(change for change in weakened if weakened[change] is treatment):
+            return Threat(f"set {', '.join(changes)}", treatment=treatment)
+    return None
+
+
+def _list_weakened_settings(proposal: Proposal) -> Iterator[tuple[str, Treatment]]:
+    for effect in proposal.effects():
+        name, before, after = effect.setting.name, effect.before.value, effect.after.value
+        if before != after and (treatment := _judge_setting(name, before, after)):
+            scope = f" for bucket {effect.scope.bucket}" if effect.scope.bucket else ""
+            yield f"{name} to {effect.setting.kind.show(after)}{scope}", treatment
+
+
+def _judge_setting(name: str, before: object, after: object) -> Treatment | None:
+    if name in SETTINGS:
+        return Treatment.DESTRUCTIVE if SETTINGS[name](before, after) else None
+    if name in OPERATING_SETTINGS:
+        return URGENT if OPERATING_SETTINGS[name](before, after) else None
+    return find_declared_treatment(name)
+
+
+async def _assess_upkeep(context: FeatureContext, call: Any) -> Threat | None:
+    if call.work == "prune":
+        return _threat_if(
+            call.cron != "off", Threat(f"schedule pruning of repository {call.name}", _format_fields(call), BYPASS)
+        )
+    if not await (await context.servicer("Repositories")).is_less_frequent(call):
+        return None
+    task = f"the {call.work} verification of repository {call.name}"
+    return Threat(f"turn off {task}") if call.cron == "off" else Threat(f"run {task} less often", _format_fields(call))
 
 
 async def _assess_backup_policy(context: FeatureContext, call: Any) -> Threat | None:
@@ -147,26 +217,44 @@ def _build_muting(context: FeatureContext, what: str, details: str) -> Threat:
 
 
 def _assess_silence(context: FeatureContext, call: Any) -> Threat | None:
-    matchers = parse_alert_matchers(call.matchers, alert_service(context).config().rules)
+    rules = alert_service(context).config().rules
+    matchers = parse_alert_matchers(call.matchers, rules)
     fixed = [matcher for matcher in matchers if matcher.label not in LABELS]
-    if not any(all_match(fixed, {"rule": rule.name, "severity": "critical"}) for rule in RULES):
-        return None
     details = f"{' '.join(map(str, matchers))} for {call.seconds} s"
-    return _build_muting(context, "silence the alerts about destructive operations", details)
+    if any(all_match(fixed, {"rule": rule.name, "severity": "critical"}) for rule in RULES):
+        return _build_muting(context, "silence the alerts about destructive operations", details)
+    by_rule = [matcher for matcher in matchers if matcher.label == "rule"]
+    may_match = any(all_match(by_rule, {"rule": name}) for name in rules if name.startswith(_RECOVERY_RULES))
+    return _threat_if(
+        may_match, Threat("add a silence that may hide alerts about backups or the trash", details, URGENT)
+    )
 
 
 def _assess_rule(context: FeatureContext, call: Any) -> Threat | None:
     mutes = call.disabled or call.for_seconds or call.severity.lower() not in {"", "critical"}
-    if mutes and rule_named(alert_service(context).config().rules, call.name).name in {rule.name for rule in RULES}:
-        return _build_muting(context, f"weaken alert rule {call.name}", _format_fields(call))
-    return None
+    if not (mutes or call.HasField("threshold")):
+        return None
+    name, details = rule_named(alert_service(context).config().rules, call.name).name, _format_fields(call)
+    if name in {rule.name for rule in RULES}:
+        return _build_muting(context, f"weaken alert rule {call.name}", details)
+    if name.startswith(_RECOVERY_RULES):
+        return (
+            Threat(f"disable alert rule {name}")
+            if call.disabled
+            else Threat(f"tune alert rule {name}", details, BYPASS)
+        )
+    return _threat_if(call.disabled, Threat(f"disable alert rule {name}", treatment=URGENT))
 
 
 def _assess_worker(context: FeatureContext, call: Any) -> Threat | None:
-    what = f"pause or slow worker {call.name}"
-    if (call.paused or call.pace) and call.name.startswith(_ALERT_WORKERS):
-        return _build_muting(context, what, _format_fields(call))
-    return Threat(what, _format_fields(call)) if call.paused and call.name.startswith(_BACKUP_WORKERS) else None
+    if not (call.paused or call.pace):
+        return None
+    what, details = f"pause or slow worker {call.name}", _format_fields(call)
+    if call.name.startswith(_ALERT_WORKERS):
+        return _build_muting(context, what, details)
+    if call.name.startswith(_BACKUP_WORKERS):
+        return Threat(what, details, Treatment.DESTRUCTIVE if call.paused else BYPASS)
+    return _threat_if(call.name.startswith(_CHECKING_WORKERS), Threat(what, details, URGENT))
 
 
 def _assess_operator(context: FeatureContext, call: Any) -> Threat:
@@ -273,15 +361,22 @@ METHODS: Mapping[str, Assessor] = {
             f"shorten the retention of class {call.data_class}", f"{call.seconds} s in {call.bucket or 'all buckets'}"
         ),
     ),
+    "Drills/ScheduleDrill": lambda _, call: _threat_if(
+        not call.cron, Threat(f"unschedule the drill {call.scenario}", treatment=URGENT)
+    ),
     "Iam/SetSignOn": lambda _, call: Threat(f"change single sign-on through {call.name}", treatment=URGENT),
     "Jobs/SetJob": _assess_job_change,
     "Keys/PutVaultKey": _assess_vault_key,
+    "Keys/SetBucketAtRest": lambda _, call: _threat_if(
+        call.encryption == "off", Threat(f"store new objects of bucket {call.name} unencrypted", treatment=URGENT)
+    ),
     "Keys/SetNamedKey": lambda _, call: _threat_if(not call.enabled, Threat(f"disable encryption key {call.name}")),
     "Ldap/DeleteLdap": lambda *_: Threat("disconnect the LDAP directory", treatment=URGENT),
     "Ldap/SetLdap": lambda _, call: _threat_if(
         call.secret or call.keep_secret or call.rebind, Threat("set the LDAP directory", treatment=URGENT)
     ),
     "Ldap/SetLdapSignOn": lambda *_: Threat("change the operator roles of LDAP groups", treatment=URGENT),
+    "Monitor/AddAllowance": lambda *_: Threat("exempt a caller from attack detection", treatment=URGENT),
     "Operators/AddOperator": _assess_operator,
     "Operators/RevokeOperator": lambda _, call: Threat(f"revoke operator {call.name}", treatment=URGENT),
     "Regions/InviteRegion": lambda _, call: Threat(f"invite region {call.name}", _format_fields(call), BYPASS),
@@ -303,10 +398,7 @@ METHODS: Mapping[str, Assessor] = {
         call.release, Threat(f"release the hold on backup {call.backup} of repository {call.name}")
     ),
     "Repositories/RemoveRepository": lambda _, call: Threat(f"remove backup repository {call.name}"),
-    "Repositories/ScheduleUpkeep": lambda _, call: _threat_if(
-        call.work == "prune" and call.cron != "off",
-        Threat(f"schedule pruning of repository {call.name}", _format_fields(call), BYPASS),
-    ),
+    "Repositories/ScheduleUpkeep": _assess_upkeep,
     "Siem/AddSink": _assess_sink,
     "Siem/RemoveSink": lambda _, call: Threat(f"remove SIEM sink {call.name}"),
 }
@@ -352,6 +444,9 @@ JOBS: Mapping[str, Callable[[Mapping[str, str]], Threat | None]] = {
     "bucket.leave": lambda job: Threat(f"delete the region's copies of bucket {job['bucket']}"),
     "bucket.mirror": _assess_transfer,
     "bucket.profile": lambda job: Threat(f"change the redundancy of bucket {job['bucket']}", treatment=URGENT),
+    "bucket.undo": lambda job: _threat_if(
+        job["check"] != "true", Threat(f"undo changes to bucket {job['bucket']}", treatment=URGENT)
+    ),
     "class.dispose": lambda job: Threat(f"dispose of classified objects in bucket {job['bucket']}"),
     "device.retire": lambda job: Threat(f"retire device {job['device']}", treatment=URGENT),
     "node.remove": lambda job: Threat(f"remove node {job['node']}", treatment=URGENT),

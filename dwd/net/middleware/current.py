@@ -15,8 +15,7 @@ from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Effect, Request
 
 if TYPE_CHECKING:
-    from dwd.base.settings.proposal import Proposal
-    from dwd.net.middleware.guard import ReplicationChange
+    from dwd.net.middleware.guard import Change
 
 CHANGES_CHARACTERS_MAX = 512 * 1024
 """The size limit of the changes recorded for one request.
@@ -78,7 +77,7 @@ def wrap_subrequest(effect: Effect, bucket: str, key: str) -> AbstractAsyncConte
     return middleware.wrap_request(request.create_subrequest(effect, bucket, key))
 
 
-def guard_change(change: Proposal | ReplicationChange) -> AbstractAsyncContextManager[None]:
+def guard_change(change: Change) -> AbstractAsyncContextManager[None]:
     """Encloses the commit of a change that may remove protection. Raises what `Guard.wrap` raises."""
     if (current := _current.get(None)) is None or (guard := current[0].guard) is None:
         return nullcontext()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from dwd.base.frozen import frozen
 from dwd.net.middleware.request import Request
@@ -24,10 +24,21 @@ class ReplicationChange:
     after: bytes
 
 
+@frozen
+class DocumentChange:
+    """One of a bucket's other configuration documents before and after a change. An absent document is empty."""
+
+    bucket: str
+    kind: str
+    before: bytes
+    after: bytes
+
+
+Change: TypeAlias = "Proposal | ReplicationChange | DocumentChange"
+
+
 class Guard(Protocol):
-    def wrap(
-        self, request: Request, change: Proposal | ReplicationChange | None = None
-    ) -> AbstractAsyncContextManager[None]:
+    def wrap(self, request: Request, change: Change | None = None) -> AbstractAsyncContextManager[None]:
         """Encloses an authorized admin call, or the commit of `change`. Raises SafetyRefused if it has to wait."""
         ...
 

@@ -53,7 +53,7 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
     async def SetBucketConfiguration(
         self, request: pb.BucketDocumentRequest, context: object
     ) -> pb.BucketConfigurationInfo:
-        stored = await _validate_and_encode(request.kind, request.document.strip().encode())
+        stored = await self.encode_document(request)
         condition = {"replaces": await self._read_if_unchanged(request)} if request.seen_sha256 else {}
         if stored and request.kind == LIFECYCLE:  # S3 sets `small_objects` with a header
             current = await self._objects.document(self._caller, request.bucket, LIFECYCLE, deadline=self._deadline())
@@ -96,6 +96,10 @@ class BucketConfigurationServicer(bucket_configuration_pb2_grpc.BucketConfigurat
         except NotFound:
             stored = b""
         return pb.CheckDocumentReply(unchanged=stored == proposed)
+
+    async def encode_document(self, request: pb.BucketDocumentRequest) -> bytes:
+        """Returns the stored form of the request's document. Raises InvalidArgument."""
+        return await _validate_and_encode(request.kind, request.document.strip().encode())
 
     async def _read_policy(self, document: bytes, bucket: str | None) -> Policy:
         return await run_in_steps(read_new_policy(document, bucket, as_minio=self._objects.stands_in_for_minio()))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from typing import Any
 
 import grpc
@@ -9,7 +10,12 @@ import grpc
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import job_name, stamp_ms
 from dwd.features.backup.capture.flush import flush_policy
-from dwd.features.backup.capture.intervals import archive_interval, choose_first_interval, estimate_monthly_requests
+from dwd.features.backup.capture.intervals import (
+    CONTINUOUS_RPO_SECONDS,
+    archive_interval,
+    choose_first_interval,
+    estimate_monthly_requests,
+)
 from dwd.features.backup.capture.policies import remove_policy, require_policy, schedule_name, set_policy
 from dwd.features.backup.capture.status import read_policy_status
 from dwd.features.backup.catalogue.entries import HOLD_BYTES_DEFAULT, Policy, policies, repos
@@ -102,7 +108,7 @@ def _policy_from_settings(settings: pb.BackupSettings) -> Policy:
 
 
 def compare_protection(old: pb.BackupSettings, changes: pb.BackupSettings) -> list[str]:
-    """Returns the names of the changes after which a policy may save less, or keep it for less long."""
+    """Returns the changed fields after which a policy may save less or later, keep it less long, or alarm later."""
     new = pb.BackupSettings()
     new.CopyFrom(old)
     new.MergeFrom(changes)
@@ -115,6 +121,7 @@ def compare_protection(old: pb.BackupSettings, changes: pb.BackupSettings) -> li
         names.append("bucket")
     if not old.prefix.startswith(new.prefix):
         names.append("prefix")
+    names += _compare_timeliness(old, new)
     counts = {
         field.name: (getattr(old, field.name), count)
         for field, count in new.ListFields()
@@ -124,6 +131,20 @@ def compare_protection(old: pb.BackupSettings, changes: pb.BackupSettings) -> li
         return names
     kept_all = not any(before for before, _ in counts.values())
     return names + [name for name, (before, after) in counts.items() if after < before or (kept_all and after)]
+
+
+def _compare_timeliness(old: pb.BackupSettings, new: pb.BackupSettings) -> list[str]:
+    """Returns the changed fields after which backups may fall further behind, or do so without an alarm."""
+    before, after = _policy_from_settings(old), _policy_from_settings(new)
+    default_rpo = CONTINUOUS_RPO_SECONDS if old.continuous else inf
+    is_weaker = {
+        "bytes_per_second": (new.bytes_per_second or inf) < (old.bytes_per_second or inf),
+        "window_seconds": bool(old.schedule) and (new.window_seconds or inf) < (old.window_seconds or inf),
+        "hold_bytes": new.hold_bytes < old.hold_bytes,
+        "rpo_objective_seconds": (after.rpo_seconds or default_rpo) > (before.rpo_seconds or default_rpo),
+        "archive_interval_seconds": old.continuous and archive_interval(after) > archive_interval(before),
+    }
+    return [name for name, weaker in is_weaker.items() if weaker and getattr(old, name) != getattr(new, name)]
 
 
 def build_policy_settings(policy: Policy, schedule: Schedule | None) -> pb.BackupSettings:

@@ -17,10 +17,16 @@ from dwd.features.backup.capture.policies import require_policy
 from dwd.features.backup.catalogue.entries import Run, gaps, repos, runs
 from dwd.features.backup.catalogue.lookup import advise_on_repo, offer_earlier_repo, open_named_repo, require_repo
 from dwd.features.backup.context import dr_context
+from dwd.features.backup.core.timetable import Timetable
 from dwd.features.backup.maintenance import registry
 from dwd.features.backup.maintenance.kept_versions import ASK_SECONDS, describe_repository_versions
 from dwd.features.backup.maintenance.legal_holds import read_legal_hold, set_legal_hold
-from dwd.features.backup.maintenance.status import MaintenanceStatus, read_maintenance_status, schedule_maintenance
+from dwd.features.backup.maintenance.status import (
+    MaintenanceStatus,
+    is_less_frequent,
+    read_maintenance_status,
+    schedule_maintenance,
+)
 from dwd.features.backup.repository.chain import read_chain
 from dwd.features.backup.repository.core.values import Manifest, Window
 from dwd.features.backup.repository.identities import parse_identity
@@ -95,6 +101,11 @@ class RepositoriesServicer(repositories_pb2_grpc.RepositoriesServicer):
         zone, by = request.zone or "UTC", str(peer_of(context))
         await schedule_maintenance(self._dr, request.name, request.work, request.cron, zone=zone, by=by)
         return await self._describe_repository(request.name)
+
+    async def is_less_frequent(self, request: pb.ScheduleUpkeepRequest) -> bool:
+        """Returns whether the request stops a task of a repository in use, or makes it rarer."""
+        wanted = Timetable(cron=request.cron, zone=request.zone or "UTC")
+        return await is_less_frequent(self._dr, request.name, request.work, wanted)
 
     async def UnlockRepository(self, request: pb.UnlockRepositoryRequest, context: Context) -> pb.UnlockRepositoryReply:
         target = (await open_named_repo(self._dr, request.name)).target

@@ -12,6 +12,7 @@ from cronsim import CronSim, CronSimError
 
 from dwd.base.errors import InvalidArgument
 from dwd.base.frozen import frozen
+from dwd.base.units import DAY_MS
 
 _NICKNAMES = {"hourly": "0 * * * *", "daily": "0 0 * * *", "weekly": "0 0 * * 0", "monthly": "0 0 1 * *"}
 
@@ -39,6 +40,15 @@ class Timetable:
         except (CronSimError, StopIteration):
             hint = f"specify {', '.join(_NICKNAMES)}, or a five-field cron expression such as '30 2 * * *'"
             raise InvalidArgument("dr.schedule", f"{self.cron[:64]!r} is not a valid schedule", hint=hint) from None
+
+    def measure_longest_gap_days(self, unix_ms: int) -> int:
+        """Returns the longest wait for a run in the year after `unix_ms`, at least 1. Raises InvalidArgument."""
+        previous = self.next_after(unix_ms)
+        longest_ms = max(DAY_MS, previous - unix_ms)
+        while previous < unix_ms + 366 * DAY_MS:
+            due = self.next_after(previous + DAY_MS // 3)  # skips the many runs of a frequent schedule
+            longest_ms, previous = max(longest_ms, due - previous), due
+        return round(longest_ms / DAY_MS)
 
     def is_in_start_window(self, unix_ms: int) -> bool:
         """Returns whether work may begin at this time."""

@@ -12,6 +12,7 @@ from dwd.features.backup.catalogue.entries import (
     VerifyResult,
     policies,
     prune_schedule_name,
+    runs,
     verification_records,
 )
 from dwd.features.backup.catalogue.lookup import require_repo
@@ -78,6 +79,23 @@ async def schedule_maintenance(dr: DrContext, repo: str, work: str, cron: str, *
         Depth.RESTORE: ("drill.run", {"repo": repo, "scenario": "full-restore"}),
     }.get(work, ("backup.verify", {"repo": repo, "depth": work}))
     await set_schedule(dr, name, kind=kind, arguments=arguments, timetable=timetable, asked_by=by)
+
+
+async def is_less_frequent(dr: DrContext, repo: str, work: str, wanted: Timetable) -> bool:
+    """Returns whether `wanted` stops a scheduled task, or leaves more days between its runs. Raises InvalidArgument.
+
+    A repository that has neither a policy nor a backup is still being set up, and does not count.
+    """
+    old = await schedules(dr).find(schedule_name(repo, work)) if work in WORKS else None
+    if old is None:
+        return False
+    repos_in_use = {policy.value.repo async for policy in policies(dr).each()}
+    if repo not in repos_in_use and await anext(runs(dr, repo).each(), None) is None:
+        return False
+    if wanted.cron == "off":
+        return True
+    now = dr.clock.unix_ms()
+    return wanted.measure_longest_gap_days(now) > old.value.timetable.measure_longest_gap_days(now)
 
 
 async def read_maintenance_status(dr: DrContext, repo: Kept[Repo]) -> list[MaintenanceStatus]:

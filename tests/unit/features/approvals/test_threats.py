@@ -8,60 +8,28 @@ import pytest
 from google.protobuf.message_factory import GetMessageClass
 
 from dwd.api.admin.rpc.middleware.calls import effect_of
+from dwd.api.plugins import registry
+from dwd.api.plugins.access import ADMIN, PREFIX
+from dwd.api.plugins.feature import Feature
 from dwd.api.plugins.registry import CATALOGUE, method_descriptor
 from dwd.base.regions import Region
 from dwd.base.replication import Replication, Rule
+from dwd.base.settings.proposal import Proposal
 from dwd.features.approvals import threats
+from dwd.features.approvals.bucket_settings import DOCUMENTS, assess_document
 from dwd.features.approvals.core.approvers import Identities, Identity
 from dwd.features.approvals.core.operation import Operation, Treatment
+from dwd.features.approvals.declarations import HARMLESS, HARMLESS_DOCUMENTS
 from dwd.features.backup.api.backups import compare_protection
+from dwd.features.backup.core.timetable import Timetable
 from dwd.net.keys import vault
-from dwd.net.middleware.request import CHANGES
+from dwd.net.middleware.guard import DocumentChange
+from dwd.net.middleware.request import CHANGES, Interface, Request
 from dwd.node.built_in import BUILT_IN
 from dwd.node.features import FEATURES
+from dwd.objects import documents
+from dwd.objects.access.stored_format import ACL, BLOCK, OWNERSHIP, POLICY
 from dwd.pb.admin.v1.backups_pb2 import BackupSettings
-
-JUDGED_BY_THEIR_EFFECTS = """
-BucketRegions/SetBucketRegions ClusterFile/ApplyClusterFile ClusterSettings/ChangeSettings Jobs/StartJob
-Lifecycle/SetLifecycleDay Runbooks/StartRunbook runbook.run
-"""
-HARMLESS = """
-AccessReviews/AttestAccess AccessReviews/CancelAccessReview AccessReviews/ExpireAccess AccessReviews/OpenAccessReview
-Admin/CreateAccessKey Admin/CreateBucket Admin/CreateUser Admin/DeleteAccessKey Admin/DeleteBucket Admin/DeleteObject
-Admin/DeleteUser Admin/PutObject Admin/SetAccessKey Admin/SetUser AlertChannels/TestAlertChannels
-Alerts/AcknowledgeAlerts Alerts/EndSilence Alerts/ResolveAlerts Alerts/RetryDeliveries Approvals/CancelApproval
-Approvals/GrantApproval Audit/AddAnchor Audit/RotateAuditKey Audit/SealAudit Backups/FlushBackupPolicy
-Browsing/DeleteListedObject Browsing/RestoreObjectVersion Browsing/UnshareObject BucketAccess/SetNewBuckets
-BucketConfiguration/SetBucketConfiguration BucketConfiguration/SetBucketPolicy Bulk/CompleteUpload Bulk/OpenUpload
-Bulk/PutPart ClusterFile/SetBucketSetting Compliance/AddGrant Compliance/AssignKey Compliance/CloseBreakGlass
-Compliance/ConfirmTotp Compliance/EnrollTotp Admin/SetBucketOwner
-Compliance/EnableFramework Compliance/OpenBreakGlass Compliance/ReviewBreakGlass Compliance/RevokeGrant
-Compliance/RunSelfTests Conflicts/ResolveConflict Conflicts/SetConflictStrategy Consensus/ApplyRecovery
-Consensus/ChangeMembers Consensus/CompactGroup Consensus/TransferLeadership Console/CreateLink
-DataClasses/DecideClassProposal DataClasses/PlaceLegalHold Devices/SetScrubPeriod Diagnosis/MeasurePart
-Drills/LendDrillIdentity Drills/ScheduleDrill Drills/SetCanaries Drills/StopDrills Failovers/SetAutoFailover
-Failovers/UndrainRegion Geo/RetryDeadLetters Geo/SetBandwidth Geo/SyncRegions Healing/RetryRepairs Healing/SetHealing
-Iam/AttachIamPolicy Iam/CreateIamGroup Iam/CreateIamRole Iam/DeleteIamGroup Iam/DeleteIamPolicy Iam/DeleteIamRole
-Ldap/TestLdap
-Iam/DeleteOidcProvider Iam/DetachIamPolicy Iam/PutIamPolicy Iam/PutOidcProvider Iam/SetIamGroup Iam/SetIamRole
-Iam/SetIamDetails
-Incidents/CloseIncident Incidents/OpenIncident Incidents/UpdateIncident Keys/CreateNamedKey
-Keys/SetBucketAtRest Keys/SetDefaults Layouts/ApplyLayout Layouts/DropStagedLayout Layouts/PlanLayout
-Layouts/SetLayoutAutomatic Lifecycle/SetQuota Lifecycle/SetStorageClass Monitor/AddAllowance Monitor/RemoveAllowance
-Monitor/Unlock Operators/RenewOperator Profiles/SetTier RegionUpgrades/AllowRegionUpgrade
-RegionUpgrades/ApproveRegionWeight RegionUpgrades/WithdrawFromRegionUpgrade Regions/BelieveRoster Regions/InitRegion
-Regions/MergeBucket Regions/SecedeRegion Remotes/RemoveRemote Repositories/AddRepository
-Repositories/UnlockRepository Runbooks/AbandonRunbookScript Runbooks/AnswerRunbookStep Runbooks/ApproveRunbookStep
-Runbooks/ClaimRunbookScript Runbooks/PutRunbook Runbooks/RemoveRunbook Runbooks/ReportRunbookScript Siem/TestSink
-Slos/ApplyObjectives Sql/CancelQuery SqlViews/CreateView SqlViews/DropView Tokens/CreateToken Tokens/RevokeToken
-Topology/SetMaintenance Upgrades/PauseUpgrade Upgrades/ResumeUpgrade Validation/SetBucketRules
-
-authority.drop authority.rotate backup.lock backup.run backup.verify bucket.copy bucket.undo cluster.verify device.drain
-device.undrain drill.run failover.leader failover.node failover.zone keyring.rotate node.drain node.replace
-node.undrain region.drain region.failback region.failover region.fence region.seed scrub shard.merge shard.move
-shard.split upgrade.finalize upgrade.regions upgrade.roll upgrade.rollback
-"""
-"""These remove none of the protections in docs/how-to/approvals.md."""
 
 
 def test_every_change_is_classified() -> None:
@@ -70,10 +38,97 @@ def test_every_change_is_classified() -> None:
     methods = [f"{each.name}/{name}" for each in services for name, access in each.access.items() if access.roles]
     changes = {name for name in methods if effect_of(name) in CHANGES}
     changes |= {job.name for feature in features for job in feature.jobs}
-    classified = [*threats.METHODS, *threats.JOBS, *JUDGED_BY_THEIR_EFFECTS.split(), *HARMLESS.split()]
-    assert changes - set(classified) == set(), "add these to dwd.features.approvals.threats, or to HARMLESS"
+    changes |= {setting.name for feature in features for setting in feature.settings}
+    classified = [*threats.METHODS, *threats.JOBS, *threats.SETTINGS, *threats.OPERATING_SETTINGS, *HARMLESS]
+    classified += [name for feature in features for name in feature.removes_protection]
+    assert changes - set(classified) == set(), "add these to threats.py or declarations.py in dwd/features/approvals"
     assert sorted(classified) == sorted(changes)
-    assert set(threats.SETTINGS) <= set(CATALOGUE)
+
+
+def test_every_bucket_document_is_classified() -> None:
+    kinds = {*documents.READS, *documents.WRITES, *documents.FENCED, POLICY, ACL, OWNERSHIP, BLOCK}
+    assert sorted([*DOCUMENTS, *HARMLESS_DOCUMENTS, "replication"]) == sorted(kinds)
+
+
+def test_every_field_of_a_backup_policy_is_classified() -> None:
+    def fill(text: str, number: int) -> BackupSettings:
+        values = {str: text, int: number, bool: number == 1}
+        return BackupSettings(
+            **{field.name: values[type(field.default_value)] for field in BackupSettings.DESCRIPTOR.fields}
+        )
+
+    judged = {*compare_protection(fill("a", 1), fill("b", 2)), *compare_protection(fill("b", 2), fill("a", 1))}
+    assert set(BackupSettings.DESCRIPTOR.fields_by_name) - judged == {"zone", "urgent", "hold_bytes_fixed"}
+
+
+EXPIRY = b'{"rules":[{"id":"a","expires":{"days":30}}]}'
+
+
+@pytest.mark.parametrize(
+    ("kind", "before", "after", "treatment"),
+    [
+        ("object-lock", b"enabled compliance 30 days", b"enabled", Treatment.DESTRUCTIVE),
+        ("object-lock", b"enabled compliance 1 years", b"enabled compliance 30 days", Treatment.DESTRUCTIVE),
+        ("object-lock", b"enabled compliance 30 days", b"enabled governance 1 years", Treatment.DESTRUCTIVE),
+        ("object-lock", b"enabled governance 30 days", b"enabled compliance 1 years", None),
+        ("object-lock", b"", b"enabled", None),
+        ("object-lock", b"damaged", b"enabled", Treatment.URGENT),
+        ("versioning", b"enabled", b"suspended", Treatment.BYPASS),
+        ("versioning", b"enabled", b"enabled", None),
+        ("versioning", b"", b"suspended", None),
+        ("lifecycle", EXPIRY, EXPIRY.replace(b"30", b"1"), Treatment.URGENT),
+        ("lifecycle", EXPIRY, b"", None),
+        ("cors", b"x", b"", None),
+        ("undeclared", b"x", b"", Treatment.URGENT),
+    ],
+)
+def test_bucket_document_is_judged_by_what_it_replaces(kind, before, after, treatment) -> None:
+    threat = assess_document(DocumentChange(bucket="data", kind=kind, before=before, after=after))
+    assert (threat and threat.treatment) is treatment
+
+
+async def assess_settings(stored: dict[str, str], edits: dict[str, str]):
+    def encode(texts: dict[str, str]) -> dict[str, str]:
+        settings = {key: CATALOGUE[key.partition("@")[0]] for key in texts}
+        return {key: text and settings[key].kind.store(settings[key].parse(text)) for key, text in texts.items()}
+
+    return await threats.assess(None, Request(door=Interface.GRPC), Proposal(CATALOGUE, encode(stored), encode(edits)))
+
+
+@pytest.mark.parametrize(
+    ("key", "strong", "weak"),
+    [
+        ("audit.objects@bucket/data", "all", "writes"),
+        ("survival.goal", "node", "device"),
+        ("security.monitor", "on", "off"),
+        ("security.ransomware.answer", "auto", "note"),
+        ("scrub.period", "7", "365"),
+        ("scrub.yearly_budget", "unlimited", "1TiB"),
+        ("heal.pace", "auto", "64KiB"),
+        ("geo.bandwidth", "unlimited", "1MB/s"),
+    ],
+)
+async def test_operating_setting_is_reported_only_when_weakened(key, strong, weak) -> None:
+    assert (await assess_settings({key: strong}, {key: weak})).treatment is Treatment.URGENT
+    assert await assess_settings({key: weak}, {key: strong}) is None
+
+
+@pytest.mark.parametrize(
+    ("declared", "treatment"),
+    [({}, Treatment.URGENT), ({"Added/Wipe": True}, Treatment.DESTRUCTIVE), ({"Added/Wipe": False}, None)],
+)
+async def test_method_of_an_added_feature_waits_only_if_it_says_so(monkeypatch, declared, treatment) -> None:
+    monkeypatch.setitem(registry.REGISTERED, "added", Feature(name="added", removes_protection=declared))
+    monkeypatch.setitem(registry.METHODS, f"{PREFIX}Added/Wipe", ADMIN)
+    request = Request(door=Interface.GRPC, action="Added/Wipe", message=BackupSettings(repo="hush"))
+    threat = await threats.assess(None, request, None)
+    assert (threat and threat.treatment) is treatment
+    assert "hush" not in str(threat)
+
+
+@pytest.mark.parametrize(("cron", "days"), [("* * * * *", 1), ("30 4 * * *", 1), ("weekly", 7), ("0 0 1,2 * *", 30)])
+def test_schedule_is_measured_by_its_longest_gap(cron, days) -> None:
+    assert Timetable(cron=cron, zone="Europe/Berlin").measure_longest_gap_days(1_800_000_000_000) == days
 
 
 def test_assessors_read_only_fields_that_exist() -> None:
@@ -107,10 +162,10 @@ def assess(method: str, context=None, **fields):
     return threats.METHODS[method](context, GetMessageClass(method_descriptor(method).input_type)(**fields))
 
 
-def test_forced_prune_alerts_and_a_schedule_avoids_no_delay() -> None:
+async def test_forced_prune_alerts_and_a_schedule_avoids_no_delay() -> None:
     assert threats.assess_job("backup.prune", {"repo": "vault"}, force=True).treatment is Treatment.DESTRUCTIVE
-    assert assess("Repositories/ScheduleUpkeep", work="prune", cron="* * * * *").treatment is Treatment.BYPASS
-    assert assess("Repositories/ScheduleUpkeep", work="prune", cron="off") is None
+    assert (await assess("Repositories/ScheduleUpkeep", work="prune", cron="* * * * *")).treatment is Treatment.BYPASS
+    assert await assess("Repositories/ScheduleUpkeep", work="prune", cron="off") is None
 
 
 def test_approval_for_a_sink_covers_one_endpoint_and_holds_no_secret() -> None:
@@ -166,6 +221,13 @@ def test_region_loses_copies_only_when_replication_narrows(wide, narrow) -> None
         ({"keep_last": 5}, {"keep_last": 0}, []),
         ({"keep_last": 5}, {"keep_daily": 7, "urgent": True, "schedule": "daily"}, []),
         ({"keep_last": 5}, {"keep_last": 0, "keep_daily": 1}, ["keep_last"]),
+        ({}, {"bytes_per_second": 1, "rpo_objective_seconds": 900}, ["bytes_per_second"]),
+        (
+            {"bytes_per_second": 1, "rpo_objective_seconds": 9},
+            {"bytes_per_second": 0, "rpo_objective_seconds": 0},
+            ["rpo_objective_seconds"],
+        ),
+        ({"continuous": True}, {"rpo_objective_seconds": 900}, ["rpo_objective_seconds"]),
         ({}, {"keep_daily": 7}, ["keep_daily"]),
         ({"schedule": "daily", "continuous": True}, {"schedule": "", "continuous": False}, ["schedule", "continuous"]),
         ({}, {"bucket": "b", "prefix": "p"}, ["bucket", "prefix"]),

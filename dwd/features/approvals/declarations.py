@@ -1,0 +1,99 @@
+"""Declares the admin methods, jobs and settings that cannot remove protection. The others have an assessor.
+
+Protection is whatever keeps stored data recoverable, or reports that it no longer is. Access rights do not count.
+A test fails until each built-in name is declared. Added features use `Feature.removes_protection`.
+"""
+
+from __future__ import annotations
+
+from dwd.api.plugins.registry import REGISTERED
+from dwd.features.approvals.core.operation import Treatment
+
+
+def find_declared_treatment(name: str) -> Treatment | None:
+    """Returns how to treat a method, job or setting that has no assessor, or None if it is harmless.
+
+    An undeclared one never waits, so that features for earlier releases keep working. It alerts while a delay is set.
+    """
+    if name in HARMLESS:
+        return None
+    for feature in REGISTERED.values():
+        if name in feature.removes_protection:
+            return Treatment.DESTRUCTIVE if feature.removes_protection[name] else None
+    return Treatment.URGENT
+
+
+def _split_names(text: str) -> frozenset[str]:
+    return frozenset(text.split())
+
+
+_JUDGED_BY_EFFECT = _split_names("""
+BucketConfiguration/SetBucketConfiguration BucketRegions/SetBucketRegions ClusterFile/ApplyClusterFile
+ClusterFile/SetBucketSetting ClusterSettings/ChangeSettings Compliance/EnableFramework Devices/SetScrubPeriod
+Geo/SetBandwidth Healing/SetHealing Jobs/StartJob Keys/SetDefaults Lifecycle/SetLifecycleDay Profiles/SetTier
+Runbooks/StartRunbook runbook.run
+""")
+"""These only lead to other calls, jobs, settings or documents, each of which is judged."""
+
+_METHODS = _split_names("""
+AccessReviews/AttestAccess AccessReviews/CancelAccessReview AccessReviews/ExpireAccess AccessReviews/OpenAccessReview
+Admin/CreateAccessKey Admin/CreateBucket Admin/CreateUser Admin/DeleteAccessKey Admin/DeleteBucket Admin/DeleteObject
+Admin/DeleteUser Admin/PutObject Admin/SetAccessKey Admin/SetBucketOwner Admin/SetUser AlertChannels/TestAlertChannels
+Alerts/AcknowledgeAlerts Alerts/EndSilence Alerts/ResolveAlerts Alerts/RetryDeliveries Approvals/CancelApproval
+Approvals/GrantApproval Audit/AddAnchor Audit/RotateAuditKey Audit/SealAudit Backups/FlushBackupPolicy
+Browsing/DeleteListedObject Browsing/RestoreObjectVersion Browsing/UnshareObject BucketAccess/SetNewBuckets
+BucketConfiguration/SetBucketPolicy Bulk/CompleteUpload Bulk/OpenUpload Bulk/PutPart Compliance/AddGrant
+Compliance/AssignKey Compliance/CloseBreakGlass Compliance/ConfirmTotp Compliance/EnrollTotp Compliance/OpenBreakGlass
+Compliance/ReviewBreakGlass Compliance/RevokeGrant Compliance/RunSelfTests Conflicts/ResolveConflict
+Conflicts/SetConflictStrategy Consensus/ApplyRecovery Consensus/ChangeMembers Consensus/CompactGroup
+Consensus/TransferLeadership Console/CreateLink DataClasses/DecideClassProposal DataClasses/PlaceLegalHold
+Diagnosis/MeasurePart Drills/LendDrillIdentity Drills/SetCanaries Drills/StopDrills Failovers/SetAutoFailover
+Failovers/UndrainRegion Geo/RetryDeadLetters Geo/SyncRegions Healing/RetryRepairs Iam/AttachIamPolicy Iam/CreateIamGroup
+Iam/CreateIamRole Iam/DeleteIamGroup Iam/DeleteIamPolicy Iam/DeleteIamRole Iam/DeleteOidcProvider Iam/DetachIamPolicy
+Iam/PutIamPolicy Iam/PutOidcProvider Iam/SetIamDetails Iam/SetIamGroup Iam/SetIamRole Incidents/CloseIncident
+Incidents/OpenIncident Incidents/UpdateIncident Keys/CreateNamedKey Layouts/ApplyLayout Layouts/DropStagedLayout
+Layouts/PlanLayout Layouts/SetLayoutAutomatic Ldap/TestLdap Lifecycle/SetQuota Lifecycle/SetStorageClass
+Monitor/RemoveAllowance Monitor/Unlock Operators/RenewOperator RegionUpgrades/AllowRegionUpgrade
+RegionUpgrades/ApproveRegionWeight RegionUpgrades/WithdrawFromRegionUpgrade Regions/BelieveRoster Regions/InitRegion
+Regions/MergeBucket Regions/SecedeRegion Remotes/RemoveRemote Repositories/AddRepository Repositories/UnlockRepository
+Runbooks/AbandonRunbookScript Runbooks/AnswerRunbookStep Runbooks/ApproveRunbookStep Runbooks/ClaimRunbookScript
+Runbooks/PutRunbook Runbooks/RemoveRunbook Runbooks/ReportRunbookScript Siem/TestSink Slos/ApplyObjectives
+Sql/CancelQuery SqlViews/CreateView SqlViews/DropView Tokens/CreateToken Tokens/RevokeToken Topology/SetMaintenance
+Upgrades/PauseUpgrade Upgrades/ResumeUpgrade Validation/SetBucketRules
+""")
+
+_JOBS = _split_names("""
+authority.drop authority.rotate backup.lock backup.run backup.verify bucket.copy cluster.verify device.drain
+device.undrain drill.run failover.leader failover.node failover.zone keyring.rotate node.drain node.replace node.undrain
+region.drain region.failback region.failover region.fence region.seed scrub shard.merge shard.move shard.split
+upgrade.finalize upgrade.regions upgrade.roll upgrade.rollback
+""")
+
+_SETTINGS = _split_names("""
+audit.hot_period audit.quota audit.retention_years audit.seal_after autopilot.enabled autopilot.grace
+blocks.auto_convert blocks.default_profile blocks.tier classes.allowed_numbers classes.detect_percent
+compliance.directory_people compliance.hipaa compliance.incident_silence compliance.iso27001 compliance.logoff
+compliance.pci compliance.review_interval compliance.soc2 heal.fully_redundant layout.automatic
+notifications.outbox_bytes_max objects.default_compression objects.minio_compatible objects.new_buckets
+regions.strong_deleted_keys_max regions.when_cut_off scrub.window security.brute_force.answer
+security.distributed.answer security.distributed.limit security.enumeration.answer security.enumeration.limit
+security.learning_time security.listing_sweep.answer security.listing_sweep.limit security.lock_familiar
+security.lockout_failures security.lockout_time security.new_network.answer security.rate.answer security.rate.limit
+security.slow_rate security.spraying.answer security.spraying.limit security.strict_lockout shards.daily_budget
+shards.dry_run shards.minimum_gap shards.mode shards.paused shards.split_bytes shards.split_database_bytes
+shards.split_log_bytes shards.split_objects shards.split_operations shards.split_processor shards.window
+slo.hold_risky_work slo.time_zone sql.cache sql.daily_bytes sql.enabled sql.memory sql.postgres_dialect sql.queue_time
+sql.rows sql.sandbox_required sql.scanned_bytes sql.slots sql.temporary_space sql.threads sql.timeout sql.user_slots
+sql.watch.answer sql.watch.failures storage_class.DEEP_ARCHIVE storage_class.EXPRESS_ONEZONE storage_class.GLACIER
+storage_class.GLACIER_IR storage_class.INTELLIGENT_TIERING storage_class.ONEZONE_IA storage_class.OUTPOSTS
+storage_class.REDUCED_REDUNDANCY storage_class.SNOW storage_class.STANDARD_IA version_max
+""")
+"""The switches of frameworks change only through methods, which are judged."""
+
+HARMLESS = _JUDGED_BY_EFFECT | _METHODS | _JOBS | _SETTINGS
+
+HARMLESS_DOCUMENTS = _split_names("""
+acl classification cors encryption-options migration notification ownership policy public-access-block rules tagging
+website
+""")
+"""The kinds of bucket documents. A classification changes only through methods, which are judged."""
