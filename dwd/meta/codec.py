@@ -44,6 +44,7 @@ from dwd.meta.core.shard.replication import queries as shared_queries
 from dwd.meta.core.shard.resharding import commands as resharding_commands
 from dwd.meta.core.shard.restore import commands as placing_commands
 from dwd.meta.core.shard.strong import commands as strong_commands
+from dwd.meta.core.shard.trash import commands as trash_commands
 from dwd.pb.blocks.v1 import pins_pb2, rebuilds_pb2
 from dwd.pb.failover.v1 import probes_pb2
 from dwd.pb.federation.v1 import approvals_pb2, links_pb2
@@ -300,6 +301,7 @@ _QUERIES = _find_query_types(
     trail_commands,
     migration_commands,
     outbox_commands,
+    trash_commands,
 )
 _COMMANDS: tuple[type[Any], ...] = (
     RegisterSession,
@@ -330,6 +332,7 @@ def encode_envelope(envelope: Envelope) -> bytes:
         fence=None if fence is None else _fence_plan.to_wire(fence),
         once=None if once is None else _once_plan.to_wire(once),
         origin=None if envelope.origin is None else _origin_plan.to_wire(envelope.origin),
+        trash=envelope.trash,
     )
     if len(encoded) > COMMAND_BYTES_MAX:
         raise InvariantViolation(f"{type(envelope.command).__name__} is too large ({len(encoded)} bytes)")
@@ -349,6 +352,7 @@ def decode_envelope(encoded: bytes) -> Envelope:
         fence=_fence_plan.from_wire(message.fence) if message.HasField("fence") else None,
         once=_once_plan.from_wire(message.once) if message.HasField("once") else None,
         origin=_origin_plan.from_wire(message.origin) if message.HasField("origin") else None,
+        trash=message.trash,
     )
 
 

@@ -49,6 +49,7 @@ from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.new_objects import grants_to_others
 from dwd.objects.setting_history import AT_REST, record_setting_change
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
+from dwd.objects.trash import BUCKET_REMOVER
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
 
 
@@ -225,7 +226,11 @@ async def delete_bucket(context: Context, caller: Caller, bucket: str, *, deadli
     await context.gate.await_open(deadline=deadline)
     if context.meta.view.get_strong_config(row.name):
         raise strong_unsupported_error(row.name, "deleting the bucket")
-    await context.meta.delete_bucket(row.name, deadline=deadline)
+    token = BUCKET_REMOVER.set(identify_writer(context.meta, caller))
+    try:
+        await context.meta.delete_bucket(row.name, deadline=deadline)
+    finally:
+        BUCKET_REMOVER.reset(token)
 
 
 async def require_restored(context: Context, row: BucketRow, deadline: float) -> None:

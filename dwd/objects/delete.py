@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from dwd.base.errors import Conflict, InvalidArgument, NotFound, Unavailable
 from dwd.base.versions import CURRENT, Versioning
+from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import DeleteObject, DeleteSeen
 from dwd.meta.core.shard.queries import HeadObject
 from dwd.objects.access.actions import Action
-from dwd.objects.attribution import encode_marker_headers, identify_writer
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
 from dwd.objects.consistency import begin_write, end_write, sync_strong_key
 from dwd.objects.context import Context, object_info, propose
@@ -50,7 +51,7 @@ async def delete(
             bucket_epoch=now.epoch,
             precondition=condition,
             versioning=now.versioning,
-            marker_headers=encode_marker_headers(now.versioning, identify_writer(context.meta, caller)),
+            marker_headers=add_writer(b"", identify_writer(context.meta, caller)),
         ),
         deadline=deadline,
         once=build_dedup_token(
@@ -124,7 +125,7 @@ async def delete_if_matches(
                     bucket_epoch=now.epoch,
                     versioning=now.versioning,
                     seen=seen,
-                    marker_headers=encode_marker_headers(now.versioning, identify_writer(context.meta, caller)),
+                    marker_headers=add_writer(b"", identify_writer(context.meta, caller)),
                 ),
                 deadline=deadline,
             )

@@ -10,7 +10,7 @@ from dwd.base.errors import Conflict, InvalidArgument, PermissionDenied, Unavail
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import LIST_PAGE_MAX
 from dwd.base.versions import Lock
-from dwd.base.writers import read_writer
+from dwd.base.writers import add_writer, read_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.commands import REPLACES_VERSION, DeleteVersion, DescribeObject, LockVersion
 from dwd.meta.core.shard.queries import HeadObject, ListVersions
@@ -18,6 +18,7 @@ from dwd.meta.core.shard.rows import ObjectRow
 from dwd.net.middleware.current import has_current_request, record_audit_change
 from dwd.objects.access.actions import Action
 from dwd.objects.access.facts import NOTHING_SAID, Said, legal_hold_keys, retention_keys
+from dwd.objects.attribution import identify_writer
 from dwd.objects.authorisation import authorize_bucket, load_bucket_access
 from dwd.objects.class_retention import (
     classification_of,
@@ -135,6 +136,7 @@ async def delete_version(
             version=name,
             bypass=bypass,
             expected_stamp=expected_stamp,
+            marker_headers=add_writer(b"", identify_writer(context.meta, caller)),
         )
 
     receipt = await propose(context, access.row, build_command, deadline=deadline)

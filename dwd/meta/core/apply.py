@@ -43,6 +43,7 @@ from dwd.meta.core.shard.commands import ExpireVersions, ShardCommand
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.commands import ReopenShard
 from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.trash.drop import thin_crowded_keys
 from dwd.meta.core.tx import At, Tx
 from dwd.meta.core.versions import KNOWN, Versions
 
@@ -95,6 +96,8 @@ class Envelope:
     """The idempotency key, if the client may repeat the request as a new command."""
     origin: RequestOrigin | None = None
     """The client request that caused the change. It is set for buckets that have notification rules."""
+    trash: int = 0
+    """The creation timestamp of the command's bucket, if the versions that it removes go to the trash."""
 
 
 class Commands(Protocol):
@@ -162,7 +165,11 @@ class ShardCommands:
     def apply(self, command: Command, at: At) -> Receipt:
         if not isinstance(command, ShardCommand):
             raise InvariantViolation(f"{type(command).__name__} is not a shard command")
+        trash = self.shard.trash
+        trash.command, trash.created = command, at.trash
         receipt = shard_apply.apply(self.shard, command, at)
+        if trash.crowded:
+            thin_crowded_keys(self.shard, at)
         if self.shard.history.touched:
             self.shard.history.record(at)
         if self.shard.outbox.changes:

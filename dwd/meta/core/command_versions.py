@@ -11,6 +11,7 @@ from __future__ import annotations
 import typing
 from collections.abc import Mapping
 
+from dwd.base import gates
 from dwd.base.errors import Conflict
 from dwd.base.notifications import OUTBOX_VERSION
 from dwd.base.releases import SERIES
@@ -25,6 +26,7 @@ from dwd.meta.core.control.commands import (
     AuthorityCommand,
     ChangeIam,
     CreateAccessKey,
+    CreateBucket,
     MapCommand,
     OperatorCommand,
     RemoteCommand,
@@ -57,6 +59,7 @@ from dwd.meta.core.shard.commands import (
     UPDATE_BLOCKS_VERSION,
     AgingCommand,
     ClassCommand,
+    CopyInsideShard,
     DeleteSeen,
     DeleteVersions,
     RestoreVersion,
@@ -79,6 +82,7 @@ from dwd.meta.core.shard.resharding.commands import (
 from dwd.meta.core.shard.restore import trackers
 from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.strong.commands import StrongCommand
+from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.meta.core.versions import OLDEST
 
 TOO_EARLY = "meta.version_needed"
@@ -118,6 +122,7 @@ SINCE: Mapping[type[object], int] = {
     ReopenShard: REPAIR_VERSION,
     RepairShardMap: REPAIR_VERSION,
     RevertKeys: REVERT_VERSION,
+    DropTrash: gates.TRASH,
 }
 """Maps each command type that was added after the oldest group version to the version that introduced it.
 
@@ -129,6 +134,8 @@ def needed_version(command: object, *, once: bool = False) -> int:
     """Returns the lowest group version that supports the command and, if `once` is set, idempotency keys."""
     if isinstance(command, ChangeIam) and (command.user or any(edit.expected for edit in command.edits)):
         return DETAILS_VERSION
+    if (type(command) is CopyInsideShard and command.trashed) or (type(command) is CreateBucket and command.created):
+        return gates.TRASH
     key = command.key if isinstance(command, ChangeIam) else command
     if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
         return KEY_OPTIONS_VERSION

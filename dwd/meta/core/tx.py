@@ -70,6 +70,8 @@ class At:
     """The members of the group at that index."""
     origin: RequestOrigin | None = None
     """The client request that caused the command, or None if the log entry does not identify one."""
+    trash: int = 0
+    """See `Envelope.trash`."""
 
 
 def has_table(reader: Reader, name: str) -> bool:

@@ -364,7 +364,13 @@ class SqliteMachine:
         self._batch.append(envelope.command)
         if type(envelope.command) is MigrateRows:
             self._walking_until_ms = stamp_ms(entry.stamp) + WALKING_MS
-        at = At(index=entry.index, stamp=entry.stamp, configuration=self._at.configuration, origin=envelope.origin)
+        at = At(
+            index=entry.index,
+            stamp=entry.stamp,
+            configuration=self._at.configuration,
+            origin=envelope.origin,
+            trash=envelope.trash,
+        )
         return self._open.engine.apply(envelope, at)
 
     def _record_checkpoint(self, definition: int) -> None:

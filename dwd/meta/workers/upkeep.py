@@ -1,6 +1,7 @@
 """Cleans up the shards that this node leads.
 
-It removes rows left by a split, abandoned uploads, old tombstones, and deleted data too large for one command.
+It removes rows left by a split, abandoned uploads, old tombstones, expired trash, and deleted data too large for one
+command.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from dwd.meta.core.shard.commands import Drain, ExpireAbandoned, TrimTombstones
 from dwd.meta.core.shard.queries import GetCounts
 from dwd.meta.core.shard.resharding.commands import GetShardStanding, TrimShard
 from dwd.meta.idle_groups import IdleGroups
+from dwd.meta.trash.expiry import TrashExpiry
 from dwd.runtime.worker import Progress
 
 DRAIN_ROWS = 500
@@ -59,6 +61,7 @@ class UpkeepWorker:
         self._clock = clock
         self._options = options or UpkeepOptions()
         self._trimmed: set[GroupId] = set()
+        self._trash = TrashExpiry(client, clock)
         self._drained = IdleGroups()
         self._swept = IdleGroups()
         self._swept_at: dict[GroupId, float] = {}
@@ -70,7 +73,8 @@ class UpkeepWorker:
         led = set(filter(client.leads, client.shards()))
         if client.view.topology().shard_map.last_group and led - self._trimmed:
             return 0.0
-        return min(idle.seconds_until_recheck(led, client.position, now) for idle in (self._drained, self._swept))
+        waits = (idle.seconds_until_recheck(led, client.position, now) for idle in (self._drained, self._swept))
+        return min(self._trash.seconds_until_due(led), *waits)
 
     async def work(self) -> Progress:
         """Cleans up a batch of split leftovers, deleted data and expired rows in each shard that this node leads."""
@@ -83,6 +87,7 @@ class UpkeepWorker:
             more = await self._trim_split_rows(group) or more
             more = await self._drain_deleted_data(group) or more
             more = await self._expire_old_rows(group) or more
+        more = await self._trash.expire(led) or more
         return Progress.BUSY if more else Progress.IDLE
 
     async def _trim_split_rows(self, group: GroupId) -> bool:

@@ -19,13 +19,14 @@ from dwd.base.errors import Conflict, NotFound, Unavailable
 from dwd.base.ids import JobId, Stamp, job_name
 from dwd.base.json_form import from_json, to_json
 from dwd.base.versions import CURRENT, Versioning
+from dwd.base.writers import add_writer
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import AbortUpload, DeleteVersions, HoldFence, NamedVersion
 from dwd.meta.core.shard.rows import ObjectRow, UploadRow
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.view import ControlView
-from dwd.objects.attribution import encode_marker_headers, identify_job
+from dwd.objects.attribution import identify_job
 from dwd.objects.bulk_delete.core.progress import Phase, Progress
 from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.class_retention import retention_classes
@@ -179,7 +180,7 @@ class Walk:
                     bucket_epoch=bucket.epoch,
                     until=progress.until,
                     marking=marking,
-                    marker_headers=encode_marker_headers(marking, identify_job(self._meta, WRITER, self._job.id)),
+                    marker_headers=add_writer(b"", identify_job(self._meta, WRITER, self._job.id)),
                     versions=versions,
                 )
                 try:

@@ -103,7 +103,10 @@ class StrongWriter:
             _raise_if_rejected(decrees.evaluate_proposal(before if chosen is None else chosen.decree, motion))
         if isinstance(change, Draftable):
             return change, NO_DOT
-        deletion = DeleteObject(bucket=change.bucket, key=change.key, bucket_epoch=change.bucket_epoch)
+        by = change.marker_headers if isinstance(change, (DeleteSeen, DeleteVersion)) else b""
+        deletion = DeleteObject(
+            bucket=change.bucket, key=change.key, bucket_epoch=change.bucket_epoch, marker_headers=by
+        )
         if isinstance(change, DeleteSeen):
             local = await self._proposer.read_local_state(pact, change.key, deadline=deadline)
             if local.changed != change.seen:

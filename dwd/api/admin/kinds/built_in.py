@@ -143,6 +143,11 @@ KINDS = (
         tables={"quotas": Saved("quota")},
         note="Files hold them in users and buckets. A quota for all regions is replicated, and not restored.",
     ),
+    Kind(
+        name="deleted_buckets",
+        records=dict.fromkeys(("trash.bucket", "trash.configuration"), LeftOut("Backups omit the trash.")),
+        rollback_checks=(rollback_checks.TRASH,),
+    ),
     Kind(name="tokens", title="API tokens", tables={"api_tokens": Saved("API token")}),
     Kind(
         name="revoked_links",

@@ -20,6 +20,7 @@ from dwd.meta.core.control.iam.entities import GENERATION, Entity, is_ldap_user
 from dwd.meta.core.control.iam.entities import VERSION as IAM_VERSION
 from dwd.meta.core.control.queries import ListNamedKeys
 from dwd.meta.core.control.rows import Standing
+from dwd.meta.trash.client import Trash
 from dwd.net.keys import vault
 from dwd.objects.access.document import mentions_sessions
 from dwd.objects.access.keys import LDAP_USERNAME
@@ -29,6 +30,10 @@ from dwd.objects.iam import revoked_sessions
 from dwd.objects.iam.stand_in import stands_in_for_minio
 from dwd.objects.iam.stored_policies import read_stored_policies
 from dwd.objects.revoked_links import REVOKED_LINKS
+
+
+async def _list_buckets_with_trash(state: StoredState) -> list[str]:
+    return sorted({total.bucket for total in await Trash(state.meta, state.clock).totals()})
 
 
 async def _list_iam_entities(state: StoredState) -> list[str]:
@@ -173,6 +178,13 @@ MINIO_STAND_IN = RollbackCheck(
     find=_find_stand_in,
     message="{} stands in for MinIO, and earlier releases would give its policies another meaning",
     hint="stay on this release",
+)
+TRASH = RollbackCheck(
+    version=gates.TRASH,
+    when="objects in the trash",
+    find=_list_buckets_with_trash,
+    message="the earlier release would lose the trash of {}",
+    hint="restore what you need, set trash.period to off, and run `dwctl trash purge` for these buckets",
 )
 TRANSFERRED_ACLS = RollbackCheck(
     version=gates.BUCKET_OWNERS,

@@ -10,6 +10,7 @@ from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_
 from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
 from dwd.meta.settings import VERSION_MAX
+from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.lifecycle.core.days import DAY
 from dwd.objects.settings import (
     CLASSIC_BUCKETS,
@@ -45,6 +46,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     YEARLY_BUDGET,
     *SHARD_SETTINGS,
     TIER,
+    TRASH_PERIOD,
     VERSION_MAX,
     DELETED_KEYS_MAX,
     LEAVE_GRACE,

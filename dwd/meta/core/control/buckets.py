@@ -56,7 +56,7 @@ def create_bucket(control: Control, command: CreateBucket, at: At) -> Receipt:
             command.profile,
             BucketState.ACTIVE,
             at.index,
-            at.stamp,
+            command.created or at.stamp,
             command.at_rest.compression,
             command.at_rest.encryption,
             command.at_rest.named_key,

@@ -227,6 +227,8 @@ class CreateBucket:
     tier: Tier = Tier.CLUSTER
     criticality: Criticality = Criticality.NORMAL
     allow_fallback: bool = False
+    created: int = 0
+    """The creation timestamp of a bucket that returns from the trash."""
 
 
 @frozen

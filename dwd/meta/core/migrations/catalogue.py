@@ -6,6 +6,7 @@ from dwd.meta.core.control.iam import table as iam
 from dwd.meta.core.migrations import applied_table, commands
 from dwd.meta.core.migrations.migration import GROUP_SCOPES, Migration
 from dwd.meta.core.shard.outbox import schema as outbox
+from dwd.meta.core.shard.trash import schema as trash
 
 MIGRATIONS = (
     Migration(
@@ -19,4 +20,5 @@ MIGRATIONS = (
     ),
     outbox.MIGRATION,
     iam.MIGRATION,
+    trash.MIGRATION,
 )

@@ -50,6 +50,8 @@ from dwd.meta.core.shard.strong.commands import (
     SiftNews,
     StrongQuery,
 )
+from dwd.meta.core.shard.trash import read as read_trash
+from dwd.meta.core.shard.trash.commands import TrashQuery
 from dwd.meta.core.tx import Reader
 
 LONG = (
@@ -75,6 +77,7 @@ LONG = (
     commands.GetSchemeUse,
     *get_args(SharedQuery),
     *get_args(OutboxQuery),
+    *get_args(TrashQuery),
     ScanVersions,
     HistoryPage,
     FindBundle,
@@ -172,6 +175,8 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
             return read_placing.inspect(reader, query)
         case queries.GetFences():
             return fences.list_fences(reader)
+        case _ if isinstance(query, TrashQuery):
+            return read_trash.answer(reader, query)
         case _ if isinstance(query, OutboxQuery):
             return read_outbox.answer(reader, query)
         case _ if isinstance(query, ReshardingQuery):

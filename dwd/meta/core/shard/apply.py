@@ -65,6 +65,8 @@ from dwd.meta.core.shard.strong.commands import (
     StrongCommand,
     SweepPacts,
 )
+from dwd.meta.core.shard.trash.commands import DropTrash
+from dwd.meta.core.shard.trash.drop import drop_trash
 from dwd.meta.core.tx import At
 
 _BlockCommand = (
@@ -132,13 +134,17 @@ def apply(shard: Shard, command: commands.ShardCommand, at: At) -> Receipt:  # n
 
 
 def _dispatch_to_subpackage(
-    shard: Shard, command: StrongCommand | HistoryCommand | PlacingCommand | ReshardingCommand | OutboxCommand, at: At
+    shard: Shard,
+    command: StrongCommand | HistoryCommand | PlacingCommand | ReshardingCommand | OutboxCommand | DropTrash,
+    at: At,
 ) -> Receipt:
     match command:
         case CastVote() | EnactDecree() | DropDraft() | ClearNews() | AdoptVotes() | MarkPact() | SweepPacts():
             return strong.apply(shard, command, at)
         case SetSubscription() | RemoveEvents():
             return shard.outbox.apply(command, at)
+        case DropTrash():
+            return drop_trash(shard, command, at)
         case SetHold() | TrimHistory() | ReleaseHold():
             return holds.apply(shard, command, at)
         case PlaceVersions() | StageSaved() | OpenVigil() | CloseVigil():

@@ -27,6 +27,7 @@ from dwd.meta.core.shard.resharding.commands import ReshardingCommand
 from dwd.meta.core.shard.restore.commands import PlacingCommand
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, Room
 from dwd.meta.core.shard.strong.commands import StrongCommand, StrongKeyedCommand
+from dwd.meta.core.shard.trash.commands import DropTrash, TrashSource
 
 INLINE_BLOCKS_MAX = 64
 """The most blocks in one command. A larger object first stages its blocks in a list."""
@@ -162,7 +163,7 @@ class DeleteObject:
     era: int = 0
     imported: Imported | None = None
     marker_headers: bytes = b""
-    """The delete marker's headers, which name its writer. A shard ignores them before version 21."""
+    """Headers that name the writer, for the delete marker and the trash. A shard ignores them before version 21."""
 
 
 @frozen
@@ -213,6 +214,8 @@ class CopyInsideShard:
     From version 11 on, the shard compares it with the current value, to detect a concurrent change of storage class.
     """
     era: int = 0
+    trashed: TrashSource | None = None
+    """The entry to restore. It replaces the fields that describe the source."""
 
 
 @frozen
@@ -440,6 +443,8 @@ class DeleteVersion:
 
     Needs IMPORT_VERSION.
     """
+    marker_headers: bytes = b""
+    """Headers that name the remover, for the trash."""
 
 
 @frozen
@@ -897,4 +902,5 @@ ShardCommand = (
     | PlacingCommand
     | ReshardingCommand
     | OutboxCommand
+    | DropTrash
 )

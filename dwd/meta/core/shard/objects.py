@@ -17,6 +17,8 @@ from dwd.meta.core.shard.outbox.rows import ObjectChange
 from dwd.meta.core.shard.replication import local_writes
 from dwd.meta.core.shard.rows import ObjectRow
 from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.trash.commands import Cause
+from dwd.meta.core.shard.trash.keep import keep_version
 from dwd.meta.core.tx import At, Reader, Row
 
 COLUMNS = (
@@ -150,13 +152,14 @@ def write(shard: Shard, bucket: str, key: bytes, new: NewObject, old: Present | 
 
     The caller must already have added the references to the new object's blocks.
     """
+    kept = old is not None and keep_version(shard, bucket, key, at, by=new.headers, cause=Cause.OVERWRITE)
     put_row(shard, bucket, key, new, at)
     if old is None:
         shard.history.mark_changed(bucket, key, NULL_VERSION)
         shard.add_usage(bucket, objects=1, size=new.size)
     else:
         shard.add_usage(bucket, size=new.size - old.size)
-        release(shard, bucket, key, NULL_VERSION, old, at)
+        release(shard, bucket, key, NULL_VERSION, old, at, kept=kept)
 
 
 def put_row(shard: Shard, bucket: str, key: bytes, new: NewObject, at: At) -> None:
@@ -186,11 +189,14 @@ def put_row(shard: Shard, bucket: str, key: bytes, new: NewObject, at: At) -> No
     )
 
 
-def remove(shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expired: bool = False) -> None:
-    """Deletes the object, releases its data and leaves a tombstone."""
+def remove(
+    shard: Shard, bucket: str, key: bytes, old: Present, at: At, *, expired: bool = False, by: bytes = b""
+) -> None:
+    """Deletes the object, releases its data and leaves a tombstone. `by` are headers that name the remover."""
+    kept = keep_version(shard, bucket, key, at, by=by)
     remove_row(shard, bucket, key, at)
     shard.add_usage(bucket, objects=-1, size=-old.size)
-    release(shard, bucket, key, NULL_VERSION, old, at)
+    release(shard, bucket, key, NULL_VERSION, old, at, kept=kept)
     local_writes.record_deletion(shard, bucket, key, NULL_VERSION, at, expired=expired)
     if shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, ObjectChange(Event.DELETED, CURRENT))
@@ -202,12 +208,15 @@ def remove_expired(shard: Shard, bucket: str, expired: Mapping[bytes, Present], 
     Hazard: the tables must end up as after one call to `remove` for each object, in order. Replicas that run an earlier
     release apply the same command that way.
     """
+    kept = {key for key in expired if keep_version(shard, bucket, key, at)}
     shard.tx.run_many(_DELETE, [(bucket, key) for key in expired])
     shard.tx.run_many(_ADD_TOMBSTONE, [(bucket, key, at.index, at.stamp) for key in expired])
     shard.add_usage(bucket, objects=-len(expired), size=-sum(old.size for old in expired.values()))
     released: list[BlockId] = []
     for key, old in expired.items():
-        if old.inline_id is None and old.blocks is not None and not shard.history.covers(bucket, key, NULL_VERSION):
+        if key in kept:
+            release(shard, bucket, key, NULL_VERSION, old, at, kept=True)
+        elif old.inline_id is None and old.blocks is not None and not shard.history.covers(bucket, key, NULL_VERSION):
             released += extents.decode_block_ids(old.blocks)
         else:
             release(shard, bucket, key, NULL_VERSION, old, at)
@@ -250,14 +259,16 @@ def share_data(shard: Shard, source: Present, headers: bytes, *, inline_id: int 
     )
 
 
-def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At) -> None:
-    """Releases a removed version's data, unless a backup's changelog still needs it and takes over the reference."""
+def release(shard: Shard, bucket: str, key: bytes, version: int, old: Present, at: At, *, kept: bool = False) -> None:
+    """Releases a removed version's data, unless it is `kept` in the trash, or a backup's changelog still needs it."""
     shard.history.mark_changed(bucket, key, version)
     place = (old.inline_id, old.blocks, old.manifest)
     # Nobody has seen the inline bytes that this very command wrote, and it may need their id again.
     holders = (
         0 if old.inline_id == at.index else shard.history.retain_deleted_data(bucket, key, version, old.size, place, at)
     )
+    if kept:
+        holders += 1
     if not holders:
         release_data(shard, *place, at)
     for _ in range(1, holders):

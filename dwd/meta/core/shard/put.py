@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dwd.base.errors import Conflict, InvalidArgument, NotFound
+from dwd.base.errors import Conflict, InvalidArgument, InvariantViolation, NotFound
 from dwd.base.limits import INLINE_BYTES_MAX, OBJECT_BYTES_MAX
 from dwd.base.units import KIB
 from dwd.base.versions import CURRENT, NULL_VERSION, Versioning
@@ -17,8 +17,12 @@ from dwd.meta.core.shard.commands import (
     DeleteSeen,
     PutObject,
 )
+from dwd.meta.core.shard.replication import local_writes, slots
+from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard, check_key_envelope, check_metadata
 from dwd.meta.core.shard.strong import drafts
+from dwd.meta.core.shard.trash import restore
+from dwd.meta.core.shard.trash.commands import TrashSource
 from dwd.meta.core.tx import At
 
 INLINE_SEALING_BYTES_MAX = 1 * KIB
@@ -129,7 +133,8 @@ def delete_object(shard: Shard, command: DeleteObject, at: At) -> Receipt:
             index=at.index, stamp=at.stamp, count=imports.insert_imported(shard, command, imported, marker, at)
         )
     if command.era:
-        return Receipt(index=at.index, stamp=at.stamp, count=drafts.write(shard, command.bucket, command.key, None, at))
+        draft = drafts.write(shard, command.bucket, command.key, None, at, by=command.marker_headers)
+        return Receipt(index=at.index, stamp=at.stamp, count=draft)
     return _delete(shard, command, old, at)
 
 
@@ -156,10 +161,46 @@ def _delete(shard: Shard, command: DeleteObject | DeleteSeen, old: objects.Prese
     return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, count=name)
 
 
+def _restore_from_trash(shard: Shard, command: CopyInsideShard, source: TrashSource, at: At) -> Receipt:
+    bucket, key = command.bucket, command.key.encode()
+    version = restore.find(shard.tx, bucket, key, source.created, source.entry)
+    if version is None or (version.marker and not source.in_place):
+        raise NotFound("trash.no_such_entry", "the object is not in the trash")
+    size, headers = version.content.size, version.content.headers if command.headers is None else command.headers
+    check_metadata(size=size, etag="", headers=headers, checksum="")
+    old = objects.find(shard.tx, bucket, key)
+    if source.in_place:
+        if command.era or (command.versioning is Versioning.OFF and (version.marker or not version.is_null)):
+            raise InvalidArgument("meta.needs_versioning", f"bucket {bucket} keeps no versions")
+        if any(versions.find(shard.tx, bucket, key, name) for name in (version.name, version.stamp)):
+            raise Conflict("objects.precondition_failed", "the version exists already")
+        quotas.check(shard, bucket, key, size, None, Versioning.ENABLED, command.room)
+    else:
+        objects.check_precondition(command.precondition, old)
+        quotas.check(shard, bucket, key, size, old, command.versioning, command.room)
+
+    new = restore.reuse(shard, bucket, key, source.created, source.entry, headers)
+    if new is None:
+        raise InvariantViolation("an entry left the trash during its restore")
+    if not source.in_place:
+        name = store_object(shard, command, new, old, at)
+        return Receipt(index=at.index, stamp=at.stamp, existed=old is not None, size=size, count=name)
+    content = Content(
+        size=size, etag=new.etag, modified=source.entry.modified, marker=version.marker, lock=version.lock
+    )
+    slot = Slot(key=command.key, name=version.name)
+    slots.replace_version(shard, bucket, slot, (content, new), at, versioning=command.versioning, keep_as=0)
+    written = local_writes.make_version_time(shard, bucket, at)
+    local_writes.record_write(shard, bucket, key, slot.name, written, size=size, etag=new.etag)
+    return Receipt(index=at.index, stamp=at.stamp, size=size, count=slot.name)
+
+
 def copy_inside_shard(shard: Shard, command: CopyInsideShard, at: At) -> Receipt:
     key, source_key = command.key.encode(), command.source_key.encode()
     shard.check_local_write(command.bucket, key, command.bucket_epoch)
     versions.check(shard, command.versioning, command.lock)
+    if command.trashed is not None:
+        return _restore_from_trash(shard, command, command.trashed, at)
     if command.bucket == command.source_bucket:
         shard.require_key_in_shard(command.bucket, source_key)
     version = versions.find(shard.tx, command.source_bucket, source_key, command.source_version)

@@ -27,6 +27,7 @@ from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.resharding.commands import KEY_ELSEWHERE
 from dwd.meta.core.shard.restore.trackers import ChangeTrackers
+from dwd.meta.core.shard.trash.state import TrashState
 from dwd.meta.core.tx import At, Tx
 
 BUCKET_NAME_BYTES_MAX = 255
@@ -47,6 +48,7 @@ class Shard:
         self.history = ChangelogWriter(tx)
         self.trackers = ChangeTrackers(tx)
         self.outbox = Outbox(tx)
+        self.trash = TrashState(tx)
         self._usage: dict[str, list[int]] = {}
         self._layouts: dict[int, int] = {}
         self._holdings: dict[holdings.HoldingKey, int] = {}
@@ -108,6 +110,7 @@ class Shard:
         tx = self.tx
         self.history.flush()
         self.outbox.flush()
+        self.trash.flush()
         if self._usage:
             for bucket, counts in self._usage.items():
                 tx.run(

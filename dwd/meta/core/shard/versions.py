@@ -42,6 +42,8 @@ from dwd.meta.core.shard.outbox import recorder
 from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication import local_writes, version_notes
 from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.trash.commands import Cause
+from dwd.meta.core.shard.trash.keep import keep_version
 from dwd.meta.core.tx import At, Reader, Row, Tx, has_table, has_version
 
 VERSION = gates.OBJECT_VERSIONING
@@ -72,7 +74,7 @@ CREATE TABLE versions (
 ) STRICT, WITHOUT ROWID
 """
 _OF_KEY = "FROM versions WHERE bucket = ? AND key = ?"
-_VERSION_COLUMNS = f"stamp, is_null, marker, lock_mode, lock_until, held, {objects.PRESENT}"
+COLUMNS = f"stamp, is_null, marker, lock_mode, lock_until, held, {objects.PRESENT}"
 
 _COPY_TO_VERSIONS = (
     f"INSERT INTO versions (bucket, key, stamp, is_null, marker, changed, {CONTENT}, lock_mode, lock_until, held)"
@@ -161,7 +163,7 @@ def write(
     if versioning is Versioning.OFF:
         objects.write(shard, bucket, key, new, old, at)
         return CURRENT
-    _prepare_for_new_version(shard, bucket, key, old, at, versioning)
+    _prepare_for_new_version(shard, bucket, key, old, at, versioning, new.headers)
     shard.history.mark_changed(bucket, key, name)
     objects.put_row(shard, bucket, key, new, at)
     _copy_to_versions(shard, bucket, key, is_null=versioning is Versioning.SUSPENDED, lock=lock)
@@ -180,7 +182,7 @@ def write_marker(
     headers: bytes = b"",
 ) -> int:
     """Writes a delete marker as the latest version and returns its ID. `old` is the current object."""
-    _prepare_for_new_version(shard, bucket, key, old, at, versioning)
+    _prepare_for_new_version(shard, bucket, key, old, at, versioning, headers)
     at, is_null = local_writes.make_version_time(shard, bucket, at), versioning is Versioning.SUSPENDED
     name = NULL_VERSION if is_null else at.stamp
     shard.history.mark_changed(bucket, key, name)
@@ -200,9 +202,9 @@ def write_marker(
 
 def find(reader: Reader, bucket: str, key: bytes, version: int) -> Version | None:
     """Looks up a version by its timestamp, or by NULL_VERSION, LATEST or CURRENT."""
-    row = select_version_row(reader, _VERSION_COLUMNS, bucket, key, version)
+    row = select_version_row(reader, COLUMNS, bucket, key, version)
     if row is not None:
-        return _parse_version(row)
+        return parse_version(row)
     return _find_current(reader, bucket, key) if is_current(reader, bucket, key, version) else None
 
 
@@ -318,7 +320,7 @@ def set_headers(shard: Shard, bucket: str, key: bytes, found: Version, headers: 
 
 
 def _prepare_for_new_version(
-    shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, versioning: Versioning
+    shard: Shard, bucket: str, key: bytes, old: objects.Present | None, at: At, versioning: Versioning, headers: bytes
 ) -> None:
     """Prepares a key for a new version, by making sure that its current object has a row in `versions`.
 
@@ -328,9 +330,9 @@ def _prepare_for_new_version(
     if old is not None:
         preserve_null_version(shard, bucket, key)
     if versioning is Versioning.SUSPENDED:
-        replaced = select_version_row(shard.tx, _VERSION_COLUMNS, bucket, key, NULL_VERSION)
+        replaced = select_version_row(shard.tx, COLUMNS, bucket, key, NULL_VERSION)
         if replaced is not None:
-            _delete_row(shard, bucket, key, _parse_version(replaced), at)
+            _delete_row(shard, bucket, key, parse_version(replaced), at, by=headers, cause=Cause.OVERWRITE)
 
 
 def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, lock: Lock = UNLOCKED) -> None:
@@ -341,14 +343,18 @@ def _copy_to_versions(shard: Shard, bucket: str, key: bytes, *, is_null: bool, l
     )
 
 
-def _delete_row(shard: Shard, bucket: str, key: bytes, version: Version, at: At) -> None:
+def _delete_row(
+    shard: Shard, bucket: str, key: bytes, version: Version, at: At, *, by: bytes = b"", cause: Cause = Cause.DELETE
+) -> None:
+    kept = keep_version(shard, bucket, key, at, stamp=version.stamp, by=by, cause=cause)
     shard.tx.run(f"DELETE {_OF_KEY} AND stamp = ?", (bucket, key, version.stamp))
     shard.add_usage(bucket, objects=-1, size=-version.content.size)
     shared_versions.schedule_move(shard.tx, bucket, key, version.name, version.content, at)
-    objects.release(shard, bucket, key, version.name, version.content, at)
+    objects.release(shard, bucket, key, version.name, version.content, at, kept=kept)
 
 
-def _parse_version(row: Row) -> Version:
+def parse_version(row: Row) -> Version:
+    """Decodes a row of COLUMNS."""
     return Version(
         stamp=row[0],
         is_null=bool(row[1]),

@@ -900,12 +900,14 @@ class DeleteVersion(_message.Message):
     VERSION_FIELD_NUMBER: _builtins.int
     BYPASS_FIELD_NUMBER: _builtins.int
     EXPECTED_STAMP_FIELD_NUMBER: _builtins.int
+    MARKER_HEADERS_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
     version: _builtins.int
     bypass: _builtins.bool
     expected_stamp: _builtins.int
+    marker_headers: _builtins.bytes
     def __init__(
         self,
         *,
@@ -915,10 +917,11 @@ class DeleteVersion(_message.Message):
         version: _builtins.int = ...,
         bypass: _builtins.bool = ...,
         expected_stamp: _builtins.int = ...,
+        marker_headers: _builtins.bytes = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bypass", b"bypass", "expected_stamp", b"expected_stamp", "key", b"key", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "bypass", b"bypass", "expected_stamp", b"expected_stamp", "key", b"key", "marker_headers", b"marker_headers", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -1034,6 +1037,7 @@ class CopyInsideShard(_message.Message):
     ROOM_FIELD_NUMBER: _builtins.int
     SOURCE_SEEN_FIELD_NUMBER: _builtins.int
     ERA_FIELD_NUMBER: _builtins.int
+    TRASHED_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     bucket_epoch: _builtins.int
@@ -1054,6 +1058,8 @@ class CopyInsideShard(_message.Message):
     def lock(self) -> Global___Lock: ...
     @_builtins.property
     def room(self) -> Global___Room: ...
+    @_builtins.property
+    def trashed(self) -> Global___TrashSource: ...
     def __init__(
         self,
         *,
@@ -1074,10 +1080,11 @@ class CopyInsideShard(_message.Message):
         room: Global___Room | None = ...,
         source_seen: _builtins.int = ...,
         era: _builtins.int = ...,
+        trashed: Global___TrashSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "checksum", b"checksum", "headers", b"headers", "lock", b"lock", "precondition", b"precondition", "room", b"room"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "checksum", b"checksum", "headers", b"headers", "lock", b"lock", "precondition", b"precondition", "room", b"room", "trashed", b"trashed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "headers", b"headers", "key", b"key", "lock", b"lock", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "source_bucket", b"source_bucket", "source_etag", b"source_etag", "source_key", b"source_key", "source_sealing", b"source_sealing", "source_seen", b"source_seen", "source_version", b"source_version", "versioning", b"versioning"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_checksum", b"_checksum", "_headers", b"_headers", "bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "checksum", b"checksum", "era", b"era", "headers", b"headers", "key", b"key", "lock", b"lock", "precondition", b"precondition", "room", b"room", "sealing", b"sealing", "source_bucket", b"source_bucket", "source_etag", b"source_etag", "source_key", b"source_key", "source_sealing", b"source_sealing", "source_seen", b"source_seen", "source_version", b"source_version", "trashed", b"trashed", "versioning", b"versioning"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__checksum: _TypeAlias = _typing.Literal["checksum"]  # noqa: Y015
     _WhichOneofArgType__checksum: _TypeAlias = _typing.Literal["_checksum", b"_checksum"]  # noqa: Y015
@@ -3573,3 +3580,305 @@ class GetSchemeUse(_message.Message):
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___GetSchemeUse: _TypeAlias = GetSchemeUse  # noqa: Y015
+
+@_typing.final
+class TrashId(_message.Message):
+    """The trash."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    MODIFIED_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    modified: _builtins.int
+    removed: _builtins.int
+    def __init__(
+        self,
+        *,
+        modified: _builtins.int = ...,
+        removed: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["modified", b"modified", "removed", b"removed"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashId: _TypeAlias = TrashId  # noqa: Y015
+
+@_typing.final
+class TrashEntry(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    OBJECT_FIELD_NUMBER: _builtins.int
+    REMOVED_FIELD_NUMBER: _builtins.int
+    CAUSE_FIELD_NUMBER: _builtins.int
+    USER_FIELD_NUMBER: _builtins.int
+    ACCESS_KEY_FIELD_NUMBER: _builtins.int
+    RESTORED_FIELD_NUMBER: _builtins.int
+    removed: _builtins.int
+    cause: _builtins.int
+    user: _builtins.str
+    access_key: _builtins.str
+    restored: _builtins.bool
+    @_builtins.property
+    def object(self) -> Global___ObjectRow: ...
+    def __init__(
+        self,
+        *,
+        object: Global___ObjectRow | None = ...,
+        removed: _builtins.int = ...,
+        cause: _builtins.int = ...,
+        user: _builtins.str = ...,
+        access_key: _builtins.str = ...,
+        restored: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["object", b"object"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["access_key", b"access_key", "cause", b"cause", "object", b"object", "removed", b"removed", "restored", b"restored", "user", b"user"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashEntry: _TypeAlias = TrashEntry  # noqa: Y015
+
+@_typing.final
+class TrashSource(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    CREATED_FIELD_NUMBER: _builtins.int
+    ENTRY_FIELD_NUMBER: _builtins.int
+    IN_PLACE_FIELD_NUMBER: _builtins.int
+    created: _builtins.int
+    in_place: _builtins.bool
+    @_builtins.property
+    def entry(self) -> Global___TrashId: ...
+    def __init__(
+        self,
+        *,
+        created: _builtins.int = ...,
+        entry: Global___TrashId | None = ...,
+        in_place: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["entry", b"entry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["created", b"created", "entry", b"entry", "in_place", b"in_place"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashSource: _TypeAlias = TrashSource  # noqa: Y015
+
+@_typing.final
+class TrashCursor(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEY_FIELD_NUMBER: _builtins.int
+    ENTRY_FIELD_NUMBER: _builtins.int
+    key: _builtins.str
+    @_builtins.property
+    def entry(self) -> Global___TrashId: ...
+    def __init__(
+        self,
+        *,
+        key: _builtins.str = ...,
+        entry: Global___TrashId | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["entry", b"entry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entry", b"entry", "key", b"key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashCursor: _TypeAlias = TrashCursor  # noqa: Y015
+
+@_typing.final
+class TrashPage(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    NEXT_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashEntry]: ...
+    @_builtins.property
+    def next(self) -> Global___TrashCursor: ...
+    def __init__(
+        self,
+        *,
+        entries: _abc.Iterable[Global___TrashEntry] | None = ...,
+        next: Global___TrashCursor | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["next", b"next"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["entries", b"entries", "next", b"next"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashPage: _TypeAlias = TrashPage  # noqa: Y015
+
+@_typing.final
+class ListTrash(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    CREATED_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    EXACT_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    AFTER_KEY_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    BY_TIME_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    created: _builtins.int
+    prefix: _builtins.str
+    exact: _builtins.bool
+    since: _builtins.int
+    after_key: _builtins.str
+    by_time: _builtins.bool
+    limit: _builtins.int
+    @_builtins.property
+    def after(self) -> Global___TrashCursor: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        created: _builtins.int = ...,
+        prefix: _builtins.str = ...,
+        exact: _builtins.bool = ...,
+        since: _builtins.int = ...,
+        after_key: _builtins.str = ...,
+        after: Global___TrashCursor | None = ...,
+        by_time: _builtins.bool = ...,
+        limit: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["after", b"after"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "after_key", b"after_key", "bucket", b"bucket", "by_time", b"by_time", "created", b"created", "exact", b"exact", "limit", b"limit", "prefix", b"prefix", "since", b"since"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListTrash: _TypeAlias = ListTrash  # noqa: Y015
+
+@_typing.final
+class TrashTotal(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    CREATED_FIELD_NUMBER: _builtins.int
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    SIZE_FIELD_NUMBER: _builtins.int
+    BLOCK_BYTES_FIELD_NUMBER: _builtins.int
+    META_BYTES_FIELD_NUMBER: _builtins.int
+    OLDEST_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    created: _builtins.int
+    entries: _builtins.int
+    size: _builtins.int
+    block_bytes: _builtins.int
+    meta_bytes: _builtins.int
+    oldest: _builtins.int
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        created: _builtins.int = ...,
+        entries: _builtins.int = ...,
+        size: _builtins.int = ...,
+        block_bytes: _builtins.int = ...,
+        meta_bytes: _builtins.int = ...,
+        oldest: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["block_bytes", b"block_bytes", "bucket", b"bucket", "created", b"created", "entries", b"entries", "meta_bytes", b"meta_bytes", "oldest", b"oldest", "size", b"size"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashTotal: _TypeAlias = TrashTotal  # noqa: Y015
+
+@_typing.final
+class TrashTotals(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKETS_FIELD_NUMBER: _builtins.int
+    MORE_FIELD_NUMBER: _builtins.int
+    COMPLETE_SINCE_FIELD_NUMBER: _builtins.int
+    more: _builtins.bool
+    complete_since: _builtins.int
+    @_builtins.property
+    def buckets(self) -> _containers.RepeatedCompositeFieldContainer[Global___TrashTotal]: ...
+    def __init__(
+        self,
+        *,
+        buckets: _abc.Iterable[Global___TrashTotal] | None = ...,
+        more: _builtins.bool = ...,
+        complete_since: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["buckets", b"buckets", "complete_since", b"complete_since", "more", b"more"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___TrashTotals: _TypeAlias = TrashTotals  # noqa: Y015
+
+@_typing.final
+class GetTrashTotals(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    AFTER_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    after: _builtins.str
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        after: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after", b"after", "bucket", b"bucket"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___GetTrashTotals: _TypeAlias = GetTrashTotals  # noqa: Y015
+
+@_typing.final
+class DropTrash(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    THROUGH_FIELD_NUMBER: _builtins.int
+    BUCKET_FIELD_NUMBER: _builtins.int
+    CREATED_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    EXACT_FIELD_NUMBER: _builtins.int
+    ENTRY_FIELD_NUMBER: _builtins.int
+    LIMIT_FIELD_NUMBER: _builtins.int
+    BYTES_MAX_FIELD_NUMBER: _builtins.int
+    through: _builtins.int
+    bucket: _builtins.str
+    created: _builtins.int
+    prefix: _builtins.str
+    exact: _builtins.bool
+    limit: _builtins.int
+    bytes_max: _builtins.int
+    @_builtins.property
+    def entry(self) -> Global___TrashId: ...
+    def __init__(
+        self,
+        *,
+        through: _builtins.int = ...,
+        bucket: _builtins.str = ...,
+        created: _builtins.int = ...,
+        prefix: _builtins.str = ...,
+        exact: _builtins.bool = ...,
+        entry: Global___TrashId | None = ...,
+        limit: _builtins.int = ...,
+        bytes_max: _builtins.int = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["entry", b"entry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bytes_max", b"bytes_max", "created", b"created", "entry", b"entry", "exact", b"exact", "limit", b"limit", "prefix", b"prefix", "through", b"through"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DropTrash: _TypeAlias = DropTrash  # noqa: Y015

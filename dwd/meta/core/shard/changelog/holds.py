@@ -70,6 +70,8 @@ def _trim(shard: Shard, hold: str, through: int, at: At) -> bool:
             break
     tx.run("DELETE FROM history WHERE hold = ? AND (stamp, number) <= (?, ?)", (hold, *last))
     for inline_id, blocks, manifest in owned:
+        if shard.trash.holds_inline_data(inline_id):
+            continue
         if tx.row("SELECT 1 FROM history WHERE bucket IS NULL AND inline_id = ?", (inline_id,)) is None:
             objects.release_data(shard, inline_id, blocks, manifest, at)
     tx.run("UPDATE holds SET since = max(since, ?), bytes_held = bytes_held - ? WHERE hold = ?", (through, freed, hold))

@@ -17,6 +17,8 @@ from dwd.meta.core.shard import objects, shared_versions, versions
 from dwd.meta.core.shard.outbox.rows import ObjectChange, make_creation_change
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.trash.commands import Cause
+from dwd.meta.core.shard.trash.keep import keep_version
 from dwd.meta.core.tx import At, Reader, Value
 
 _ONE = "WHERE bucket = ? AND key = ? AND stamp = ?"
@@ -50,8 +52,10 @@ def insert(shard: Shard, bucket: str, slot: Slot, content: Content, new: objects
         shard.add_usage(bucket, objects=1, size=new.size)
 
 
-def remove_version(shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0) -> None:
-    """Removes a version and releases its data.
+def remove_version(
+    shard: Shard, bucket: str, slot: Slot, found: versions.Version, at: At, *, keep_as: int = 0, kept: bool = False
+) -> None:
+    """Removes a version and releases its data, unless that is `kept` in the trash.
 
     If `keep_as` is not 0, the data is instead kept as the loser of a conflict, under that version ID.
     """
@@ -67,7 +71,7 @@ def remove_version(shard: Shard, bucket: str, slot: Slot, found: versions.Versio
         )
     else:
         shared_versions.schedule_move(shard.tx, bucket, key, found.name, found.content, at)
-        objects.release(shard, bucket, key, found.name, found.content, at)
+        objects.release(shard, bucket, key, found.name, found.content, at, kept=kept)
     shard.tx.run(f"DELETE FROM {source}", (bucket, key, found.stamp))
     if not is_hidden_version(slot.name):
         shard.add_usage(bucket, objects=-1, size=-found.content.size)
@@ -99,10 +103,12 @@ def replace_version(
     keep_as: int,
     notifies: bool = True,
     is_vacant: bool = False,
+    by: bytes = b"",
 ) -> None:
     """Replaces the slot's version with `coming`, or deletes it, and updates the key's latest version.
 
     With `notifies`, it also emits a bucket notification event. `is_vacant` promises that the slot has no version.
+    `by` are headers that name who deletes it.
     """
     key = slot.key.encode()
     shard.trackers.record_change(bucket, key, slot.name, deleted=coming is None)
@@ -112,7 +118,8 @@ def replace_version(
         versions.preserve_null_version(shard, bucket, key)
     existing = None if is_vacant else find(shard.tx, bucket, slot)
     if existing is not None:
-        remove_version(shard, bucket, slot, existing, at, keep_as=keep_as)
+        kept = visible and not keep_as and _keep_in_trash(shard, bucket, key, existing, coming, by, at)
+        remove_version(shard, bucket, slot, existing, at, keep_as=keep_as, kept=kept)
     if coming is not None:
         content, new = coming
         if versioned or not visible:
@@ -125,6 +132,24 @@ def replace_version(
         versions.sync_current_row(shard, bucket, key, at)
     if notifies and visible and (coming or existing) and shard.outbox.has_rules(bucket):
         shard.outbox.add(bucket, key, _describe_change(slot.name if versioned else CURRENT, coming))
+
+
+def _keep_in_trash(
+    shard: Shard,
+    bucket: str,
+    key: bytes,
+    old: versions.Version,
+    coming: tuple[Content, objects.NewObject] | None,
+    by: bytes,
+    at: At,
+) -> bool:
+    cause = Cause.DELETE
+    if coming is not None:
+        content, new = coming
+        if (content.modified, new.etag) == (old.stamp, old.content.etag):  # the version stays, as in a repair
+            return False
+        by, cause = new.headers, Cause.DELETE if content.marker else Cause.OVERWRITE
+    return keep_version(shard, bucket, key, at, stamp=old.stamp if old.stored else 0, by=by, cause=cause)
 
 
 def _describe_change(version: int, coming: tuple[Content, objects.NewObject] | None) -> ObjectChange:

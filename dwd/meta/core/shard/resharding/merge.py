@@ -20,6 +20,8 @@ from dwd.meta.core.shard.commands import AckGc, Drain
 from dwd.meta.core.shard.resharding import merge_changelog, merge_followers, merge_outbox
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.trash import schema as trash
+from dwd.meta.core.shard.trash.state import ADD_TOTALS, EXTEND_GAP
 from dwd.meta.core.tx import At, Tx, has_version
 
 DISJOINT = (
@@ -53,10 +55,11 @@ They include the tables in which a restore job tracks concurrent changes, so a r
 """
 BY_HAND = (
     *("bounds", "sessions", "answered", "migrations"),
-    *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES),
+    *(*merge_followers.TABLES, *merge_changelog.TABLES, *merge_outbox.TABLES, *trash.TABLES),
 )
 """Tables with their own merge code. A test checks that these four lists cover every table of a shard."""
 
+_TRASH = {"trash": "NOTHING", "trash_totals": ADD_TOTALS, "trash_gaps": EXTEND_GAP}
 _NAMING_INLINE = ("objects", "versions", "displaced", "drafts", "history")
 _ANSWERS = """
 INSERT OR REPLACE INTO main.answered
@@ -111,7 +114,7 @@ def merge_right_parent(tx: Tx, bounds: Bounds, cut: bytes, at: At) -> LogIndex:
     merge_outbox.merge_tables(tx, cut, At(index=index, stamp=at.stamp))
     for table in DISJOINT:
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table}")
-    for table, action in COMBINED.items():
+    for table, action in (COMBINED | _TRASH if trash.is_supported(tx) else COMBINED).items():
         tx.run(f"INSERT INTO main.{table} SELECT * FROM other.{table} WHERE TRUE ON CONFLICT DO {action}")
     for table in EMPTIED:
         tx.run(f"DELETE FROM main.{table}")
@@ -135,7 +138,7 @@ def _renumber_inline_data(tx: Tx, after: LogIndex) -> LogIndex:
     tx.run("CREATE TEMP TABLE renumbered (new INTEGER NOT NULL, old INTEGER PRIMARY KEY)")
     tx.run_many("INSERT INTO renumbered VALUES (?, ?)", ids)
     tx.run_many("UPDATE other.inline_data SET id = ? WHERE id = ?", ids)
-    for table in _NAMING_INLINE:
+    for table in (*_NAMING_INLINE, "trash") if trash.is_supported(tx) else _NAMING_INLINE:
         tx.run(f"UPDATE other.{table} SET inline_id = new FROM renumbered WHERE inline_id = old")
     tx.run("DROP TABLE renumbered")
     return LogIndex(after + len(ids) + 1)

@@ -25,6 +25,7 @@ from dwd.meta.core.shard.resharding import foreign
 from dwd.meta.core.shard.resharding.bounds import OWN
 from dwd.meta.core.shard.resharding.commands import TrimShard
 from dwd.meta.core.shard.state import Shard
+from dwd.meta.core.shard.trash import schema as trash
 from dwd.meta.core.tx import At, Row, has_version
 
 LOOKS_A_ROW = 8
@@ -113,6 +114,21 @@ class _Walk:
         return work, more
 
 
+@frozen(kw_only=False)
+class _WithTrash:
+    """Extends a stage by the trash, which must be trimmed before the blocks, but cannot have a stage index there."""
+
+    first: _Ends
+
+    def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
+        work, more = self.first.step(shard, budget, at)
+        if more or not shard.trash.is_supported:
+            return work, more
+        stage = _Ends("trash", trash.PRIMARY_KEY, f"{trash.WEIGHTS}, {_BYTES}", _trim_trash_entry)
+        further, more = stage.step(shard, budget - work, at)
+        return work + further, more
+
+
 class _Claims:
     """A trim stage that marks the blocks of the sibling's large objects as used by the sibling.
 
@@ -155,7 +171,7 @@ def _trim_current_object(shard: Shard, row: Row, at: At) -> int:
 
 
 def _trim_content(shard: Shard, row: Row, at: At) -> int:
-    inline_id, named, manifest = row[3:]
+    inline_id, named, manifest = row[-3:]
     if inline_id is not None:
         shard.tx.run("DELETE FROM inline_data WHERE id = ?", (inline_id,))
     elif manifest is not None:
@@ -164,6 +180,12 @@ def _trim_content(shard: Shard, row: Row, at: At) -> int:
     for name in names:
         _drop_reference(shard, name, at)
     return len(names)
+
+
+def _trim_trash_entry(shard: Shard, row: Row, at: At) -> int:
+    bucket, _, created, _, _, size, block_bytes, meta_bytes, *_ = row
+    shard.trash.add_totals(bucket, created, -1, -size, -block_bytes, -meta_bytes)
+    return _trim_content(shard, row, at)
 
 
 def _drop_reference(shard: Shard, name: BlockId, at: At) -> None:
@@ -224,7 +246,7 @@ STAGES = (
     _Ends("objects", "bucket, key, version", _BYTES, _trim_current_object),
     _Ends("versions", "bucket, key, stamp", _BYTES, _trim_content),
     _Ends("displaced", "bucket, key, stamp", _BYTES, _trim_content),
-    _Ends("drafts", "bucket, key, stamp", _BYTES, _trim_content),
+    _WithTrash(_Ends("drafts", "bucket, key, stamp", _BYTES, _trim_content)),
     _Ends("uploads", "bucket, key, upload", remove=_trim_upload),
     _Walk("lists", "list", remove=_trim_temporary_list, stays=f"held OR ({_OWN})", deletes=False),
     _Claims(),

@@ -11,6 +11,8 @@ Invariants:
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from dwd.base.crdt.register import Register
 from dwd.base.errors import InvalidArgument
 from dwd.base.ids import Stamp
@@ -35,11 +37,17 @@ COUNTED_MAX = 1000
 _NOTHING = objects.NewObject(size=0, etag="", headers=b"", checksum="", part_count=0)
 
 
-def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at: At) -> int:
-    """Stores a local write as a draft, and returns its version ID. If `new` is None, the write is a deletion."""
+def write(shard: Shard, bucket: str, key: str, new: objects.NewObject | None, at: At, *, by: bytes = b"") -> int:
+    """Stores a local write as a draft, and returns its version ID. If `new` is None, the write is a deletion.
+
+    `by` are headers that name who deletes.
+    """
     dot = entries.next_change_id(shard, bucket, at)
     shard.tx.run("UPDATE shares SET head = ? WHERE bucket = ?", (dot, bucket))
-    slot, draft = Slot(key=key, name=draft_version_id(dot)), new or _NOTHING
+    slot, draft = (
+        Slot(key=key, name=draft_version_id(dot)),
+        new or replace(_NOTHING, headers=by if shard.trash.is_supported else b""),
+    )
     content = Content(size=draft.size, etag=draft.etag, modified=dot, marker=new is None)
     slots.insert(shard, bucket, slot, content, draft, at)
     if shard.outbox.has_rules(bucket):
@@ -109,8 +117,9 @@ def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *
     if not decree.draft or (old is not None and old.register.dot >= decree.dot):
         return True
     new, coming = _NOTHING, None
+    draft = slots.find(shard.tx, bucket, Slot(key=key, name=draft_version_id(decree.draft)))
+    by = draft.content.headers if draft else b""
     if decree.etag is not None:
-        draft = slots.find(shard.tx, bucket, Slot(key=key, name=draft_version_id(decree.draft)))
         if draft is None or draft.marker:
             return False
         new = objects.share_data(shard, draft.content, draft.content.headers)
@@ -118,7 +127,7 @@ def publish_value(shard: Shard, bucket: str, key: str, decree: Decree, at: At, *
     # If versioning was enabled while the bucket became strong, the feed keeps the null version among the others.
     versioned = shard.tx.row("SELECT 1 FROM versions WHERE bucket = ? AND key = ?", (bucket, key.encode()))
     versioning = Versioning.SUSPENDED if versioned else Versioning.OFF
-    slots.replace_version(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies)
+    slots.replace_version(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, notifies=notifies, by=by)
     register = Register(dot=decree.dot, vector=decree.vector, deleted=coming is None)
     entries.put(shard, bucket, slot, register, at, old=old, size=new.size, etag=new.etag)
     return True

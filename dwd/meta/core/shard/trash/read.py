@@ -1,0 +1,124 @@
+"""Answers the queries of a shard's trash."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dwd.base.ids import stamp_from_unix_ms
+from dwd.base.units import KIB
+from dwd.meta.core.shard import objects
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX
+from dwd.meta.core.shard.ranges import prefix_end
+from dwd.meta.core.shard.resharding import bounds
+from dwd.meta.core.shard.trash import schema
+from dwd.meta.core.shard.trash.commands import (
+    END_OF_TIME,
+    Cause,
+    GetTrashTotals,
+    ListTrash,
+    TrashCursor,
+    TrashEntry,
+    TrashId,
+    TrashPage,
+    TrashQuery,
+    TrashTotal,
+    TrashTotals,
+)
+from dwd.meta.core.tx import Reader, Row
+
+SCANNED_MAX = 20_000
+PAGE_BYTES = 512 * KIB
+_START = TrashCursor(key="", entry=TrashId(modified=END_OF_TIME, removed=END_OF_TIME))
+_COLUMNS = f"{objects.VERSION_COLUMNS}, removed, cause, user, access_key, restored"
+_BY_KEY = f"""
+SELECT {_COLUMNS}, removed >= ?5 FROM trash WHERE bucket = ?1 AND +created = ?2 AND key >= max(?3, ?6) AND key < ?4
+AND (key > ?6 OR (stamp, removed) < (?7, ?8)) ORDER BY key, created, stamp DESC, removed DESC
+"""
+_BY_TIME = f"""
+SELECT {_COLUMNS}, key >= ?3 AND key < ?4 FROM trash INDEXED BY trash_removed WHERE bucket = ?1 AND created = ?2
+AND removed >= ?5 AND (removed, key, stamp) < (?8, ?6, ?7) ORDER BY removed DESC, key DESC, stamp DESC
+"""
+_TOTALS = f"""
+SELECT created, entries, {schema.WEIGHTS},
+    (SELECT min(removed) FROM trash INDEXED BY trash_removed WHERE bucket = ?1 AND created = trash_totals.created)
+FROM trash_totals WHERE bucket = ?1
+"""
+_RECOUNT = """
+SELECT created, count(*), sum(size), sum(block_bytes), sum(meta_bytes), min(removed) FROM trash
+WHERE bucket = ? AND key >= ? AND key < ? GROUP BY +created
+"""
+
+
+def answer(reader: Reader, query: TrashQuery) -> TrashPage | TrashTotals:
+    return _list_entries(reader, query) if isinstance(query, ListTrash) else _read_totals(reader, query)
+
+
+def read_key_range(reader: Reader, bucket: str, prefix: str, *, exact: bool) -> tuple[bytes, bytes]:
+    """Returns the range [first, end) of this shard's keys that have the prefix, or equal it."""
+    (first, end), start = bounds.read_own_key_range(reader, bucket), prefix.encode()
+    return max(first, start), min(end, start + b"\0" if exact else prefix_end(start))
+
+
+def _list_entries(reader: Reader, query: ListTrash) -> TrashPage:
+    if not schema.is_supported(reader):
+        return TrashPage(entries=())
+    first, end = read_key_range(reader, query.bucket, query.prefix, exact=query.exact)
+    first, after = max(first, query.after_key.encode() + b"\0"), query.after or _START
+    cursor = (after.key.encode(), after.entry.modified, after.entry.removed)
+    values = (query.bucket, query.created, first, end, query.since, *cursor)
+    entries, size, limit = list[TrashEntry](), 0, max(1, min(query.limit, QUERY_PAGE_MAX))
+    previous: Row = ()
+    for scanned, row in enumerate(reader.rows(_BY_TIME if query.by_time else _BY_KEY, values)):
+        is_selected = row[-1]
+        if scanned == SCANNED_MAX or (is_selected and (len(entries) == limit or size > PAGE_BYTES)):
+            return TrashPage(entries=tuple(entries), next=_decode_entry(previous).cursor)
+        if is_selected:
+            entries.append(_decode_entry(row))
+            size += objects.listing_entry_size(row)
+        previous = row
+    return TrashPage(entries=tuple(entries))
+
+
+def _decode_entry(row: Row) -> TrashEntry:
+    *_, removed, cause, user, access_key, restored, _ = row
+    return TrashEntry(
+        object=objects.decode_version_row(row),
+        removed=removed,
+        cause=Cause(cause),
+        user=user,
+        access_key=access_key,
+        restored=bool(restored),
+    )
+
+
+def _read_totals(reader: Reader, query: GetTrashTotals) -> TrashTotals:
+    if not schema.is_supported(reader):
+        return TrashTotals(buckets=(), complete_since=END_OF_TIME)
+    if query.bucket:
+        ((began,),) = reader.rows("SELECT started_unix_ms FROM migrations WHERE number = ?", (schema.MIGRATION.number,))
+        (gap,) = reader.row("SELECT through FROM trash_gaps WHERE bucket = ?", (query.bucket,)) or (0,)
+        since = max(gap, stamp_from_unix_ms(began))
+        return TrashTotals(buckets=tuple(_iter_totals(reader, query.bucket)), complete_since=since)
+    totals, after = list[TrashTotal](), query.after
+    while row := reader.row("SELECT bucket FROM trash_totals WHERE bucket > ? ORDER BY bucket LIMIT 1", (after,)):
+        if len(totals) >= QUERY_PAGE_MAX:
+            return TrashTotals(buckets=tuple(totals), more=True)
+        totals += _iter_totals(reader, after := row[0])
+    return TrashTotals(buckets=tuple(totals))
+
+
+def _iter_totals(reader: Reader, bucket: str) -> Iterator[TrashTotal]:
+    """Yields the totals for a bucket name. After a split, the stored ones include the sibling's entries for a while."""
+    keys = bounds.read_own_key_range(reader, bucket)
+    is_whole = keys == bounds.EVERYTHING.bucket_key_range(bucket)
+    rows = reader.rows(_TOTALS, (bucket,)) if is_whole else reader.rows(_RECOUNT, (bucket, *keys))
+    for created, entries, size, block_bytes, meta_bytes, oldest in rows:
+        yield TrashTotal(
+            bucket=bucket,
+            created=created,
+            entries=entries,
+            size=size,
+            block_bytes=block_bytes,
+            meta_bytes=meta_bytes,
+            oldest=oldest,
+        )

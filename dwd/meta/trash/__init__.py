@@ -1,0 +1,1 @@
+"""Configures, reads and empties the trash across all shards (ADR 202)."""

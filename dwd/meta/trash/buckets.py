@@ -1,0 +1,90 @@
+"""Stores what a deleted bucket needs to return, for as long as it has entries in the trash.
+
+Its record's secret is the bucket's encryption key, so keyring rotation covers it.
+"""
+
+from __future__ import annotations
+
+from dwd.base.clock import Clock
+from dwd.base.frozen import frozen
+from dwd.base.ids import Stamp
+from dwd.base.json_form import from_json
+from dwd.base.policy import Policy
+from dwd.meta.client import MetaClient
+from dwd.meta.core.control.commands import Quota
+from dwd.meta.core.control.rows import AtRest
+from dwd.meta.records import Records
+from dwd.meta.view import ControlView
+from dwd.net.keys.keyring import Keyring
+
+KIND = "trash.bucket"
+PIECE_KIND = "trash.configuration"
+BUCKETS_MAX = 500
+"""The most deleted buckets. Beyond it, the one with the fewest entries goes. They all fit in one page of records."""
+
+
+@frozen
+class DeletedBucket:
+    name: str
+    created: Stamp
+    owner: str
+    deleted: Stamp
+    user: str
+    """Who deleted it. It is empty if another region did."""
+    access_key: str
+    entries: int
+    """How many entries it had in the trash when it was deleted."""
+    seconds: int | None
+    """Its own `trash.period`, if it had one."""
+    is_returning: bool = False
+    """Whether a restore has begun. The bucket may then exist again, without all of its settings."""
+
+    @property
+    def record_name(self) -> str:
+        return f"{self.name}/{self.created}"
+
+
+@frozen
+class Configuration:
+    policy: Policy
+    at_rest: AtRest
+    quota: Quota
+    federal_quota: Quota
+    documents: dict[str, bytes]
+    settings: dict[str, str]
+
+
+@frozen
+class Piece:
+    """A part of an encoded `Configuration`, which may be too large for one record."""
+
+    data: bytes
+
+
+class DeletedBuckets:
+    def __init__(self, meta: MetaClient, clock: Clock, ring: Keyring | None = None) -> None:
+        self.records = Records(KIND, DeletedBucket, meta=meta, clock=clock, ring=ring)
+        self.pieces = Records(PIECE_KIND, Piece, meta=meta, clock=clock)
+
+    async def forget(self, bucket: DeletedBucket) -> None:
+        await self.pieces.trim(0, prefix=f"{bucket.record_name}/")
+        await self.records.remove(bucket.record_name)
+
+
+def list_records(view: ControlView, name: str = "") -> list[DeletedBucket]:
+    """Returns the records, newest first, including those of buckets whose deletion or return is unfinished."""
+    rows = view.records(f"{KIND}/{name}/" if name else f"{KIND}/")
+    return sorted((from_json(DeletedBucket, row.body) for row in rows), key=lambda bucket: -bucket.deleted)
+
+
+def list_deleted_buckets(view: ControlView, name: str = "") -> list[DeletedBucket]:
+    """Returns the deleted buckets that can return, or those of one name, newest first."""
+    return [
+        bucket
+        for bucket in list_records(view, name)
+        if bucket.is_returning or not exists(view, bucket.name, bucket.created)
+    ]
+
+
+def exists(view: ControlView, name: str, created: int) -> bool:
+    return (row := view.bucket(name)) is not None and row.created == created

@@ -1,0 +1,203 @@
+"""Restores objects and buckets from the trash, and keeps what a deleted bucket needs for that. Callers check access."""
+
+from __future__ import annotations
+
+from contextvars import ContextVar
+from dataclasses import replace
+from functools import partial
+
+from dwd.base.errors import AlreadyExists, NotFound, VersionRefused
+from dwd.base.formats.classification import CLASSIFICATION
+from dwd.base.ids import stamp_from_unix_ms
+from dwd.base.json_form import from_json, to_json
+from dwd.base.replication import SEEDED
+from dwd.base.settings.frameworks import parse_framework_key
+from dwd.base.settings.keys import Level, Scope, split_key
+from dwd.base.units import KIB
+from dwd.base.writers import CLUSTER, UNKNOWN, Writer, add_writer, read_writer
+from dwd.meta.core.control.commands import NO_QUOTA, CreateBucket, Holder, SetQuota
+from dwd.meta.core.control.documents import VERSIONING
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
+from dwd.meta.core.receipt import Receipt
+from dwd.meta.core.shard.commands import CopyInsideShard, Precondition
+from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
+from dwd.meta.records import zero_padded_name
+from dwd.meta.trash.buckets import BUCKETS_MAX, Configuration, DeletedBucket, DeletedBuckets, Piece, list_records
+from dwd.meta.trash.client import Trash
+from dwd.meta.trash.settings import TRASH_PERIOD
+from dwd.meta.view import ControlView
+from dwd.net.keys.data_keys import BUCKET_PURPOSE
+from dwd.objects.at_rest import stale_keyring_error
+from dwd.objects.context import Context, lock_for, propose, read_current_bucket
+from dwd.objects.core.headers import decode_headers, encode_without_writer
+from dwd.objects.documents import FENCED, MIGRATION
+
+IF_ABSENT = Precondition(if_none_match=("*",))
+PIECE_BYTES = 128 * KIB
+BUCKET_REMOVER: ContextVar[Writer] = ContextVar("bucket_remover", default=UNKNOWN)
+"""Who has asked for the bucket deletion that the current task runs."""
+_NOT_KEPT = frozenset({SEEDED, MIGRATION, CLASSIFICATION})
+"""The documents that record progress, and the classification, which returns by itself like the frameworks."""
+
+
+async def restore_entry(
+    context: Context,
+    row: BucketRow,
+    entry: TrashEntry,
+    writer: Writer,
+    *,
+    precondition: Precondition = IF_ABSENT,
+    in_place: bool = False,
+    over_quota: bool = False,
+    deadline: float,
+) -> Receipt:
+    """Makes the entry its key's latest version. With `in_place`, it gets its former ID, time and writer instead.
+
+    Raises NotFound trash.no_such_entry, Conflict objects.precondition_failed, and the errors of a put.
+    """
+    old = entry.object
+    headers = replace(decode_headers(old.headers), restored_until_ms=0)
+    if in_place:
+        writer = read_writer(old.headers)
+    else:
+        headers, writer = replace(headers, origin=None, lock=None), writer._replace(source=old.modified)
+
+    def build_command(now: BucketRow) -> CopyInsideShard:
+        return CopyInsideShard(
+            bucket=now.name,
+            key=old.key,
+            bucket_epoch=now.epoch,
+            source_bucket=now.name,
+            source_key=old.key,
+            source_etag=old.etag,
+            trashed=TrashSource(created=now.created, entry=entry.id, in_place=in_place),
+            headers=add_writer(encode_without_writer(headers), writer),
+            precondition=precondition,
+            versioning=now.versioning,
+            lock=lock_for(context, now, old.key, headers),
+        )
+
+    return await propose(context, row, build_command, deadline=deadline, over_quota=over_quota)
+
+
+async def restore_bucket(context: Context, deleted: DeletedBucket, *, deadline: float) -> BucketRow:
+    """Brings back a deleted bucket with its settings, but without objects. Call it again if it was interrupted.
+
+    Raises AlreadyExists trash.name_taken, NotFound trash.no_such_bucket, or NotFound if its owner no longer exists.
+    """
+    meta, name = context.meta, deleted.name
+    await context.gate.await_open(deadline=deadline)
+    await meta.refresh_view(deadline=deadline)
+    if (row := meta.view.bucket(name)) and row.created != deleted.created:
+        hint = f"copy what you need from the new bucket {name}, delete it, and try again"
+        raise AlreadyExists("trash.name_taken", f"another bucket named {name} has been created since", hint=hint)
+    store = DeletedBuckets(meta, context.clock, context.keys.keyring)
+    record = await store.records.find(deleted.record_name)
+    encoded = b"".join([piece.value.data async for piece in store.pieces.each(f"{deleted.record_name}/")])
+    if record and encoded and (row is None or record.value.is_returning):
+        saved = from_json(Configuration, encoded)
+        if row is None:
+            await store.records.put(record.name, replace(record.value, is_returning=True), expected=record.revision)
+            await _create_again(context, deleted, saved, store.records.decrypt_secret(record), deadline)
+        await _configure_again(context, name, saved, deadline)
+    elif row is None:
+        raise NotFound("trash.no_such_bucket", f"bucket {name} is no longer in the trash")
+    row = await read_current_bucket(context, name, deadline=deadline)
+    await store.forget(deleted)
+    await meta.refresh_view(deadline=deadline)
+    return row
+
+
+def keep_deleted_buckets(context: Context) -> None:
+    """Makes every bucket deletion of this process save the bucket's key and settings, if the bucket has trash."""
+    context.meta.deletion_finalizers.append(partial(_keep_bucket, context))
+
+
+async def _keep_bucket(context: Context, row: BucketRow, _deadline: float) -> None:
+    meta, ring = context.meta, context.keys.keyring
+    totals = await Trash(meta, context.clock).totals(row.name)
+    if not (entries := sum(total.entries for total in totals if total.created == row.created)):
+        return
+    try:
+        key = ring.for_purpose(BUCKET_PURPOSE).open(row.sealed_key, context=row.name.encode())
+    except VersionRefused as error:
+        raise stale_keyring_error() from error
+    if meta.view.bucket(row.name) is None:  # another caller has finished, and the settings are gone
+        return
+    period, remover = TRASH_PERIOD.resolve(meta.view.topology(), Scope(bucket=row.name)), BUCKET_REMOVER.get()
+    deleted = DeletedBucket(
+        name=row.name,
+        created=row.created,
+        owner=row.owner,
+        deleted=stamp_from_unix_ms(context.clock.unix_ms()),
+        user=remover.user,
+        access_key=remover.key,
+        entries=entries,
+        seconds=period.value if period.level is Level.BUCKET else None,
+    )
+    store, encoded = DeletedBuckets(meta, context.clock, ring), to_json(_read_configuration(meta.view, row))
+    if len(others := list_records(meta.view)) >= BUCKETS_MAX:
+        await store.forget(min(reversed(others), key=lambda other: other.entries))
+    await store.records.put(deleted.record_name, deleted, secret=key)
+    pieces = {
+        f"{deleted.record_name}/{zero_padded_name(start)}": Piece(data=encoded[start : start + PIECE_BYTES])
+        for start in range(0, len(encoded), PIECE_BYTES)
+    }
+    for name, piece in pieces.items():
+        await store.pieces.put(name, piece)
+    async for stored in store.pieces.each(f"{deleted.record_name}/"):
+        if stored.name not in pieces:  # left by a canceled deletion
+            await store.pieces.remove(stored.name)
+
+
+def _read_configuration(view: ControlView, row: BucketRow) -> Configuration:
+    return Configuration(
+        policy=row.policy,
+        at_rest=row.at_rest,
+        quota=view.quota(Holder.BUCKET, row.name),
+        federal_quota=view.federal_quota(Holder.BUCKET, row.name),
+        documents={kind: document for kind, document in view.documents(row.name).items() if kind not in _NOT_KEPT},
+        settings={
+            setting.name: setting.value
+            for setting in view.topology().settings
+            if split_key(setting.name)[1].bucket == row.name and not parse_framework_key(setting.name)
+        },
+    )
+
+
+async def _create_again(
+    context: Context, deleted: DeletedBucket, saved: Configuration, key: bytes, deadline: float
+) -> None:
+    if context.meta.view.user(deleted.owner) is None:
+        message = f"user {deleted.owner}, who owned bucket {deleted.name}, no longer exists"
+        raise NotFound("meta.no_such_user", message, hint="create that user, and try again")
+    command = CreateBucket(
+        name=deleted.name,
+        owner=deleted.owner,
+        created=deleted.created,
+        profile=saved.policy.profile,
+        tier=saved.policy.tier,
+        criticality=saved.policy.criticality,
+        allow_fallback=saved.policy.allow_fallback,
+        at_rest=saved.at_rest,
+        sealed_key=context.keys.keyring.for_purpose(BUCKET_PURPOSE).seal(key, context=deleted.name.encode()),
+    )
+    await context.meta.control(command, deadline=deadline)
+    await context.meta.refresh_view(deadline=deadline)
+
+
+async def _configure_again(context: Context, name: str, saved: Configuration, deadline: float) -> None:
+    """Stores the saved settings that the bucket lacks."""
+    meta, view = context.meta, context.meta.view
+    unset = (key for key in saved.settings if not view.topology().setting(key))
+    if edits := tuple(SettingEdit(key=key, value=saved.settings[key]) for key in unset):
+        change = ChangeSettings(edits=edits, by=CLUSTER.user, reason="the bucket returned from the trash")
+        await meta.control(change, deadline=deadline)
+    missing = saved.documents.keys() - view.documents(name).keys()
+    for kind in sorted(missing, key=lambda kind: (kind != VERSIONING, kind)):  # object lock needs versioning
+        await meta.set_bucket_document(name, kind, saved.documents[kind], fenced=kind in FENCED, deadline=deadline)
+    for quota, all_regions in ((saved.quota, False), (saved.federal_quota if view.federation() else NO_QUOTA, True)):
+        if quota != NO_QUOTA:
+            command = SetQuota(holder=Holder.BUCKET, name=name, quota=quota, all_regions=all_regions)
+            await meta.control(command, deadline=deadline)
