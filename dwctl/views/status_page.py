@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from dwctl.tables import Column, Table, format_utc, table, to_rich_text
 from dwd.base.loss_outcomes import describe_outcome
 from dwd.base.redundancy import describe_single_copies
-from dwd.base.units import counted, format_bytes, format_duration, format_time_left, natural_sort_key
+from dwd.base.units import counted, format_bytes, format_duration, format_period, format_time_left, natural_sort_key
 
 if TYPE_CHECKING:
     from rich.console import Group, RenderableType
@@ -35,6 +35,7 @@ def summary_lines(found: admin_pb2.ClusterStatusReply) -> list[str]:
     stored = (usage_line(found), blocks_line(found), render_protection(found), render_capacity(found))
     lines = (
         *stored,
+        render_trash(found),
         *map(render_worst_loss, found.if_lost),
         *render_catching_up(found),
         certificates_line(found),
@@ -174,6 +175,20 @@ def render_capacity(status: admin_pb2.ClusterStatusReply) -> str:
     sizes = f"{format_bytes(capacity.free_bytes)} free of {format_bytes(capacity.total_bytes)}"
     excluded = f", excluding {counted(capacity.devices_excluded, 'device')}" if capacity.devices_excluded else ""
     return f"usable capacity: {sizes} with profile {capacity.profile}{excluded}"
+
+
+def render_trash(status: admin_pb2.ClusterStatusReply) -> str:
+    """Describes how far back the trash reaches. Returns an empty string if the cluster cannot have one yet."""
+    if not status.HasField("trash"):
+        return ""
+    trash = status.trash
+    period = f"period {format_period(trash.period_seconds)}" if trash.period_seconds else "off by default"
+    if not trash.entries:
+        return f"trash: {'empty' if trash.HasField('entries') else 'contents unknown'} ({period})"
+    contents = f"{counted(trash.entries, 'object', commas=True)}, {format_bytes(trash.bytes)}"
+    return (
+        f"trash: reaches back {format_time_left(max(1, trash.reach_seconds))} ({period}); {contents}, counted as free"
+    )
 
 
 def _format_last_known(status: admin_pb2.ClusterStatusReply, previous: str) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -49,6 +50,7 @@ from dwd.blocks.remote_tiers import AWAY, TierStore
 from dwd.blocks.reports import Reports
 from dwd.blocks.write_faults import NO_PLACEMENT, NoPlacement, WriteFault
 from dwd.blocks.writer import BlockWriter, Encoded, WriteRules
+from dwd.meta.disk.reclaiming import SpaceWaiter
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.files import Buffer
 from dwd.runtime.observability import tracing
@@ -70,6 +72,8 @@ class StoreOptions:
     tier: Callable[[], Tier] = lambda: TIER_DEFAULT
     """A callback that returns the cluster's customer tier. It applies to buckets that set no tier of their own."""
     read_balance: Strategy = Strategy.ADAPTIVE
+    space_waiter: SpaceWaiter | None = None
+    """Repeats a write that found the devices full, while the trash gives way."""
 
 
 class ErasureBlockStore:
@@ -119,11 +123,17 @@ class ErasureBlockStore:
         began = self._clock.monotonic()
         layout = self._topology.layout()
         wanted = self.choose_scheme(self.resolve_policy(policy).profile, len(data))
+        write = partial(
+            self._write, data, wanted, layout, owner, deadline, policy.goal, fall_back=policy.allow_fallback
+        )
         try:
             with tracing.span("blocks.write", scheme=wanted.scheme, bytes=len(data)):
-                stored = await self._write(
-                    data, wanted, layout, owner, deadline, policy.goal, fall_back=policy.allow_fallback
-                )
+                try:
+                    stored = await write()
+                except NoSpace as refusal:
+                    if self._options.space_waiter is None:
+                        raise
+                    stored = await self._options.space_waiter.retry(write, refusal, deadline)
         except DwError as error:
             telemetry.ERRORS.add(operation="write", code=error.code)
             raise

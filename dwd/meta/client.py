@@ -49,6 +49,7 @@ from dwd.meta.core.shard.queries import (
 )
 from dwd.meta.core.shard.ranges import prefix_end
 from dwd.meta.core.shard.rows import PlacedBlock, ShardCounts
+from dwd.meta.disk.reclaiming import SpaceWaiter
 from dwd.meta.disk.shortages import DiskShortages
 from dwd.meta.fence_scope import current_fence
 from dwd.meta.freshness import Freshness
@@ -96,6 +97,7 @@ class MetaClient:
         self._holdings: dict[GroupId, tuple[LogIndex, HoldingsAnswer]] = {}
         self._view = ControlView(databases)
         self.disk_shortages = DiskShortages(self._view)
+        self.space_waiter = SpaceWaiter(self._view, clock)
         self._freshness = freshness or Freshness(host, clock)
         self._router = Router(
             node=node,
@@ -107,7 +109,13 @@ class MetaClient:
             rng=rng,
         )
         self._proposer = Proposer(
-            self._router, rng, clock, known_to=databases.known_to, admit=self.disk_shortages.check_command, check=check
+            self._router,
+            rng,
+            clock,
+            known_to=databases.known_to,
+            admit=self.disk_shortages.check_command,
+            check=check,
+            space_waiter=self.space_waiter,
         )
         self.backlogs = BacklogCounter(self.read_group, clock)
         self.deletion_checks: list[deletion.Hook] = []

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import Busy, DeadlineExceeded, DwError, OutcomeUnknown, WrongShard
+from dwd.base.errors import Busy, DeadlineExceeded, DwError, NoSpace, OutcomeUnknown, WrongShard
 from dwd.base.ids import ID_BITS, GroupId
 from dwd.base.notifications import RequestOrigin
 from dwd.meta.codec import encode_envelope
@@ -25,6 +26,7 @@ from dwd.meta.core.sessions import WINDOW_MAX
 from dwd.meta.core.shard.resharding.bounds import make_closed_error
 from dwd.meta.core.stored_texts import reword_error
 from dwd.meta.core.versions import OLDEST
+from dwd.meta.disk.reclaiming import SpaceWaiter
 from dwd.meta.router import Router
 
 IN_FLIGHT_MAX = WINDOW_MAX // 2
@@ -75,13 +77,14 @@ class Proposer:
         known_to: Callable[[GroupId], int] = lambda _group: OLDEST,
         admit: Callable[[GroupId, Command], None] = lambda _group, _command: None,
         check: Callable[[GroupId, Envelope], None] | None = None,
+        space_waiter: SpaceWaiter | None = None,
     ) -> None:
         """Creates a proposer. `known_to` returns the highest version that every member of a group supports.
 
         `admit` may raise to refuse a command, and `check` may raise to refuse its envelope.
         """
         self._check = check
-        self._admit = admit
+        self._admit, self._space_waiter = admit, space_waiter
         self._known_to = known_to
         self._router = router
         self._rng = rng
@@ -112,7 +115,12 @@ class Proposer:
         `seen_version` is a version that the group has already reported to the caller as being in use.
         """
         require_version(command, max(self._known_to(group), seen_version), once=once is not None)
-        self._admit(group, command)
+        try:
+            self._admit(group, command)
+        except NoSpace as refusal:
+            if self._space_waiter is None:
+                raise
+            await self._space_waiter.recheck(partial(self._admit, group, command), refusal, deadline)
         for _ in range(EXPIRED_RETRIES_MAX):
             session = self._sessions.get(group) or await self._ensure_session(group, deadline)
             sequence = session.begin()

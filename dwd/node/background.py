@@ -32,6 +32,7 @@ from dwd.cluster.sharding.resharder import Resharder
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.rows import NodeAddresses
 from dwd.meta.core.control.state import Part
+from dwd.meta.disk.monitor import DiskMonitor
 from dwd.meta.jobs.runner import JobRunner
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.jobs.sweep import FenceSweeper
@@ -125,11 +126,17 @@ class Background:
     workers: WorkerRunner
     finder: Finder
     copy: MetadataCopy | None = None
+    metadata_disk: DiskMonitor | None = None
 
     @classmethod
     @asynccontextmanager
     async def open(
-        cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata
+        cls,
+        node_context: NodeContext,
+        network: Network,
+        storage: Storage,
+        metadata: Metadata,
+        disk: DiskMonitor | None = None,
     ) -> AsyncIterator[Background]:
         """Builds the components and registers the fragment service, without starting any worker."""
         clock, dead_after_ms = node_context.clock, int(node_context.settings.blocks.dead_after_seconds * 1000)
@@ -187,6 +194,7 @@ class Background:
                 workers=workers,
                 finder=build_discovery_worker(node_context, network, metadata.host),
                 copy=copy,
+                metadata_disk=disk,
             )
 
     def start(self, addresses: NodeAddresses) -> None:

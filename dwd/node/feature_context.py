@@ -10,6 +10,7 @@ from functools import partial
 from dwd.api.admin.tokens import role_of_bearer
 from dwd.base.version import VERSION
 from dwd.features.context import FeatureContext
+from dwd.features.trash_space.disks import LocalDisks
 from dwd.meta.copy_status import CopyStatus
 from dwd.meta.core.control.rows import Role
 from dwd.net.pki.peers import Peer, PeerKind
@@ -93,6 +94,9 @@ def _list_components(background: Background) -> Iterator[object]:
     yield from (background.store, background.router, background.purges, background.remotes)
     yield from (background.runner, background.failover, background.object_context)
     yield background.copy.status if background.copy else CopyStatus(node.clock)
+    if (disk := background.metadata_disk) is not None:
+        file_system = node.paths.data.stat().st_dev
+        yield LocalDisks(devices=background.storage.fragments, metadata=disk, metadata_file_system=file_system)
 
 
 def _resolve_role(network: Network, metadata: Metadata, peer: Peer) -> Role:

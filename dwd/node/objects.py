@@ -47,6 +47,7 @@ def make_block_store(
             small_block_bytes=process.settings.blocks.small_block_bytes,
             read_balance=process.settings.blocks.read_balance,
             tier=lambda: TIER.effective_value(meta.view.topology()),
+            space_waiter=meta.space_waiter,
         ),
         depots=tiers,
     )

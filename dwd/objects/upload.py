@@ -20,11 +20,12 @@ from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TypeVar, TypeVarTuple
 
 from dwd.base.blocks import BundleMember, Owner, StoredBlock
 from dwd.base.checksum import crc32c
-from dwd.base.errors import Conflict, DwError, InvalidArgument, OutcomeUnknown
+from dwd.base.errors import Conflict, DwError, InvalidArgument, NoSpace, OutcomeUnknown
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.limits import OBJECT_BYTES_MAX
@@ -136,7 +137,11 @@ class Upload:
 
     async def run(self, body: Body) -> Stored:
         """Stores the whole body. On failure, discards the written blocks and reraises."""
-        self._context.meta.disk_shortages.check_upload(self._row.name, self._key)
+        check_space = partial(self._context.meta.disk_shortages.check_upload, self._row.name, self._key)
+        try:
+            check_space()
+        except NoSpace as refusal:
+            await self._context.meta.space_waiter.recheck(check_space, refusal, self.deadline)
         if body.length is not None and body.length <= self._inline_bytes_max:
             return await self._read_inline(body)
         self._is_small = body.length is not None and body.length <= SMALL_UPLOAD_BYTES

@@ -18,7 +18,7 @@ SECURITY = Board(
 )
 AREAS = {
     "overview": "alerting cluster",
-    "blocks": "blocks depots",
+    "blocks": "blocks depots trash",
     "raft": "meta raft shards",
     "s3": "connections gateway lifecycle notifying objects sql",
     "geo": "conflicts failover geo region",

@@ -94,6 +94,10 @@ class DeviceReport:
     file_system_id: int = 0
     suspect: bool = False
     """Whether the device may lack fragments, and the cluster has not been told yet."""
+    trash: int = 0
+    """The estimated part of `used` that only the trash keeps."""
+    dead: int = 0
+    """The deleted data that awaits compaction. It is in neither `used` nor `free`."""
 
 
 @frozen

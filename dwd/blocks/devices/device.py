@@ -42,6 +42,7 @@ from dwd.blocks.devices.fragments import CopyKey, Fetched, HeldFragment, PutFrag
 from dwd.blocks.devices.held_fragments import list_held_fragments
 from dwd.blocks.devices.marker import Lock, Marker, read_marker, refuses_writes
 from dwd.blocks.devices.space import LOOK_SECONDS, Space
+from dwd.blocks.devices.volumes.compaction import count_dead_bytes
 from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.devices.volumes.index import IndexDamaged
 from dwd.blocks.devices.volumes.sizes import get_compaction_threshold
@@ -92,6 +93,7 @@ class Device:
         self._lock: Lock | None = None
         self._volumes: Volumes | None = None
         self._held: tuple[int, int] = (0, 0)
+        self._dead_bytes = 0
         self._looked_at = float("-inf")
         self._unreadable: set[FragmentKey] = set()
         self.fence = Fence(files, path)
@@ -241,6 +243,8 @@ class Device:
             live_bytes=live,
             errors=self.errors,
             hung=hung,
+            trash_bytes=min(live, self.space.trash),
+            dead_bytes=self._dead_bytes,
             full_seconds=self.space.full_seconds(self._clock.monotonic()),
         )
 
@@ -253,6 +257,7 @@ class Device:
                     await volumes.flush()
             uses = (await volumes.run(volumes.index.get_usage)).values()
             self._held = sum(u.fragments for u in uses), sum(u.bytes for u in uses)
+            self._dead_bytes = await volumes.run(lambda: count_dead_bytes(volumes))
 
     async def check(self) -> None:
         """Checks that the directory is still present and writable, and updates `state`."""

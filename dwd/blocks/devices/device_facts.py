@@ -45,6 +45,10 @@ class DeviceStats:
     """How long client writes have been refused for lack of space, or None if they are accepted."""
     hung: bool = False
     """The disk is not responding, so these are the last known values."""
+    trash_bytes: int = 0
+    """The estimated part of `live_bytes` that only the trash keeps."""
+    dead_bytes: int = 0
+    """The deleted data that awaits compaction."""
 
 
 @frozen

@@ -48,6 +48,10 @@ class DeviceService(Fragments, Purging, Protocol):
         """Makes the device reject writes that use a layout (block placement table) older than the version `epoch`."""
         ...
 
+    async def set_trash_bytes(self, device: DeviceId, size: int) -> None:
+        """Tells the device how much of its data only the trash keeps."""
+        ...
+
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]: ...
 
 

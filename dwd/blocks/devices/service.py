@@ -272,6 +272,10 @@ class LocalFragments:
         async with self.background.hold(size, deadline=deadline, line=device, lend_after=HUNG_SECONDS):
             yield
 
+    async def set_trash_bytes(self, device: DeviceId, size: int) -> None:
+        """Tells the device how much of its data only the trash keeps, which its figures then count as free."""
+        self._get_device(device).space.trash = size
+
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
         return tuple(await asyncio.gather(*(device.stats(recount=recount) for device in self._devices.values())))
 

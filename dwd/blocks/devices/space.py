@@ -26,6 +26,8 @@ class Space:
     def __init__(self, device: DeviceId, sizes: Callable[[int], Sizes]) -> None:
         self.available = 0
         self.total = 0
+        self.trash = 0
+        """The estimated size of the fragments that only the trash keeps."""
         self._device = device
         self._sizes = sizes
         self._full_at: float | None = None

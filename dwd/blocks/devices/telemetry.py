@@ -36,7 +36,7 @@ _USED = gauge(
 )
 _AVAILABLE = gauge(
     "dwd.devices.available",
-    "Space available for client data, excluding the reserve",
+    "Space available for client data, including that of the trash and excluding the reserve",
     "By",
     labels=("device",),
     needed_by=Audience.ON_CALL,
@@ -59,7 +59,7 @@ def watch_space(spaces: Callable[[], Mapping[DeviceId, Space]]) -> Callable[[], 
     watches = ExitStack()
     watches.callback(_CAPACITY.watch(make_reader(lambda space: space.total)))
     watches.callback(_USED.watch(make_reader(lambda space: space.total - space.available)))
-    watches.callback(_AVAILABLE.watch(make_reader(lambda space: max(0, space.available - space.reserve))))
+    watches.callback(_AVAILABLE.watch(make_reader(lambda space: max(0, space.available + space.trash - space.reserve))))
     return watches.close
 
 

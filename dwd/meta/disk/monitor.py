@@ -48,6 +48,8 @@ class DiskMonitor:
         self.free = self.total = 0
         self.reusable = 0
         """The bytes of free pages in the databases of shards. New rows fill them first."""
+        self.trash = 0
+        """The estimated bytes of the disk that the trash would give back. The gauge counts them as available."""
         self.is_full = False
         """Whether only the space reserved for deletes and administration is left."""
         self.is_low = False
@@ -95,7 +97,7 @@ class DiskMonitor:
     async def run(self) -> None:
         """Measures the disk periodically until canceled."""
         stops = (
-            AVAILABLE.watch(lambda: [(self.available, {})] if self.total else []),
+            AVAILABLE.watch(lambda: [(self.available + self.trash, {})] if self.total else []),
             CAPACITY.watch(lambda: [(self.total, {})] if self.total else []),
         )
         try:

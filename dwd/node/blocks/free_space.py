@@ -78,7 +78,8 @@ class FreeSpaceWorker:
                 level = FreeSpace.AMPLE
             elif (usage := measured.get(row.device)) is not None:
                 used_bytes = usage.total_bytes - usage.available_bytes - self._foreign_bytes.get(row.device, 0)
-                level = classify_free_space(max(0, usage.available_bytes - usage.reserve_bytes), used_bytes, reported)
+                free_bytes = max(0, usage.available_bytes + usage.trash_bytes - usage.reserve_bytes)
+                level = classify_free_space(free_bytes, used_bytes - usage.trash_bytes, reported)
             if level is not reported:
                 changes.append((row.device, level))
         return changes

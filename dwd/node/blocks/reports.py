@@ -67,6 +67,8 @@ class NodeBlockReports:
                     full_seconds=usage.full_seconds if usage is not None else None,
                     hung=usage is not None and usage.hung,
                     suspect=bool(device.suspect),
+                    trash=usage.trash_bytes if usage is not None else 0,
+                    dead=usage.dead_bytes if usage is not None else 0,
                 )
             )
         return tuple(reports)

@@ -113,6 +113,9 @@ class ProcessFragments:
         """Makes the device reject writes that use a layout (placement table) older than version `epoch`."""
         await process_of(self.processes, device).call(DeviceServer.raise_fence, epoch)
 
+    async def set_trash_bytes(self, device: DeviceId, size: int) -> None:
+        await process_of(self.processes, device).call(DeviceServer.set_trash_bytes, size)
+
     async def stats(self, *, recount: bool = True) -> tuple[DeviceStats, ...]:
         results = await asyncio.gather(*(process.stats(recount=recount) for process in self.processes.values()))
         return tuple(filter(None, results))

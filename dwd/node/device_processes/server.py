@@ -106,6 +106,9 @@ class DeviceServer:
         """Returns whether the device can be opened again."""
         return self._device is None or await self._device.may_return()
 
+    async def set_trash_bytes(self, size: int) -> None:
+        await self._host.fragments.set_trash_bytes(self._id, size)
+
     async def stats(self, recount: bool) -> tuple[DeviceStats, ...]:
         return await self._host.fragments.stats(recount=recount)
 

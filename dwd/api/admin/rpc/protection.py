@@ -94,6 +94,7 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
     infos = {placed.device: info for placed in layout.devices if (info := reported.get(hex_id(placed.device)))}
     free = _divide_free_space(infos)
     total = {device: free[device] + info.used_bytes for device, info in infos.items()}
+    free = {device: free[device] + info.trash_bytes for device, info in infos.items()}
     capacity = pb.UsableCapacity(
         profile=profile.scheme,
         total_bytes=compute_usable_bytes(layout.devices, total, profile),

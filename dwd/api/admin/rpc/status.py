@@ -119,6 +119,7 @@ def _describe_device(node: NodeId, device: DeviceReport, now_ms: int) -> pb.Devi
         free_bytes=device.free,
         total_bytes=device.total,
         reserve_bytes=device.reserve,
+        trash_bytes=device.trash,
         file_system_id=device.file_system_id,
         fragments=device.fragments,
         reason=reason,

@@ -109,8 +109,11 @@ async def _load_capacity(view: View) -> Values:
     )
     serving = [device for device in status.devices if device.state not in {"lost", "retired"}]
     devices = [device for device in serving if device.total_bytes]
-    total, free = sum(device.total_bytes for device in devices), sum(device.free_bytes for device in devices)
-    fullest = min(devices, key=lambda device: device.free_bytes / device.total_bytes, default=None)
+    total = sum(device.total_bytes for device in devices)
+    free = sum(device.free_bytes + device.trash_bytes for device in devices)
+    fullest = min(
+        devices, key=lambda device: (device.free_bytes + device.trash_bytes) / device.total_bytes, default=None
+    )
     trends = [decline_per_second(values, HOUR_SECONDS) for values in past.series(0).values()]
     falls = [fall for fall in trends if fall is not None]
     fall = sum(falls) if falls else None

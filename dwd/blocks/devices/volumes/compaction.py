@@ -99,6 +99,15 @@ async def choose_sparse_volume(
     return segment
 
 
+def count_dead_bytes(volumes: Volumes) -> int:
+    """Estimates the space that compacting every volume would free. Runs on a worker thread."""
+    tail = volumes.tail
+    return sum(
+        written - live if live or segment == tail.segment else volumes.policy.segment_bytes
+        for segment, (live, written) in _measure_volumes(volumes, tail).items()
+    )
+
+
 def _measure_volumes(volumes: Volumes, tail: Tail) -> dict[int, tuple[int, int]]:
     """Returns the live and the written bytes of each volume.
 

@@ -62,12 +62,15 @@ def decode_node_reports(replies: Mapping[NodeId, pb.NodeStatusReply], groups: Se
 
 
 def decode_spaces(replies: Iterable[pb.NodeStatusReply], *, only_readable: bool) -> dict[DeviceId, Space]:
-    """Returns the space of each device that reported it. A hung device reports its last known values."""
+    """Returns the space of each device that reported it, with that of the trash as free.
+
+    A hung device reports its last known values.
+    """
     return {
         DeviceId(parse_hex_id(device.id)): Space(
-            free=device.free_bytes,
+            free=device.free_bytes + device.trash_bytes,
             total=device.total_bytes,
-            used=device.used_bytes,
+            used=device.used_bytes - device.trash_bytes,
             reserve=device.reserve_bytes if device.state == "active" else device.free_bytes,
             disks=_decode_disk_sets(device.disks),
             is_rotating=device.rotating,

@@ -83,6 +83,7 @@ async def _measure_local_space(context: FeatureContext) -> pb.GetFreeSpaceReply:
                 node=hex_id(context.node),
                 used_bytes=report.used,
                 free_bytes=report.free,
+                trash_bytes=report.trash,
                 total_bytes=report.total,
                 file_system_id=report.file_system_id,
             )

@@ -64,6 +64,7 @@ class ClusterStatusReply(_message.Message):
     UPGRADE_FIELD_NUMBER: _builtins.int
     IF_LOST_FIELD_NUMBER: _builtins.int
     CATCHING_UP_FIELD_NUMBER: _builtins.int
+    TRASH_FIELD_NUMBER: _builtins.int
     cluster_id: _builtins.str
     cluster_name: _builtins.str
     health: _builtins.str
@@ -131,6 +132,10 @@ class ClusterStatusReply(_message.Message):
     def catching_up(self) -> _containers.RepeatedCompositeFieldContainer[Global___CatchUp]:
         """The nodes that are up, but whose replicas are far behind their leaders."""
 
+    @_builtins.property
+    def trash(self) -> Global___TrashStatus:
+        """Absent until the upgrade to release 1.5 is finalized."""
+
     def __init__(
         self,
         *,
@@ -159,14 +164,58 @@ class ClusterStatusReply(_message.Message):
         upgrade: _builtins.str = ...,
         if_lost: _abc.Iterable[Global___WorstLoss] | None = ...,
         catching_up: _abc.Iterable[Global___CatchUp] | None = ...,
+        trash: Global___TrashStatus | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "last_known", b"last_known", "redundancy", b"redundancy", "trash", b"trash", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["alerts", b"alerts", "answered_by", b"answered_by", "authorities", b"authorities", "by_shard", b"by_shard", "catching_up", b"catching_up", "cluster_id", b"cluster_id", "cluster_name", b"cluster_name", "devices", b"devices", "groups", b"groups", "health", b"health", "if_lost", b"if_lost", "last_known", b"last_known", "layout_epoch", b"layout_epoch", "nodes", b"nodes", "now_unix_ms", b"now_unix_ms", "operators", b"operators", "reasons", b"reasons", "recovery_epoch", b"recovery_epoch", "redundancy", b"redundancy", "regions", b"regions", "trash", b"trash", "uncounted_shards", b"uncounted_shards", "unknown_shards", b"unknown_shards", "upgrade", b"upgrade", "usable_capacity", b"usable_capacity", "usage", b"usage"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ClusterStatusReply: _TypeAlias = ClusterStatusReply  # noqa: Y015
+
+@_typing.final
+class TrashStatus(_message.Message):
+    """The deleted and overwritten objects that can still be restored. The contents are absent if a shard did not respond."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    PERIOD_SECONDS_FIELD_NUMBER: _builtins.int
+    ENTRIES_FIELD_NUMBER: _builtins.int
+    BYTES_FIELD_NUMBER: _builtins.int
+    REACH_SECONDS_FIELD_NUMBER: _builtins.int
+    period_seconds: _builtins.int
+    """The period of buckets that set none. 0 if they keep no trash."""
+    entries: _builtins.int
+    bytes: _builtins.int
+    reach_seconds: _builtins.float
+    """The age of the oldest entry."""
+    def __init__(
+        self,
+        *,
+        period_seconds: _builtins.int = ...,
+        entries: _builtins.int | None = ...,
+        bytes: _builtins.int | None = ...,
+        reach_seconds: _builtins.float | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_bytes", b"_bytes", "_entries", b"_entries", "_reach_seconds", b"_reach_seconds", "bytes", b"bytes", "entries", b"entries", "reach_seconds", b"reach_seconds"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_bytes", b"_bytes", "_entries", b"_entries", "_reach_seconds", b"_reach_seconds", "bytes", b"bytes", "entries", b"entries", "period_seconds", b"period_seconds", "reach_seconds", b"reach_seconds"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__bytes: _TypeAlias = _typing.Literal["bytes"]  # noqa: Y015
+    _WhichOneofArgType__bytes: _TypeAlias = _typing.Literal["_bytes", b"_bytes"]  # noqa: Y015
+    _WhichOneofReturnType__entries: _TypeAlias = _typing.Literal["entries"]  # noqa: Y015
+    _WhichOneofArgType__entries: _TypeAlias = _typing.Literal["_entries", b"_entries"]  # noqa: Y015
+    _WhichOneofReturnType__reach_seconds: _TypeAlias = _typing.Literal["reach_seconds"]  # noqa: Y015
+    _WhichOneofArgType__reach_seconds: _TypeAlias = _typing.Literal["_reach_seconds", b"_reach_seconds"]  # noqa: Y015
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__bytes) -> _WhichOneofReturnType__bytes | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__entries) -> _WhichOneofReturnType__entries | None: ...
+    @_typing.overload
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__reach_seconds) -> _WhichOneofReturnType__reach_seconds | None: ...
+
+Global___TrashStatus: _TypeAlias = TrashStatus  # noqa: Y015
 
 @_typing.final
 class CatchUp(_message.Message):
@@ -928,6 +977,7 @@ class DeviceInfo(_message.Message):
     RESERVE_BYTES_FIELD_NUMBER: _builtins.int
     DISKS_FIELD_NUMBER: _builtins.int
     ROTATING_FIELD_NUMBER: _builtins.int
+    TRASH_BYTES_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     node: _builtins.str
     path: _builtins.str
@@ -948,6 +998,8 @@ class DeviceInfo(_message.Message):
     """The part of the free space that clients may not use."""
     rotating: _builtins.bool
     """Whether the device lies on a hard disk."""
+    trash_bytes: _builtins.int
+    """The estimated part of `used_bytes` that the trash gives back when it is needed."""
     @_builtins.property
     def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskSet]:
         """The physical disks or the pool under the device. Empty if unknown."""
@@ -970,10 +1022,11 @@ class DeviceInfo(_message.Message):
         reserve_bytes: _builtins.int = ...,
         disks: _abc.Iterable[Global___DiskSet] | None = ...,
         rotating: _builtins.bool = ...,
+        trash_bytes: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "fragments", b"fragments", "free_bytes", b"free_bytes", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "disks", b"disks", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "rotating", b"rotating", "state", b"state", "total_bytes", b"total_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_fragments", b"_fragments", "_free_bytes", b"_free_bytes", "_total_bytes", b"_total_bytes", "_used_bytes", b"_used_bytes", "disks", b"disks", "file_system_id", b"file_system_id", "fragments", b"fragments", "free_bytes", b"free_bytes", "full_since_unix_ms", b"full_since_unix_ms", "id", b"id", "node", b"node", "path", b"path", "reason", b"reason", "reserve_bytes", b"reserve_bytes", "rotating", b"rotating", "state", b"state", "total_bytes", b"total_bytes", "trash_bytes", b"trash_bytes", "used_bytes", b"used_bytes", "weight", b"weight"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__fragments: _TypeAlias = _typing.Literal["fragments"]  # noqa: Y015
     _WhichOneofArgType__fragments: _TypeAlias = _typing.Literal["_fragments", b"_fragments"]  # noqa: Y015

@@ -1,0 +1,79 @@
+"""Recognizes from samples of its object count that most of a bucket was deleted, and whether that is routine."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from dwd.base.frozen import frozen
+from dwd.base.units import DAY_MS
+
+OBJECTS_MIN = 20
+PAUSE_MS = 3 * 60_000
+"""Deletions with no longer pause between them belong together."""
+ALERT_MS = DAY_MS
+OCCASION_MS = 3_600_000
+"""Emptyings this close together count once, so that repeated attacks and undos do not become routine."""
+ROUTINE_OCCASIONS = 3
+ROUTINE_MS = 70 * DAY_MS
+"""The time in which ROUTINE_OCCASIONS make a routine. It covers a monthly cleanup."""
+
+
+@frozen
+class Decline:
+    """A fall from a count of `objects`, which was last seen at `since_ms`.
+
+    If the count was still rising then, the deletions may have begun as early as `earliest_ms`.
+    """
+
+    objects: int
+    since_ms: int
+    earliest_ms: int
+
+
+@dataclass(slots=True, kw_only=True)
+class ObjectCount:
+    """The latest sample of one bucket."""
+
+    objects: int
+    seen_ms: int
+    rose_after_ms: int = 0
+    """The time of the previous sample, if that was lower."""
+    fell_ms: int = 0
+    decline: Decline | None = None
+
+    def add(self, objects: int, now_ms: int) -> Decline | None:
+        """Records a sample. Returns the current decline if it has taken most of the objects."""
+        if self.decline and (objects >= self.decline.objects or self.seen_ms - self.fell_ms > PAUSE_MS):
+            self.decline = None
+        if objects < self.objects:
+            self.fell_ms = now_ms
+            self.decline = self.decline or Decline(
+                objects=self.objects, since_ms=self.seen_ms, earliest_ms=self.rose_after_ms or self.seen_ms
+            )
+        self.rose_after_ms = self.seen_ms if objects > self.objects else 0
+        self.objects, self.seen_ms = objects, now_ms
+        before = self.decline.objects if self.decline else 0
+        return self.decline if before >= OBJECTS_MIN and 2 * objects < before else None
+
+
+@frozen
+class Emptying:
+    """The latest emptying of a bucket that had `objects`. `occasions_ms` includes it."""
+
+    objects: int
+    since_ms: int
+    noticed_ms: int
+    occasions_ms: tuple[int, ...]
+    is_refilled: bool = False
+
+    def is_open(self, now_ms: int) -> bool:
+        return not self.is_refilled and now_ms < self.noticed_ms + ALERT_MS
+
+    def is_alarming(self, now_ms: int) -> bool:
+        return self.is_open(now_ms) and len(self.occasions_ms) < ROUTINE_OCCASIONS
+
+
+def add_occasion(earlier_ms: tuple[int, ...], now_ms: int) -> tuple[int, ...]:
+    """Returns the recent occasions of a bucket that has just been emptied."""
+    recent = tuple(at for at in earlier_ms if now_ms - at < ROUTINE_MS)
+    return recent if recent and now_ms - recent[-1] < OCCASION_MS else (*recent, now_ms)[-ROUTINE_OCCASIONS:]

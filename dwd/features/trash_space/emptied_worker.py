@@ -1,0 +1,174 @@
+"""Watches the buckets' object counts on the control group's leader, and records those that lose most of them.
+
+Usage counters include old versions and delete markers. A versioned bucket is therefore counted by listing it, up to
+LISTED_MAX. A larger one is reported once fewer than half that many objects are left.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+
+from dwd.api.admin.points import SYSTEM_BUCKETS
+from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.limits import CALL_SECONDS
+from dwd.base.units import format_instant
+from dwd.base.versions import Versioning
+from dwd.features.context import FeatureContext
+from dwd.features.trash_space.core.emptying import (
+    ALERT_MS,
+    OBJECTS_MIN,
+    PAUSE_MS,
+    Decline,
+    Emptying,
+    ObjectCount,
+    add_occasion,
+)
+from dwd.features.trash_space.signals import EMPTIED
+from dwd.features.trash_space.survey import get_survey
+from dwd.meta.core.shard.queries import ListObjects, ListVersions
+from dwd.meta.core.shard.trash.commands import Cause, ListTrash
+from dwd.meta.records import Records
+from dwd.meta.trash.client import Trash
+from dwd.runtime.observability.metrics import Reading
+from dwd.runtime.worker import UNTIL_CHANGE, Progress
+
+KIND = "trash.emptied"
+RECORDS_MAX = 500
+ALERTS_MAX = 50
+SAMPLE_SECONDS = 2.0
+SECONDS_PER_ROW = 0.005
+"""The pause for each usage row or listed object. It keeps the cost of sampling below a hundredth of a core."""
+REMOTE_SECONDS = 120.0
+LISTED_MAX = 1_000
+SEARCHED_PAGES_MAX = 10
+REFILLED_SHARE = 0.75
+
+
+class EmptiedBucketWorker:
+    name = "trash.emptied"
+    quiet_seconds = UNTIL_CHANGE
+
+    def __init__(self, context: FeatureContext) -> None:
+        self._context, self._meta, self._clock = context, context.meta, context.clock
+        self._survey = get_survey(context)
+        self._records = Records(KIND, Emptying, meta=context.meta, clock=context.clock)
+        self._counts: dict[str, ObjectCount] = {}
+        self._versions = Counter[str]()
+        self._sampled_ms = 0
+        self.idle_seconds = SAMPLE_SECONDS
+
+    def read_gauge(self) -> Reading:
+        """Returns the latest emptyings. Those that have ended stay for a while as 0, which resolves their alerts."""
+        now_ms = self._clock.unix_ms()
+        records = self._records.read_local(self._meta.view) if self._meta.leads(CONTROL_GROUP) else ()
+        recent = [kept for kept in records if now_ms < kept.value.noticed_ms + 2 * ALERT_MS]
+        recent.sort(key=lambda kept: (kept.value.is_alarming(now_ms), kept.value.noticed_ms), reverse=True)
+        return [
+            (int(kept.value.is_alarming(now_ms)), {"bucket": kept.name, "since": format_instant(kept.value.since_ms)})
+            for kept in recent[:ALERTS_MAX]
+        ]
+
+    async def work(self) -> Progress:
+        """Takes one sample of every bucket, unless a shard cannot be read."""
+        if not self._meta.leads(CONTROL_GROUP):
+            self._counts.clear()
+            self._sampled_ms = 0
+            return Progress.IDLE
+        now_ms, survey = self._clock.unix_ms(), self._survey
+        if await survey.refresh(remote_seconds=REMOTE_SECONDS) or survey.shards.keys() != set(self._meta.shards()):
+            return Progress.IDLE
+        versions = Counter[str]()
+        for shard in survey.shards.values():
+            versions.update({usage.bucket: usage.objects for usage in shard.usage})
+        self.idle_seconds = SAMPLE_SECONDS + SECONDS_PER_ROW * len(versions)
+        recorded = {kept.name: kept.value for kept in self._records.read_local(self._meta.view)}
+        for bucket in {name for name, count in versions.items() if count >= OBJECTS_MIN} | self._counts.keys():
+            await self._sample(bucket, versions[bucket], recorded.get(bucket), now_ms)
+        self._versions, self._sampled_ms = versions, now_ms
+        return Progress.IDLE
+
+    async def _sample(self, bucket: str, versions: int, last: Emptying | None, now_ms: int) -> None:
+        count = self._counts.get(bucket)
+        is_unchanged = versions == self._versions[bucket]
+        objects = count.objects if count and is_unchanged else await self._count_objects(bucket, versions)
+        count = self._counts[bucket] = count or ObjectCount(objects=0, seen_ms=self._sampled_ms)
+        decline = count.add(objects, now_ms)
+        if last is not None and last.is_open(now_ms):
+            count.decline = None
+            if objects >= REFILLED_SHARE * last.objects:
+                await self._records.put(bucket, replace(last, is_refilled=True))
+        elif decline is not None:
+            await self._record(bucket, decline, last)
+            count.decline = None
+        if not versions and count.decline is None:
+            del self._counts[bucket]
+
+    async def _count_objects(self, bucket: str, versions: int) -> int:
+        if not self._is_versioned(bucket):
+            return versions
+        page = await self._meta.list_objects(ListObjects(bucket=bucket, limit=LISTED_MAX), deadline=self._deadline())
+        self.idle_seconds += SECONDS_PER_ROW * len(page.objects)
+        if not page.truncated:
+            return len(page.objects)
+        known = self._counts.get(bucket)  # it may be from before versioning was enabled
+        return max(LISTED_MAX, known.objects if known else 0)
+
+    async def _record(self, bucket: str, decline: Decline, last: Emptying | None) -> None:
+        view, now_ms = self._meta.view, self._clock.unix_ms()
+        if any(is_system(view, bucket) for is_system in await SYSTEM_BUCKETS.load_active(self._context)):
+            return
+        emptying = Emptying(
+            objects=decline.objects,
+            since_ms=await self._find_start_ms(bucket, decline),
+            noticed_ms=now_ms,
+            occasions_ms=add_occasion(last.occasions_ms if last else (), now_ms),
+        )
+        await self._records.put(bucket, emptying)
+        for kept in sorted(self._records.read_local(view), key=lambda kept: kept.value.noticed_ms)[:-RECORDS_MAX]:
+            await self._records.remove(kept.name)
+
+    async def _find_start_ms(self, bucket: str, decline: Decline) -> int:
+        """Returns a time just before the first deletion, so that an undo keeps the uploads that preceded it."""
+        has_remote_shards = not all(map(self._meta.position, self._meta.holders(bucket)))
+        earliest_ms = decline.earliest_ms - (int(REMOTE_SECONDS * 1000) if has_remote_shards else 0)
+        if self._is_versioned(bucket):
+            # A bucket that was too large to count may have been shrinking for long.
+            earliest_ms = earliest_ms if decline.objects < LISTED_MAX else earliest_ms - ALERT_MS
+            page = await self._meta.list_versions(ListVersions(bucket=bucket), deadline=self._deadline())
+            markers = [stamp_ms(row.modified) for row in page.versions if row.marker and row.latest]
+            if recent := sorted(at for at in markers if at >= earliest_ms):
+                middle_ms = recent[len(recent) // 2]
+                first_ms = next(at for at in recent if at >= middle_ms - PAUSE_MS) - 1
+                return min(first_ms, decline.since_ms) if page.truncated else first_ms
+            earliest_ms = decline.earliest_ms
+        first = await self._find_first_deletion(bucket, stamp_from_unix_ms(earliest_ms))
+        return earliest_ms if first is None else stamp_ms(first) - 1
+
+    async def _find_first_deletion(self, bucket: str, since: Stamp) -> Stamp | None:
+        """Searches the trash. Returns None if it has no deletion since then, or too many entries to read."""
+        created = max((total.created for total in self._survey.list_totals() if total.bucket == bucket), default=None)
+        if created is None:
+            return None
+        query, deletions = ListTrash(bucket=bucket, created=created, since=since, by_time=True), list[Stamp]()
+        for _ in range(SEARCHED_PAGES_MAX):
+            page = await Trash(self._meta, self._clock).page(query)
+            deletions += (entry.removed for entry in page.entries if entry.cause is not Cause.OVERWRITE)
+            if page.next is None:
+                return min(deletions, default=None)
+            query = replace(query, after=page.next)
+        return None
+
+    def _is_versioned(self, bucket: str) -> bool:
+        row = self._meta.view.bucket(bucket)
+        return row is not None and row.versioning is not Versioning.OFF
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + CALL_SECONDS
+
+
+def build_workers(context: FeatureContext) -> tuple[EmptiedBucketWorker]:
+    """Builds the worker, and exports the gauge behind the alert."""
+    worker = EmptiedBucketWorker(context)
+    context.stack.callback(EMPTIED.watch(worker.read_gauge))
+    return (worker,)

@@ -1,0 +1,104 @@
+"""Reads the usage and the trash of every shard, without waking idle shards."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Iterable
+
+from dwd.base.errors import DwError
+from dwd.base.frozen import frozen
+from dwd.base.ids import GroupId, LogIndex, stamp_ms
+from dwd.features.context import FeatureContext, per_node
+from dwd.meta.core.shard.queries import GetCounts, GetUsage
+from dwd.meta.core.shard.rows import Usage
+from dwd.meta.core.shard.trash.commands import GetTrashTotals, TrashTotal
+
+READ_SECONDS = 2.0
+READS_AT_ONCE = 16
+
+
+@frozen
+class ShardSurvey:
+    """The figures of one shard. `position` is 0 if this node has no replica."""
+
+    position: LogIndex
+    read_at: float
+    usage: tuple[Usage, ...]
+    trash: tuple[TrashTotal, ...]
+    is_collecting: bool
+    """Whether deleted blocks are still on their way to the devices' free space."""
+
+
+class Survey:
+    """Holds the last known figures of the shards."""
+
+    def __init__(self, context: FeatureContext) -> None:
+        self._meta, self._clock = context.meta, context.clock
+        self._reading = asyncio.Semaphore(READS_AT_ONCE)
+        self.shards: dict[GroupId, ShardSurvey] = {}
+
+    def list_totals(self) -> list[TrashTotal]:
+        return [total for shard in self.shards.values() for total in shard.trash]
+
+    async def refresh(self, *, remote_seconds: float) -> Collection[GroupId]:
+        """Reads the local replicas that have changed, and other shards once their figures are `remote_seconds` old.
+
+        Returns the shards that could not be read.
+        """
+        groups, now = self._meta.shards(), self._clock.monotonic()
+        self.shards = {group: self.shards[group] for group in groups if group in self.shards}
+        unread: set[GroupId] = set()
+
+        def is_current(group: GroupId) -> bool:
+            known, position = self.shards.get(group), self._meta.position(group)
+            if known is None:
+                return False
+            return known.position == position if position else now < known.read_at + remote_seconds
+
+        async def read(group: GroupId) -> None:
+            try:
+                async with self._reading:
+                    await self.read_shard(group)
+            except DwError:
+                unread.add(group)
+
+        await asyncio.gather(*(read(group) for group in groups if not is_current(group)))
+        return unread
+
+    async def read_shard(self, group: GroupId, *, linearizable: bool = False) -> None:
+        """Reads one shard. Raises whatever a query raises."""
+        read = self._meta.read_group if linearizable else self._meta.read_nearby
+        position, now = self._meta.position(group), self._clock.monotonic()
+        usage: list[Usage] = []
+        trash: list[TrashTotal] = []
+        more = True
+        while more:
+            page = await read(group, GetUsage(after=usage[-1].bucket if usage else ""), deadline=self._deadline())
+            usage += page.buckets
+            more = page.more
+        more = True
+        while more:
+            query = GetTrashTotals(after=trash[-1].bucket if trash else "")
+            totals = await read(group, query, deadline=self._deadline())
+            trash += totals.buckets
+            more = totals.more
+        counts = await read(group, GetCounts(), deadline=self._deadline())
+        if group in self._meta.shards() and (group not in self.shards or self.shards[group].read_at <= now):
+            self.shards[group] = ShardSurvey(
+                position=position,
+                read_at=now,
+                usage=tuple(usage),
+                trash=tuple(total for total in trash if total.entries),
+                is_collecting=bool(counts.gc_waiting or counts.drains_waiting),
+            )
+
+    def _deadline(self) -> float:
+        return self._clock.monotonic() + READ_SECONDS
+
+
+get_survey = per_node(Survey)
+
+
+def compute_reach_seconds(totals: Iterable[TrashTotal], now_ms: int) -> float:
+    """Returns the age of the oldest entry, or 0 for an empty trash."""
+    return max(0, now_ms - min((stamp_ms(total.oldest) for total in totals), default=now_ms)) / 1000
