@@ -73,6 +73,7 @@ GROUPS = {
     "drill": ("dwctl.commands.features.drills", "Run disaster recovery drills and measure the results."),
     "geo": ("dwctl.commands.regions.geo", "Monitor and manage replication between regions."),
     "backup": ("dwctl.commands.features.backup.backup", "Manage backups: repositories, policies, verification."),
+    "trash": ("dwctl.commands.features.trash", "Recover deleted objects: list, restore, purge."),
     "runbook": ("dwctl.commands.features.runbooks", "Test and run procedures, with approvals and undo."),
     "remote": ("dwctl.commands.objects.remote", "Manage remote S3 servers: add, list, remove."),
     "storage-class": ("dwctl.commands.objects.storage_class", "Manage S3 storage classes: list, set."),
@@ -127,7 +128,7 @@ VERBS = {
 HEADINGS = {
     "Everyday": ("status", "top", "doctor", "why", "events", "alert", "node", "bucket", "object", "console"),
     "Cluster": ("cluster", "device", "layout", "topology", "heal", "scrub", "shard", "raft", "upgrade", "settings"),
-    "Data": ("profile", "lifecycle", "storage-class", "remote", "migrate", "sql"),
+    "Data": ("profile", "lifecycle", "trash", "storage-class", "remote", "migrate", "sql"),
     "Users and access": (
         "user",
         "key",

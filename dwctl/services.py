@@ -67,6 +67,7 @@ if TYPE_CHECKING:
         sql_views_pb2_grpc,
         tokens_pb2_grpc,
         topology_pb2_grpc,
+        trash_pb2_grpc,
         undo_pb2_grpc,
         upgrades_pb2_grpc,
         validation_pb2_grpc,
@@ -113,6 +114,8 @@ class Services:
     cluster_file: cached_property[cluster_file_pb2_grpc.ClusterFileStub] = _make_stub_property(
         "cluster_file", "ClusterFileStub"
     )
+    trash_pb = _make_messages_property("trash")
+    trash: cached_property[trash_pb2_grpc.TrashStub] = _make_stub_property("trash", "TrashStub")
     undo_pb = _make_messages_property("undo")
     undo: cached_property[undo_pb2_grpc.UndoStub] = _make_stub_property("undo", "UndoStub")
     classes_pb = _make_messages_property("classes")

@@ -25,6 +25,13 @@ REGION_FAILOVER = {
     "to": "The region that takes them; default: the one with the highest priority.",
     **REASON,
 }
+TRASH = {
+    **BUCKET,
+    **PREFIX,
+    "exact": "`true` treats the prefix as a whole key.",
+    "entry": "Only the entry of that key with this ID.",
+    "bucket_id": "One of several buckets that have had the name.",
+}
 TRANSFER = {
     "remote*": "The remote.",
     "there*": "The remote's bucket.",
@@ -162,6 +169,12 @@ ARGUMENTS: dict[str, dict[str, str]] = {
     "shard.split": {
         **SHARD,
         "at": "The first key of the upper half: bucket, NUL and key, in hex.",
+    },
+    "trash.purge": TRASH,
+    "trash.restore": {
+        **TRASH,
+        "since": "Only what was removed from this time on.",
+        "replace": "`true` also restores keys that have an object.",
     },
     "upgrade.finalize": {"rows_per_second": "The rate limit for migrations."},
     "upgrade.regions": {

@@ -78,6 +78,8 @@ _WORDS: Mapping[str, Mapping[str, Rewrite]] = {
     "failover.zone": {"return": _YES},
     "object.delete": {"versions": _normalize_choice},
     "scrub": {"speed": _normalize_choice},
+    "trash.purge": {"exact": _TRUE},
+    "trash.restore": {"exact": _TRUE, "replace": _TRUE},
 }
 
 
@@ -101,6 +103,8 @@ def normalize_values(kind: str, arguments: Mapping[str, str], now_unix_ms: int) 
         rewrites["at"] = partial(normalize_restore_time, now_unix_ms=now_unix_ms)
     if kind == "bucket.undo":
         rewrites["since"] = lambda text: format_instant(parse_time(text, now_unix_ms, code="undo.arguments"))
+    if kind == "trash.restore":
+        rewrites["since"] = lambda text: format_instant(parse_time(text, now_unix_ms, code="trash.arguments"))
     return _apply_rewrites(arguments, rewrites)
 
 

@@ -16,6 +16,7 @@ from dwd.features.readiness.feature import FEATURE as READINESS
 from dwd.features.runbooks.feature import FEATURE as RUNBOOKS
 from dwd.features.slo.feature import FEATURE as SLO
 from dwd.features.sql.feature import FEATURE as SQL
+from dwd.features.trash.feature import FEATURE as TRASH
 from dwd.features.trash_space.feature import FEATURE as TRASH_SPACE
 from dwd.features.undo.feature import FEATURE as UNDO
 from dwd.features.upgrade.feature import FEATURE as UPGRADE
@@ -30,6 +31,7 @@ FEATURES = (
     VULNERABILITIES,
     SLO,
     BACKUP,
+    TRASH,
     UNDO,
     DRILLS,
     RUNBOOKS,

@@ -201,3 +201,28 @@ def test_directory_user_makes_a_key_that_ends_with_their_access(company, browser
         tab.reload()
         expect(tab.locator("#directory")).to_be_visible()
         assert faults == []
+
+
+def test_user_restores_files_from_the_trash(company, browser):
+    company.do("user", "create", "tom")
+    key, tab = company.create_key(user="tom"), new_tab(browser)
+    s3 = company.client(key)
+    s3.create_bucket(Bucket="drafts")
+    for name in ("budget.ods", MARKUP_KEY):
+        s3.put_object(Bucket="drafts", Key=name, Body=b"1")
+        s3.delete_object(Bucket="drafts", Key=name)
+    for body in (b"good", b"bad"):
+        s3.put_object(Bucket="drafts", Key="notes.txt", Body=body)
+    tab.on("dialog", lambda dialog: dialog.accept())
+    tab.goto(company.origin)
+    tab.get_by_label("Access key ID").fill(key["user"])
+    tab.get_by_label("Secret").fill(key["key"])
+    press(tab, "Sign in")
+    press(tab, "drafts", "link")
+    press(tab, "Trash", "link")
+    assert examine(tab, "user trash") == []
+    press(tab, "Restore 2 deleted files")
+    expect(tab.locator("tbody tr")).to_have_count(1)
+    press(tab, "Restore notes.txt")
+    until("the content is back", lambda: s3.get_object(Bucket="drafts", Key="notes.txt")["Body"].read() == b"good")
+    assert s3.list_objects_v2(Bucket="drafts")["KeyCount"] == 3

@@ -32,8 +32,12 @@ BucketConfiguration/SetBucketConfiguration BucketRegions/SetBucketRegions Cluste
 ClusterFile/SetBucketSetting ClusterSettings/ChangeSettings Compliance/EnableFramework Devices/SetScrubPeriod
 Geo/SetBandwidth Healing/SetHealing Jobs/StartJob Keys/SetDefaults Lifecycle/SetLifecycleDay Profiles/SetTier
 Runbooks/StartRunbook runbook.run
+trash.period
 """)
-"""These only lead to other calls, jobs, settings or documents, each of which is judged."""
+"""These only lead to other calls, jobs, settings or documents, each of which is judged.
+
+The period of the trash also depends on frameworks, so `dwd.features.approvals.trash` judges its effective value.
+"""
 
 _METHODS = _split_names("""
 AccessReviews/AttestAccess AccessReviews/CancelAccessReview AccessReviews/ExpireAccess AccessReviews/OpenAccessReview

@@ -39,6 +39,7 @@ from dwd.features.approvals.bucket_settings import assess_document
 from dwd.features.approvals.core.operation import Threat, Treatment
 from dwd.features.approvals.declarations import find_declared_treatment
 from dwd.features.approvals.signals import LABELS
+from dwd.features.approvals.trash import list_shortened_periods
 from dwd.features.context import FeatureContext
 from dwd.net.keys import vault
 from dwd.net.middleware.guard import Change, DocumentChange
@@ -82,7 +83,7 @@ async def assess(context: FeatureContext, request: Request, change: Change | Non
     """Returns the threat of a change, or else of the request's admin call. Raises if the call is not allowed at all."""
     message: Any = request.message
     if isinstance(change, Proposal):
-        return _assess_settings(change)
+        return await _assess_settings(context, change)
     if isinstance(change, DocumentChange):
         return assess_document(change)
     if change is not None:
@@ -126,7 +127,7 @@ async def predict(context: FeatureContext, request: Request) -> Threat | None:
         wishes = (wish for wish in message.wishes if wish.name in CATALOGUE and not (wish.node or wish.region))
         edits = (parse_edit(CATALOGUE[wish.name], wish.value or None, bucket=wish.bucket) for wish in wishes)
         stored = {row.name: row.value for row in view.topology().settings}
-        return _assess_settings(Proposal(CATALOGUE, stored, {edit.key: edit.value for edit in edits}))
+        return await _assess_settings(context, Proposal(CATALOGUE, stored, {edit.key: edit.value for edit in edits}))
     return await assess(context, request, None)
 
 
@@ -162,8 +163,9 @@ def _assess_replication(context: FeatureContext, bucket: str, before: Replicatio
     return Threat(f"drop copies of bucket {bucket} in {', '.join(each.name for each in losers)}", "; ".join(filters))
 
 
-def _assess_settings(proposal: Proposal) -> Threat | None:
+async def _assess_settings(context: FeatureContext, proposal: Proposal) -> Threat | None:
     weakened = dict(_list_weakened_settings(proposal))
+    weakened |= dict.fromkeys(await list_shortened_periods(context, proposal), Treatment.DESTRUCTIVE)
     for treatment in (Treatment.DESTRUCTIVE, URGENT):
         if changes := sorted(change for change in weakened if weakened[change] is treatment):
             return Threat(f"set {', '.join(changes)}", treatment=treatment)
@@ -452,5 +454,12 @@ JOBS: Mapping[str, Callable[[Mapping[str, str]], Threat | None]] = {
     "node.remove": lambda job: Threat(f"remove node {job['node']}", treatment=URGENT),
     "object.delete": _assess_deletion,
     "region.remove": lambda job: Threat(f"remove region {job['region']}", isolates=True),
+    "trash.purge": lambda job: Threat(
+        f"purge {'entries from ' if job['prefix'] else ''}the trash of bucket {job['bucket']}"
+    ),
+    "trash.restore": lambda job: _threat_if(
+        job["replace"] == "true",
+        Threat(f"overwrite objects of bucket {job['bucket']} from the trash", treatment=URGENT),
+    ),
 }
 """The assessors of jobs. Each takes the job's arguments and `force`, of which a missing one is empty."""

@@ -119,6 +119,7 @@ async def _load_bucket(view: UserView) -> Content:
         "Admin/GetObject": reads,
         "Browsing/ListObjectVersions": lists_versions,
         "Browsing/RestoreObjectVersion": reads and writes,
+        "Trash/ListTrashEntries": reads and writes,
         "Browsing/DeleteListedObject": may_act_in(access, deletion, folder),
     }
     values = {"bucket": {"name": view.bucket}, "folder": folder, "public": False}

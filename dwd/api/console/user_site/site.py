@@ -22,7 +22,7 @@ from dwd.api.console.options import FILES, ROOT, SIGN_IN, SIGN_OUT
 from dwd.api.console.page import Arguments
 from dwd.api.console.rendering import Renderer
 from dwd.api.console.replies import JSON, LARGE_FORM_BYTES_MAX, build_error_reply, html_reply, json_reply, read_form
-from dwd.api.console.user_site import browsing, folders, home, keys, uploads
+from dwd.api.console.user_site import browsing, folders, home, keys, trash, uploads
 from dwd.api.console.user_site.s3_client import LocalS3Client
 from dwd.api.console.user_site.sessions import UserSession, UserSessions, record_user
 from dwd.api.console.user_site.sign_in import UserSignIn
@@ -39,7 +39,7 @@ from dwd.runtime.files import Buffer
 
 CREATIONS = Rate(per_second=1 / 60, burst=60)
 """How fast one user may create keys and links."""
-PAGES = (home.PAGE, *browsing.PAGES, keys.PAGE)
+PAGES = (home.PAGE, *browsing.PAGES, trash.PAGE, keys.PAGE)
 _Chunks = AsyncGenerator[Buffer | list[Buffer], None]
 
 

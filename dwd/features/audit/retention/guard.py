@@ -13,7 +13,9 @@ from dwd.meta.view import ControlView
 from dwd.net.middleware.request import Effect, Request
 
 _START_JOB, _SET_QUOTA = "Jobs/StartJob", "Lifecycle/SetQuota"
-_JOBS_ON_CONTENTS = frozenset({"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete"})
+_JOBS_ON_CONTENTS = frozenset(
+    {"bucket.copy", "bucket.empty", "bucket.import", "bucket.mirror", "object.delete", "trash.restore"}
+)
 """The kinds of background jobs that read, write or delete a bucket's objects.
 
 Other kinds only maintain a bucket's storage. They are allowed on the archive, because operators need them to remove a

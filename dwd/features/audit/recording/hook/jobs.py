@@ -11,7 +11,7 @@ from typing import Any
 from dwd.net.middleware.chain import Middleware
 from dwd.net.middleware.request import Audit, Effect, Request
 
-_DELETING = frozenset({"bucket.empty", "bucket.undo", "class.dispose", "object.delete"})
+_DELETING = frozenset({"bucket.empty", "bucket.undo", "class.dispose", "object.delete", "trash.purge"})
 
 
 def record_job_start(middleware: Middleware, request: Request) -> Awaitable[None] | None:
@@ -33,7 +33,7 @@ def record_job_start(middleware: Middleware, request: Request) -> Awaitable[None
 def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effect, str, str]]:
     """Yields the effect (read, write or delete), bucket and prefix of each access that a job makes for its user.
 
-    Jobs that restore data yield nothing, because the compliance feature requires no access grant for them.
+    Jobs that restore a backup yield nothing, because the compliance feature requires no access grant for them.
     """
     if kind == "bucket.copy":
         for effect, end in ((Effect.READ, "from"), (Effect.WRITE, "to")):
@@ -43,5 +43,7 @@ def job_accesses(kind: str, arguments: Mapping[str, str]) -> Iterator[tuple[Effe
         yield Effect.WRITE, arguments.get("here", ""), arguments.get("prefix", "")
         if arguments.get("delete", "no") != "no":
             yield Effect.DELETE, arguments.get("here", ""), arguments.get("prefix", "")
+    elif kind == "trash.restore":
+        yield Effect.WRITE, arguments.get("bucket", ""), arguments.get("prefix", "")
     elif kind in _DELETING:
         yield Effect.DELETE, arguments.get("bucket", ""), arguments.get("prefix", "")

@@ -1,0 +1,1 @@
+"""Lists, restores and purges the trash for operators."""

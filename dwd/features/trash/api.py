@@ -1,0 +1,77 @@
+"""The Trash gRPC service, which lists the trash a page at a time."""
+
+from __future__ import annotations
+
+from dwd.api.admin.rpc.base import Context
+from dwd.base.ids import hex_id, stamp_ms
+from dwd.features.context import FeatureContext
+from dwd.features.trash.selection import PAGE_ENTRIES, Selection
+from dwd.meta.core.shard.trash.commands import TrashEntry
+from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.client import Trash
+from dwd.objects.context import version_id
+from dwd.objects.trash_entries import format_cursor, format_entry_id, parse_cursor
+from dwd.pb.admin.v1 import trash_pb2 as pb
+from dwd.pb.admin.v1 import trash_pb2_grpc
+
+
+class TrashServicer(trash_pb2_grpc.TrashServicer):
+    def __init__(self, context: FeatureContext) -> None:
+        self._context = context
+
+    async def ListTrashBuckets(self, request: pb.ListTrashBucketsRequest, context: Context) -> pb.ListTrashBucketsReply:
+        meta, trash = self._context.meta, Trash(self._context.meta, self._context.clock)
+        await meta.refresh_view(deadline=self._context.deadline())
+        deleted = {(each.name, each.created): each for each in list_deleted_buckets(meta.view)}
+        totals = {f"{total.bucket} {hex_id(total.created)}": total for total in await trash.totals()}
+        positions = sorted(position for position in totals if position > request.after)
+        reply = pb.ListTrashBucketsReply(period_seconds=trash.seconds(""))
+        for position in positions[:PAGE_ENTRIES]:
+            total = totals[position]
+            info = reply.buckets.add(
+                bucket=total.bucket,
+                bucket_id=hex_id(total.created),
+                entries=total.entries,
+                size=total.size,
+                oldest_unix_ms=stamp_ms(total.oldest),
+            )
+            if deletion := deleted.get((total.bucket, total.created)):
+                info.deleted_unix_ms, info.deleted_by = stamp_ms(deletion.deleted), deletion.user
+        if len(positions) > PAGE_ENTRIES:
+            reply.next_after = positions[PAGE_ENTRIES - 1]
+        return reply
+
+    async def ListTrashEntries(self, request: pb.ListTrashEntriesRequest, context: Context) -> pb.ListTrashEntriesReply:
+        arguments = {
+            name: text for name in ("bucket", "bucket_id", "prefix", "since") if (text := getattr(request, name))
+        }
+        arguments["exact"] = "true" if request.exact else "false"
+        selection = Selection(self._context.meta, self._context.clock, arguments, allows=("since",))
+        created = next(iter(await selection.find_buckets()))
+        page = await selection.read_page(
+            created, parse_cursor(request.after), min(request.limit or PAGE_ENTRIES, PAGE_ENTRIES)
+        )
+        return pb.ListTrashEntriesReply(
+            entries=map(_describe_entry, page.entries),
+            next_after=format_cursor(page.next),
+            bucket_id=hex_id(created),
+            note=selection.explain_absence([created]),
+        )
+
+
+def _describe_entry(entry: TrashEntry) -> pb.TrashEntryInfo:
+    row = entry.object
+    return pb.TrashEntryInfo(
+        key=row.key,
+        id=format_entry_id(entry.id),
+        size=row.size,
+        etag=row.etag,
+        version=version_id(row),
+        marker=row.marker,
+        modified_unix_ms=stamp_ms(row.modified),
+        removed_unix_ms=stamp_ms(entry.removed),
+        cause=entry.cause.name.lower(),
+        user=entry.user,
+        access_key=entry.access_key,
+        restored=entry.restored,
+    )

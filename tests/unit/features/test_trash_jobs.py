@@ -1,0 +1,196 @@
+"""Listing, restoring and purging the trash, on real metadata in one process."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+import dwd.node.features  # noqa: F401 - registers the settings
+from dwd.api.plugins.registry import CATALOGUE
+from dwd.base.errors import AlreadyExists, InvalidArgument, NotFound, PermissionDenied, Unavailable
+from dwd.base.settings.proposal import Proposal
+from dwd.base.units import format_instant
+from dwd.base.versions import Versioning
+from dwd.features.approvals.trash import list_shortened_periods
+from dwd.features.trash import restore_job
+from dwd.features.trash.api import TrashServicer
+from dwd.features.trash.purge_job import PurgeKind
+from dwd.features.trash.selection import Selection
+from dwd.meta.core.shard.queries import ListVersions
+from dwd.objects.bodies import GivenBody
+from dwd.objects.context import version_id
+from dwd.objects.core.headers import DEFAULT
+from dwd.pb.admin.v1.trash_pb2 import ListTrashBucketsRequest, ListTrashEntriesRequest
+from tests.support.fakes.dr_node import dr_node
+from tests.support.fakes.meta_nodes import CLOCK, soon
+from tests.support.fakes.regions import later
+from tests.support.fakes.restore_site import OWNER, Site
+
+
+class Store(Site):
+    @property
+    def feature_context(self):
+        return SimpleNamespace(meta=self.meta, clock=CLOCK, deadline=soon)
+
+    async def write(self, key, *bodies):
+        """Puts each body in turn. None deletes the key."""
+        for body in bodies:
+            if body is None:
+                await self.objects.delete(OWNER, "photos", key, deadline=soon())
+            else:
+                await self.objects.put(OWNER, "photos", key, GivenBody(body), headers=DEFAULT, deadline=soon())
+
+    async def list_rows(self):
+        return (await self.meta.list_versions(ListVersions(bucket="photos"), deadline=soon())).versions
+
+    async def read_all(self):
+        return {row.key: await self.get(row.key) for row in await self.list_rows() if row.latest and not row.marker}
+
+    async def list_entries(self, **fields):
+        request, entries = ListTrashEntriesRequest(bucket="photos", limit=2, **fields), []
+        while True:
+            page = await TrashServicer(self.feature_context).ListTrashEntries(request, None)
+            entries, request.after = [*entries, *page.entries], page.next_after
+            if not page.next_after:
+                return entries
+
+    async def list_totals(self):
+        return (await TrashServicer(self.feature_context).ListTrashBuckets(ListTrashBucketsRequest(), None)).buckets
+
+    async def run_job(self, verb, *, fails="", **arguments):
+        row = await self.node.run(f"trash.{verb}", bucket="photos", **arguments)
+        assert row.error_code == fails, row.error
+        return row.result or row.error
+
+    async def recreate(self):
+        await self.objects.delete_bucket(OWNER, "photos", deadline=soon())
+        await self.objects.create_bucket(OWNER, "photos", deadline=soon())
+
+
+@pytest.fixture
+async def store(tmp_path, monkeypatch):
+    monkeypatch.setattr(restore_job, "PAGE_ENTRIES", 2)
+    async with dr_node(
+        tmp_path, lambda dr: (restore_job.RestoreKind(dr.objects), PurgeKind(dr.meta, dr.clock))
+    ) as node:
+        store = Store(node)
+        await store.objects.create_bucket(OWNER, "photos", deadline=soon())
+        yield store
+
+
+async def test_restore_keeps_existing_objects_and_counts_every_entry(store):
+    await store.write("a", b"1", b"2", b"3", None)
+    await store.write("b", b"old", None, b"new")
+    assert len(await store.list_entries()) == (await store.list_totals())[0].entries == 4
+    rest = "1 skipped because the key exists, 2 skipped for a newer entry of the key"
+    assert await store.run_job("restore") == f"4 entries: 1 restored, {rest}"
+    assert await store.run_job("restore") == f"4 entries: 1 already restored, {rest}"
+    await store.run_job("restore", prefix="b", fails="trash.key_exists")
+    assert await store.read_all() == {"a": b"3", "b": b"new"}
+
+    await store.run_job("restore", prefix="b", replace="true")
+    oldest = (await store.list_entries(prefix="a", exact=True))[-1]
+    await store.run_job("restore", prefix="a", exact="true", entry=oldest.id, replace="true")
+    assert await store.read_all() == {"a": b"1", "b": b"old"}
+
+
+async def test_filters_select_only_their_entries(store):
+    for key in ("a", "ab", "b"):
+        await store.write(key, b"1", None)
+    await later()
+    since = format_instant(CLOCK.unix_ms())
+    await store.write("c", b"1", None)
+    await store.run_job("restore", since=since)
+    assert list(await store.read_all()) == ["c"]
+    assert await store.run_job("purge", prefix="a", exact="true") == "purged 1 entry"
+    assert await store.run_job("purge", prefix="c") == "purged 1 entry"
+    assert [entry.key for entry in await store.list_entries()] == ["ab", "b"]
+    assert await store.read_all() == {"c": b"1"}
+    for verb in ("restore", "purge"):
+        with pytest.raises(NotFound, match="found no entries under 'z'"):
+            await store.run_job(verb, prefix="z")
+
+
+async def test_deleted_bucket_returns_with_its_history(store):
+    await store.write("a", b"null")
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", b"1", b"2")
+    await store.write("b", b"1", None)
+    rows = await store.list_rows()
+    for row in rows:
+        await store.objects.delete_version(OWNER, "photos", row.key, version_id(row), deadline=soon())
+    await store.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    assert (await store.list_totals())[0].deleted_by == OWNER.user
+    await store.run_job("restore")
+    assert await store.run_job("restore") == "5 entries: 5 already restored"
+    assert [(row.key, row.version) for row in await store.list_rows()] == [(row.key, row.version) for row in rows]
+    assert await store.read_all() == {"a": b"2"}
+
+
+async def test_removed_delete_marker_does_not_hide_an_object_again(store):
+    await store.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
+    await store.write("a", b"1", None)
+    await store.objects.delete_version(OWNER, "photos", "a", version_id((await store.list_rows())[0]), deadline=soon())
+    await store.run_job("restore", fails="trash.key_exists")
+    assert await store.read_all() == {"a": b"1"}
+
+
+async def test_object_returns_when_versioning_is_suspended(store):
+    await store.objects.set_versioning(OWNER, "photos", Versioning.SUSPENDED, deadline=soon())
+    await store.write("a", b"1", None, None)
+    await store.run_job("restore")
+    assert await store.read_all() == {"a": b"1"}
+
+
+async def test_earlier_bucket_is_purged_but_never_restored_into_its_successor(store):
+    await store.write("a", b"1", None)
+    await store.recreate()
+    (earlier,) = await store.list_totals()
+    with pytest.raises(NotFound) as raised:
+        await store.run_job("restore")
+    assert earlier.bucket_id in raised.value.hint
+    with pytest.raises(AlreadyExists):
+        await store.run_job("restore", bucket_id=earlier.bucket_id)
+    await store.write("a", b"2", None)
+    assert await store.run_job("purge", prefix="a") == "purged 2 entries"
+    assert not await store.list_totals()
+
+
+async def test_restore_resumes_after_an_outage_and_fails_for_a_refused_entry(store, monkeypatch):
+    errors, restore = (
+        {"c": Unavailable("x.down", "down"), "e": PermissionDenied("x.no", "no")},
+        restore_job.restore_to_key,
+    )
+
+    async def fail_once(context, bucket, entry, *rest, **options):
+        if error := errors.pop(entry.object.key, None):
+            raise error
+        return await restore(context, bucket, entry, *rest, **options)
+
+    monkeypatch.setattr(restore_job, "restore_to_key", fail_once)
+    for key in "abcdef":
+        await store.write(key, b"1", None)
+    error = await store.run_job("restore", fails="trash.incomplete")
+    assert error.startswith("6 entries: ")
+    assert "1 failed: no ('e')" in error
+    assert "".join(await store.read_all()) == "abcdf"
+
+
+@pytest.mark.parametrize("bad", [{"prefix": ""}, {"exact": "true"}, {"exact": "y"}, {"entry": "1"}, {"since": "1h"}])
+def test_bad_arguments_are_refused(bad):
+    with pytest.raises(InvalidArgument):
+        Selection(None, CLOCK, {"bucket": "photos", **bad})
+
+
+async def test_every_way_to_shorten_the_trash_is_found(store):
+    async def judge(stored, edits):
+        return await list_shortened_periods(store.feature_context, Proposal(CATALOGUE, stored, edits))
+
+    own, framework = "trash.period@bucket/photos", {"compliance.soc2": "on"}
+    assert await judge({}, {"trash.period": "30d"}) == await judge({}, framework) == []
+    assert await judge({own: "30d"}, {own: ""}) == ["trash.period to 7d for bucket photos"]
+    assert await judge({own: "7d", **framework}, {own: ""}) == ["trash.period to off for bucket photos"]
+    await store.write("a", b"1", None)
+    assert await judge({}, framework) == ["trash.period to off by enabling a framework"]
+    assert await judge({own: "7d"}, framework) == []
