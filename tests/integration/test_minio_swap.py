@@ -112,7 +112,7 @@ class Project:
 
     def render_probes(self) -> str:
         url = self.compose.get("x-url", "http://minio:9000")
-        region = self.server["environment"].get("MINIO_REGION_NAME", "us-east-1")
+        region = self.server["environment"].get("MINIO_REGION", "us-east-1")
         lines = []
         for key in ("", *self.compose["x-keys"]):
             signed = f"-u {key} --aws-sigv4 aws:amz:{region}:s3 -H 'x-amz-content-sha256: UNSIGNED-PAYLOAD'"
