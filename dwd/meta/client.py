@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 from typing import TypeVar, get_args
 
+from dwd.base import gates
 from dwd.base.clock import Clock, Rng
 from dwd.base.errors import Corrupt, DwError, InvariantViolation, NotFound, StorageFailed, Unavailable, WrongShard
 from dwd.base.ids import AUDIT_GROUP, CONTROL_GROUP, ID_BITS, GroupId, LogIndex, NodeId
@@ -25,6 +26,7 @@ from dwd.meta.core.apply import Checkpoint, Envelope
 from dwd.meta.core.audit.commands import FOUNDED_KIND, TrailCommand
 from dwd.meta.core.control.commands import ControlCommand, SetBucketAtRest, SetBucketDocument
 from dwd.meta.core.control.events.commands import RecordEvent
+from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.control.rows import AtRest, shard_key
 from dwd.meta.core.fencing import Fence
 from dwd.meta.core.idempotency import Once
@@ -59,6 +61,7 @@ from dwd.meta.proposer import Proposer
 from dwd.meta.router import Router
 from dwd.meta.store.databases import Readable
 from dwd.meta.store.row_hash import DEFINITION
+from dwd.meta.trash.marking import Removing, TrashMarker
 from dwd.meta.view import ControlView
 from dwd.raft.core.types import ZERO_INDEX
 
@@ -108,6 +111,7 @@ class MetaClient:
             clock=clock,
             rng=rng,
         )
+        self._trash_marker = TrashMarker(self._view, self.disk_shortages)
         self._proposer = Proposer(
             self._router,
             rng,
@@ -115,6 +119,7 @@ class MetaClient:
             known_to=databases.known_to,
             admit=self.disk_shortages.check_command,
             check=check,
+            mark_for_trash=self._mark_for_trash,
             space_waiter=self.space_waiter,
         )
         self.backlogs = BacklogCounter(self.read_group, clock)
@@ -257,7 +262,7 @@ class MetaClient:
         """Returns a page of objects from the bucket's shards."""
         return await self.retry_on_wrong_shard(
             lambda: listings.list_objects(
-                query, self._shards_for_prefix(query.bucket, query.prefix, query.after), self._make_reader(deadline)
+                query, self.shards_for_prefix(query.bucket, query.prefix, query.after), self._make_reader(deadline)
             ),
             deadline=deadline,
         )
@@ -266,7 +271,7 @@ class MetaClient:
         """Returns a page of object versions from the bucket's shards."""
         return await self.retry_on_wrong_shard(
             lambda: listings.list_versions(
-                query, self._shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
+                query, self.shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
             ),
             deadline=deadline,
         )
@@ -275,7 +280,7 @@ class MetaClient:
         """Returns a page of multipart uploads from the bucket's shards."""
         return await self.retry_on_wrong_shard(
             lambda: listings.list_uploads(
-                query, self._shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
+                query, self.shards_for_prefix(query.bucket, query.prefix, query.after_key), self._make_reader(deadline)
             ),
             deadline=deadline,
         )
@@ -385,7 +390,7 @@ class MetaClient:
 
     def holders(self, bucket: str) -> tuple[GroupId, ...]:
         """Returns the shards that may hold keys of the bucket."""
-        return tuple(dict.fromkeys(self._shards_for_prefix(bucket, "", "")))
+        return tuple(dict.fromkeys(self.shards_for_prefix(bucket, "", "")))
 
     def random_id(self) -> int:
         """Returns a random nonzero ID for the `staged` field of StageBlocks and PutPart."""
@@ -398,6 +403,14 @@ class MetaClient:
     def close(self) -> None:
         self._router.close()
 
+    async def _mark_for_trash(self, group: GroupId, command: object, deadline: float) -> int:
+        if not isinstance(command, Removing) or self.version(CONTROL_GROUP) < gates.TRASH:
+            return 0
+        row, epoch = self._view.bucket(command.bucket), getattr(command, "bucket_epoch", 0)
+        if row is None or row.epoch < epoch:  # the bucket may be a new one
+            row = (await self.read(GetBucket(name=command.bucket), deadline=deadline)).bucket
+        return self._trash_marker.choose_mark(group, row) if row else 0
+
     async def _resolve_foreign_blocks(self, answer: A, foreign: Sequence[PlacedBlock], deadline: float) -> A:
         return await self.retry_on_wrong_shard(
             lambda: foreign_blocks.resolve_foreign_blocks(
@@ -409,7 +422,7 @@ class MetaClient:
     def _make_reader(self, deadline: float) -> Callable[[GroupId, Query[A]], Awaitable[A]]:
         return lambda group, query: self._router.answer(group, query, deadline=deadline)
 
-    def _shards_for_prefix(self, bucket: str, prefix: str, after: str) -> Iterator[GroupId]:
+    def shards_for_prefix(self, bucket: str, prefix: str, after: str) -> Iterator[GroupId]:
         """Yields the shards that may hold keys with the prefix, in key order, starting with the one for `after`."""
         first = shard_key(bucket, max(prefix, after) if after.startswith(prefix) else prefix)
         end = prefix_end(shard_key(bucket, prefix))

@@ -8,7 +8,7 @@ Source: Ongaro's thesis, section 6.3.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from functools import partial
 
 from dwd.base.clock import Clock, Rng
@@ -78,12 +78,15 @@ class Proposer:
         admit: Callable[[GroupId, Command], None] = lambda _group, _command: None,
         check: Callable[[GroupId, Envelope], None] | None = None,
         space_waiter: SpaceWaiter | None = None,
+        mark_for_trash: Callable[[GroupId, Command, float], Awaitable[int]] | None = None,
     ) -> None:
         """Creates a proposer. `known_to` returns the highest version that every member of a group supports.
 
         `admit` may raise to refuse a command, and `check` may raise to refuse its envelope.
+        `mark_for_trash` also takes the deadline, and returns `Envelope.trash`.
         """
         self._check = check
+        self._mark_for_trash = mark_for_trash
         self._admit, self._space_waiter = admit, space_waiter
         self._known_to = known_to
         self._router = router
@@ -121,6 +124,7 @@ class Proposer:
             if self._space_waiter is None:
                 raise
             await self._space_waiter.recheck(partial(self._admit, group, command), refusal, deadline)
+        trash = await self._mark_for_trash(group, command, deadline) if self._mark_for_trash else 0
         for _ in range(EXPIRED_RETRIES_MAX):
             session = self._sessions.get(group) or await self._ensure_session(group, deadline)
             sequence = session.begin()
@@ -134,6 +138,7 @@ class Proposer:
                     fence=fence,
                     once=once,
                     origin=origin,
+                    trash=trash,
                 )
                 payload = encode_envelope(envelope)
                 if self._check is not None:

@@ -25,6 +25,7 @@ from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.tiering.remote_tiers import RemoteTiers
+from dwd.objects.trash import keep_deleted_buckets
 from dwd.objects.upload_budgets import DEFAULT_PARTIAL_BYTES, PARTIAL_BLOCKS
 from dwd.objects.vault.logins import SharedLogins
 from dwd.runtime.tasks import Tasks
@@ -67,25 +68,25 @@ async def open_objects(process: ProcessContext, meta: MetaClient, store: Erasure
     hashing = start_thread_pool(HASH_THREADS, "dwd-hash")
     try:
         async with Tasks("objects", _log_read_ahead_failure) as tasks:
-            yield (
-                Context(
-                    meta=meta,
-                    blocks=store,
-                    keys=ObjectKeys(
-                        process.keyring, meta.view, VaultKeys(process.keyring, process.clock, tasks, get_token)
-                    ),
-                    clock=process.clock,
-                    hashing=hashing,
-                    tasks=tasks,
-                    inline_bytes_max=process.settings.s3.inline_bytes_max,
-                    budgets=MemoryBudgets(process.clock),
-                    batcher=PutBatcher(store, tasks, process.settings.s3.bundled_bytes_max),
-                    screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=process.clock, rng=process.rng),
-                    rules=Rules(meta),
-                    s3_region=process.settings.s3.region,
-                    quotas=Quotas(meta, process.clock),
-                )
+            context = Context(
+                meta=meta,
+                blocks=store,
+                keys=ObjectKeys(
+                    process.keyring, meta.view, VaultKeys(process.keyring, process.clock, tasks, get_token)
+                ),
+                clock=process.clock,
+                hashing=hashing,
+                tasks=tasks,
+                inline_bytes_max=process.settings.s3.inline_bytes_max,
+                budgets=MemoryBudgets(process.clock),
+                batcher=PutBatcher(store, tasks, process.settings.s3.bundled_bytes_max),
+                screen=WriteScreen(meta=meta, threads=hashing, tasks=tasks, clock=process.clock, rng=process.rng),
+                rules=Rules(meta),
+                s3_region=process.settings.s3.region,
+                quotas=Quotas(meta, process.clock),
             )
+            keep_deleted_buckets(context)
+            yield context
     finally:
         hashing.shutdown(wait=False, cancel_futures=True)
 

@@ -132,7 +132,7 @@ def _miscounted(site: Site, group: GroupId) -> Iterator[str]:
     named: Counter[Any] = Counter(
         name for (name,) in rows("SELECT name FROM claims UNION ALL SELECT bundle FROM bundles")
     )
-    for holders in _HOLDERS:
+    for holders in (*_HOLDERS, "trash"):
         for inline, blocks, manifest in rows(f"SELECT inline_id, blocks, manifest FROM {holders}"):
             named.update(filter(None, (inline, manifest, *extents.decode_block_ids(blocks or b""))))
     for (parts,) in rows("SELECT parts FROM manifests"):

@@ -21,6 +21,7 @@ from dwd.objects.memory_budgets import MemoryBudgets
 from dwd.objects.put_batcher import PutBatcher
 from dwd.objects.quotas import Quotas
 from dwd.objects.service import ObjectService
+from dwd.objects.trash import keep_deleted_buckets
 from dwd.runtime.tasks import Tasks
 from tests.support.fakes.block_store import FakeBlockStore
 from tests.support.fakes.meta_group import CLUSTER
@@ -72,6 +73,7 @@ async def object_node(
                 rules=Rules(meta),
                 quotas=Quotas(meta, CLOCK),
             )
+            keep_deleted_buckets(context)
             yield ObjectNode(
                 service=ObjectService(context),
                 context=context,
