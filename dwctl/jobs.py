@@ -145,14 +145,16 @@ def drop_empty(**arguments: str) -> dict[str, str]:
 
 
 def prepare_job_arguments(kind: str, typed: Mapping[str, str], sink: Output) -> dict[str, str]:
-    """Normalizes the job's arguments, and prints how the time in --at was interpreted. Raises InvalidArgument."""
+    """Normalizes the job's arguments, and prints how --at or --since was interpreted. Raises InvalidArgument."""
     from dwctl.credentials import now_unix_ms
     from dwd.base.instants import explain_parsed_time
     from dwd.base.job_arguments import normalize_arguments
 
     arguments = normalize_arguments(kind, typed, now_unix_ms())
-    if arguments.get("at") != typed.get("at") and (note := explain_parsed_time("--at", typed["at"], arguments["at"])):
-        sink.for_prompt().note(note)
+    for name in ("at", "since"):
+        is_rewritten = arguments.get(name) != typed.get(name)
+        if is_rewritten and (note := explain_parsed_time(f"--{name}", typed[name], arguments[name])):
+            sink.for_prompt().note(note)
     return arguments
 
 

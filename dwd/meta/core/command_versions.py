@@ -136,6 +136,8 @@ def needed_version(command: object, *, once: bool = False) -> int:
         return DETAILS_VERSION
     if (type(command) is CopyInsideShard and command.trashed) or (type(command) is CreateBucket and command.created):
         return gates.TRASH
+    if type(command) is RevertKeys and (command.unversioned or any(each.trashed for each in command.reversions)):
+        return gates.TRASH
     key = command.key if isinstance(command, ChangeIam) else command
     if isinstance(key, CreateAccessKey) and (key.disabled or key.replace):
         return KEY_OPTIONS_VERSION

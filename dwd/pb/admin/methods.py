@@ -60,6 +60,7 @@ if TYPE_CHECKING:
     from dwd.pb.admin.v1 import sql_views_pb2
     from dwd.pb.admin.v1 import tokens_pb2
     from dwd.pb.admin.v1 import topology_pb2
+    from dwd.pb.admin.v1 import trash_pb2
     from dwd.pb.admin.v1 import undo_pb2
     from dwd.pb.admin.v1 import upgrades_pb2
     from dwd.pb.admin.v1 import validation_pb2
@@ -922,6 +923,14 @@ class AdminMethods(ABC):
     def list_tokens(self) -> tokens_pb2.ListTokensReply:
         'Calls Tokens/ListTokens.'
         return self._call('tokens', 'Tokens', 'ListTokens', {}, changing=False)
+
+    def list_trash_buckets(self, *, after: str | None = None) -> trash_pb2.ListTrashBucketsReply:
+        "Returns a page of the buckets, including deleted ones, that have entries in the trash.\n\nafter: The previous page's `next_after`."
+        return self._call('trash', 'Trash', 'ListTrashBuckets', {'after': after}, changing=False)
+
+    def list_trash_entries(self, *, bucket: str | None = None, prefix: str | None = None, exact: bool | None = None, since: str | None = None, bucket_id: str | None = None, after: str | None = None, limit: int | None = None) -> trash_pb2.ListTrashEntriesReply:
+        "Returns a page of a bucket's entries, by key, and in a key the newest first. Errors: InvalidArgument, NotFound.\n\nexact: If true, `prefix` is a whole key.\n\nsince: Only entries removed from this time on. Give an instant, so that pages agree.\n\nbucket_id: Empty selects the existing bucket, or else the one that was deleted last.\n\nafter: The previous page's `next_after`.\n\nlimit: The most entries to return. The default and the maximum are 1,000."
+        return self._call('trash', 'Trash', 'ListTrashEntries', {'bucket': bucket, 'prefix': prefix, 'exact': exact, 'since': since, 'bucket_id': bucket_id, 'after': after, 'limit': limit}, changing=False)
 
     def list_undo_keys(self, *, bucket: str | None = None, prefix: str | None = None, arguments: Mapping[str, str] | None = None, after: str | None = None) -> undo_pb2.ListUndoKeysReply:
         "Returns a page of the keys in an undo's plan, in order. Errors: InvalidArgument, NotFound, SafetyRefused.\n\narguments: The job's other arguments. Give `since` as an instant, so that pages agree.\n\nafter: The previous page's `next_after`."

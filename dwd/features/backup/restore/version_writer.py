@@ -98,6 +98,10 @@ class VersionWriter:
         )
         await self._write_versions([(item, over) for item, over in zip(heads, hiding, strict=True) if over])
 
+    async def replace(self, due: Sequence[Due]) -> None:
+        """Writes each version over the one that the caller has inspected, unless a client has changed that."""
+        await self._write_versions(due)
+
     async def repair(self, item: Item) -> None:
         """Rewrites an existing version's data. `item` must match the version's stored metadata exactly."""
         await self._write_versions([(item, 0)], repairs=True)

@@ -72,6 +72,7 @@ LONG = (
     queries.BlocksAfter,
     queries.CountPlaced,
     queries.ChangesPage,
+    queries.ListRecentKeys,
     commands.AgedVersions,
     commands.DueBlocks,
     commands.GetSchemeUse,
@@ -165,6 +166,8 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
             return read_blocks.list_blocks_after(reader, query)
         case queries.CountPlaced():
             return read_blocks.count_blocks_on_devices(reader, query)
+        case queries.ListRecentKeys():
+            return read_changes.list_recent_keys(reader, query)
         case queries.ChangesPage():
             return read_changes.read_change_feed(reader, query)
         case FindBundle() | NextDueBundle():

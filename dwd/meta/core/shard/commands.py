@@ -537,14 +537,16 @@ class Reversion:
     source_seen: LogIndex = UNSEEN
     """The value of ObjectRow.changed that the source must still have."""
     lock: Lock = UNLOCKED
+    trashed: TrashSource | None = None
+    """The entry that has the source. If it returns in place, only `key` matters besides."""
 
 
 @frozen
 class RevertKeys:
-    """Adds a version with the timestamp `stamp` to each of up to BATCH_MAX keys, and removes none.
+    """Adds a version with the timestamp `stamp` to each of up to BATCH_MAX keys.
 
-    The bucket's versioning must be enabled or suspended. Keys that have changed are skipped, and Receipt.count is the
-    number of the others. Fails with Unavailable meta.clock_behind until the shard's time has passed `stamp`.
+    Keys that have changed are skipped, and Receipt.count is the number of the others. Fails with Unavailable
+    meta.clock_behind until the shard's time has passed `stamp`.
     """
 
     job: JobId
@@ -552,6 +554,8 @@ class RevertKeys:
     bucket_epoch: int
     stamp: Stamp
     reversions: tuple[Reversion, ...]
+    unversioned: bool = False
+    """Whether versioning is off. Objects are then replaced or deleted. Otherwise no version is removed."""
 
 
 # Commands that reference data that is already stored.

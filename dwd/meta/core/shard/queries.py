@@ -217,6 +217,25 @@ class ListVersions(ShardQuery[VersionsAnswer]):
 
     A truncated page may then be empty. It requires shard version 21.
     """
+    tombstones: bool = False
+    """Instead lists each key's last deletion, as a delete marker. It requires shard version 22."""
+
+
+@frozen
+class RecentKeys:
+    keys: tuple[str, ...]
+
+
+@frozen
+class ListRecentKeys(ShardQuery[RecentKeys]):
+    """Asks for a sample of the keys written or deleted from `since` on, newest first. It requires shard version 22."""
+
+    bucket: str
+    prefix: str
+    after_key: str
+    since: int
+    writer: str
+    """If set, omits the writes whose headers do not name this user or access key."""
 
 
 @frozen

@@ -5,13 +5,15 @@ Invariant: all changes made by one command are returned in the same page.
 
 from __future__ import annotations
 
+import json
+from itertools import chain, zip_longest
 from typing import LiteralString
 
 from dwd.base.errors import Conflict
 from dwd.base.ids import LogIndex, Stamp
 from dwd.base.versions import CURRENT, NULL_VERSION
 from dwd.meta.core.shard import versions
-from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage
+from dwd.meta.core.shard.queries import ChangesAnswer, ChangesPage, ListRecentKeys, RecentKeys
 from dwd.meta.core.shard.read_objects import cap_page_limit
 from dwd.meta.core.shard.resharding import bounds
 from dwd.meta.core.shard.rows import Change
@@ -24,6 +26,27 @@ _VERSIONS = (
     "SELECT changed, stamp, bucket, key, size, etag, part_count, marker, is_null FROM versions WHERE changed > ?"
 )
 _TOMBSTONES = "SELECT changed, stamp, bucket, key, 0, '', 0, 1, 0 FROM tombstones WHERE changed > ?"
+RECENT_KEYS_MAX, RECENT_ROWS_MAX, RECENT_INDEX_ROWS_MAX = 200, 50_000, 1_000_000
+"""For each table: the most keys returned, rows of the bucket read, and changes of any bucket passed over."""
+_RECENT_TABLES: tuple[tuple[LiteralString, LiteralString, LiteralString], ...] = (
+    ("objects", "version", "modified >= ?4 AND (?5 IS NULL OR instr(headers, ?5))"),
+    ("versions", "stamp", "stamp >= ?4 AND (?5 IS NULL OR instr(headers, ?5))"),
+    ("tombstones", "changed", "stamp >= ?4"),
+)
+
+
+def list_recent_keys(reader: Reader, query: ListRecentKeys) -> RecentKeys:
+    """Reads the change feed backward, so that the cost does not depend on where the keys sort."""
+    keys = bounds.read_listing_range(reader, query.bucket, query.prefix.encode(), query.after_key.encode())
+    writer = json.dumps(query.writer).encode() if query.writer else None
+    values = (query.bucket, *keys, query.since, writer, RECENT_INDEX_ROWS_MAX, RECENT_ROWS_MAX, RECENT_KEYS_MAX)
+    samples: list[list[str]] = []
+    for table, column, condition in _RECENT_TABLES:
+        newest = f"SELECT bucket, key, {column} FROM {table} ORDER BY changed DESC LIMIT ?6"
+        own = f"SELECT * FROM ({newest}) WHERE bucket = ?1 AND key >= ?2 AND key < ?3 LIMIT ?7"
+        statement = f"SELECT key FROM ({own}) CROSS JOIN {table} USING (bucket, key, {column}) WHERE {condition}"
+        samples.append([key.decode() for (key,) in reader.rows(f"{statement} LIMIT ?8", values)])
+    return RecentKeys(keys=tuple(dict.fromkeys(filter(None, chain.from_iterable(zip_longest(*samples))))))
 
 
 def read_change_feed(reader: Reader, query: ChangesPage) -> ChangesAnswer:

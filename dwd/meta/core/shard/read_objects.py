@@ -61,6 +61,10 @@ filtered out the duplicates, it might scan a whole bucket before it found a row 
 """
 _PAGE_WITHOUT = f"{_LATEST} AND version = 0 ORDER BY key"
 _FROM_OBJECTS = 19
+_TOMBSTONES_PAGE = (
+    "SELECT bucket, key, 0, '', stamp, changed, x'', '', 0, NULL, -1, NULL, NULL, x'', 1, 1, 0, 0, 0, 0"
+    " FROM tombstones WHERE bucket = ?1 AND key >= ?2 AND key < ?3 ORDER BY key"
+)
 _OLDER = (
     f"SELECT {objects.VERSION_COLUMNS} FROM versions WHERE bucket = ? AND key = ? AND stamp < ? ORDER BY stamp DESC"
 )
@@ -310,10 +314,12 @@ def list_versions(reader: Reader, query: ListVersions) -> VersionsAnswer:
     page = _Page(cap_page_limit(query.limit))
     after = query.after_key.encode()
     is_within_key = query.after_version and after.startswith(prefix) and common_prefix(after, prefix, delimiter) is None
-    if is_within_key and not _add_older_versions(reader, query, page):
+    if is_within_key and not query.tombstones and not _add_older_versions(reader, query, page):
         return page.answer(truncated=True)
     seek, end = bounds.read_listing_range(reader, query.bucket, prefix, after, delimiter)
     statement = _VERSIONS_PAGE if versions.supports_versioning(reader) else _PAGE_WITHOUT
+    if query.tombstones:
+        statement = _TOMBSTONES_PAGE
     if query.since:
         return _list_recent_versions(reader.rows(statement, (query.bucket, seek, end)), query.since, page)
     while True:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import InvalidArgument, Unavailable
-from dwd.base.versions import LATEST, Versioning
+from dwd.base.versions import LATEST, NULL_VERSION, Versioning
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard import objects, versions
 from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
@@ -11,6 +11,8 @@ from dwd.meta.core.shard.replication import local_writes, slots
 from dwd.meta.core.shard.replication.rows import Content, Slot
 from dwd.meta.core.shard.restore.commands import PLACEMENTS_MAX
 from dwd.meta.core.shard.state import Shard, check_metadata
+from dwd.meta.core.shard.trash import restore, schema
+from dwd.meta.core.shard.trash.commands import TrashSource
 from dwd.meta.core.tx import At
 
 
@@ -37,23 +39,63 @@ def revert_keys(shard: Shard, command: RevertKeys, at: At) -> Receipt:
 def _revert_key(shard: Shard, command: RevertKeys, reversion: Reversion, inline_id: int, at: At) -> bool:
     """Adds the key's new version, or returns False if the key has changed."""
     bucket, key, stamp = command.bucket, reversion.key.encode(), command.stamp
+    if (trashed := reversion.trashed) and trashed.in_place:
+        return _put_back(shard, bucket, key, trashed, inline_id, at)
     if _read_latest_stamp(shard, bucket, key) != reversion.latest or reversion.latest >= stamp:
         return False
-    if reversion.source:
-        source = versions.find(shard.tx, bucket, key, reversion.source)
-        if source is None or source.marker or source.content.changed != reversion.source_seen:
-            return False
-        new = objects.share_data(shard, source.content, reversion.headers, inline_id=inline_id)
-    else:
-        new = objects.NewObject(size=0, etag="", headers=reversion.headers, checksum="", part_count=0)
+    if trashed and not reversion.latest and _was_deleted_since(shard, bucket, key, stamp):
+        return False
+    if command.unversioned and not reversion.source:
+        if old := objects.find(shard.tx, bucket, key):
+            objects.remove(shard, bucket, key, old, at, by=reversion.headers)
+        return True
+    if (new := _share_source(shard, bucket, reversion, inline_id)) is None:
+        return False
     content = Content(size=new.size, etag=new.etag, modified=stamp, marker=not reversion.source, lock=reversion.lock)
-    slot = Slot(key=reversion.key, name=stamp)
-    slots.replace_version(
-        shard, bucket, slot, (content, new), at, versioning=Versioning.ENABLED, keep_as=0, is_vacant=True
-    )
-    written = local_writes.make_version_time(shard, bucket, at)
-    local_writes.record_write(shard, bucket, key, stamp, written, size=new.size, etag=new.etag)
+    slot = Slot(key=reversion.key, name=NULL_VERSION if command.unversioned else stamp)
+    _store(shard, bucket, slot, (content, new), at, is_versioned=not command.unversioned)
     return True
+
+
+def _share_source(shard: Shard, bucket: str, reversion: Reversion, inline_id: int) -> objects.NewObject | None:
+    key, headers = reversion.key.encode(), reversion.headers
+    if trashed := reversion.trashed:
+        return restore.reuse(shard, bucket, key, trashed.created, trashed.entry, headers, inline_id=inline_id)
+    if not reversion.source:
+        return objects.NewObject(size=0, etag="", headers=headers, checksum="", part_count=0)
+    source = versions.find(shard.tx, bucket, key, reversion.source)
+    if source is None or source.marker or source.content.changed != reversion.source_seen:
+        return None
+    return objects.share_data(shard, source.content, headers, inline_id=inline_id)
+
+
+def _put_back(shard: Shard, bucket: str, key: bytes, trashed: TrashSource, inline_id: int, at: At) -> bool:
+    """Restores a permanently deleted version as it was. Returns False if it has left the trash, or its ID is taken."""
+    created, entry = trashed.created, trashed.entry
+    if (old := restore.find(shard.tx, bucket, key, created, entry)) is None:
+        return False
+    if versions.find(shard.tx, bucket, key, old.name) or versions.find(shard.tx, bucket, key, old.stamp):
+        primary_key = (bucket, key, created, entry.modified, entry.removed)
+        shard.tx.run(f"UPDATE trash SET restored = 1 WHERE {schema.ONE}", primary_key)
+        return False
+    if new := restore.reuse(shard, bucket, key, created, entry, old.content.headers, inline_id=inline_id):
+        content = Content(size=new.size, etag=new.etag, modified=entry.modified, marker=old.marker, lock=old.lock)
+        _store(shard, bucket, Slot(key=key.decode(), name=old.name), (content, new), at, is_versioned=True)
+    return True
+
+
+def _store(
+    shard: Shard, bucket: str, slot: Slot, coming: tuple[Content, objects.NewObject], at: At, *, is_versioned: bool
+) -> None:
+    versioning, new = Versioning.ENABLED if is_versioned else Versioning.OFF, coming[1]
+    slots.replace_version(shard, bucket, slot, coming, at, versioning=versioning, keep_as=0, is_vacant=is_versioned)
+    written = local_writes.make_version_time(shard, bucket, at)
+    local_writes.record_write(shard, bucket, slot.key.encode(), slot.name, written, size=new.size, etag=new.etag)
+
+
+def _was_deleted_since(shard: Shard, bucket: str, key: bytes, stamp: int) -> bool:
+    statement = "SELECT 1 FROM tombstones WHERE bucket = ? AND key = ? AND stamp >= ?"
+    return shard.tx.row(statement, (bucket, key, stamp)) is not None
 
 
 def _read_latest_stamp(shard: Shard, bucket: str, key: bytes) -> int:

@@ -1934,6 +1934,7 @@ class ListVersions(_message.Message):
     AFTER_VERSION_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     SINCE_FIELD_NUMBER: _builtins.int
+    TOMBSTONES_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     prefix: _builtins.str
     delimiter: _builtins.str
@@ -1941,6 +1942,7 @@ class ListVersions(_message.Message):
     after_version: _builtins.int
     limit: _builtins.int
     since: _builtins.int
+    tombstones: _builtins.bool
     def __init__(
         self,
         *,
@@ -1951,14 +1953,66 @@ class ListVersions(_message.Message):
         after_version: _builtins.int = ...,
         limit: _builtins.int = ...,
         since: _builtins.int = ...,
+        tombstones: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "after_version", b"after_version", "bucket", b"bucket", "delimiter", b"delimiter", "limit", b"limit", "prefix", b"prefix", "since", b"since"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "after_version", b"after_version", "bucket", b"bucket", "delimiter", b"delimiter", "limit", b"limit", "prefix", b"prefix", "since", b"since", "tombstones", b"tombstones"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___ListVersions: _TypeAlias = ListVersions  # noqa: Y015
+
+@_typing.final
+class RecentKeys(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    KEYS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def keys(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        keys: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["keys", b"keys"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RecentKeys: _TypeAlias = RecentKeys  # noqa: Y015
+
+@_typing.final
+class ListRecentKeys(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    PREFIX_FIELD_NUMBER: _builtins.int
+    AFTER_KEY_FIELD_NUMBER: _builtins.int
+    SINCE_FIELD_NUMBER: _builtins.int
+    WRITER_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    prefix: _builtins.str
+    after_key: _builtins.str
+    since: _builtins.int
+    writer: _builtins.str
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        prefix: _builtins.str = ...,
+        after_key: _builtins.str = ...,
+        since: _builtins.int = ...,
+        writer: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["after_key", b"after_key", "bucket", b"bucket", "prefix", b"prefix", "since", b"since", "writer", b"writer"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___ListRecentKeys: _TypeAlias = ListRecentKeys  # noqa: Y015
 
 @_typing.final
 class CompletedAnswer(_message.Message):
@@ -3075,6 +3129,7 @@ class Reversion(_message.Message):
     SOURCE_FIELD_NUMBER: _builtins.int
     SOURCE_SEEN_FIELD_NUMBER: _builtins.int
     LOCK_FIELD_NUMBER: _builtins.int
+    TRASHED_FIELD_NUMBER: _builtins.int
     key: _builtins.str
     latest: _builtins.int
     headers: _builtins.bytes
@@ -3082,6 +3137,8 @@ class Reversion(_message.Message):
     source_seen: _builtins.int
     @_builtins.property
     def lock(self) -> Global___Lock: ...
+    @_builtins.property
+    def trashed(self) -> Global___TrashSource: ...
     def __init__(
         self,
         *,
@@ -3091,10 +3148,11 @@ class Reversion(_message.Message):
         source: _builtins.int = ...,
         source_seen: _builtins.int = ...,
         lock: Global___Lock | None = ...,
+        trashed: Global___TrashSource | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["lock", b"lock"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["lock", b"lock", "trashed", b"trashed"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["headers", b"headers", "key", b"key", "latest", b"latest", "lock", b"lock", "source", b"source", "source_seen", b"source_seen"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["headers", b"headers", "key", b"key", "latest", b"latest", "lock", b"lock", "source", b"source", "source_seen", b"source_seen", "trashed", b"trashed"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -3109,10 +3167,12 @@ class RevertKeys(_message.Message):
     BUCKET_EPOCH_FIELD_NUMBER: _builtins.int
     STAMP_FIELD_NUMBER: _builtins.int
     REVERSIONS_FIELD_NUMBER: _builtins.int
+    UNVERSIONED_FIELD_NUMBER: _builtins.int
     job: _builtins.int
     bucket: _builtins.str
     bucket_epoch: _builtins.int
     stamp: _builtins.int
+    unversioned: _builtins.bool
     @_builtins.property
     def reversions(self) -> _containers.RepeatedCompositeFieldContainer[Global___Reversion]: ...
     def __init__(
@@ -3123,10 +3183,11 @@ class RevertKeys(_message.Message):
         bucket_epoch: _builtins.int = ...,
         stamp: _builtins.int = ...,
         reversions: _abc.Iterable[Global___Reversion] | None = ...,
+        unversioned: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "job", b"job", "reversions", b"reversions", "stamp", b"stamp"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "bucket_epoch", b"bucket_epoch", "job", b"job", "reversions", b"reversions", "stamp", b"stamp", "unversioned", b"unversioned"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
