@@ -87,6 +87,12 @@ def pytest_runtest_teardown(item: pytest.Item, nextitem: pytest.Item | None) -> 
                 del item.config.stash[SIX]
 
 
+@pytest.fixture
+def no_trash(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Makes the nodes in this process release deleted data at once, as with `trash.period` off."""
+    monkeypatch.setattr("dwd.meta.trash.marking.trash_seconds", lambda *_: 0)
+
+
 @pytest.fixture(autouse=True)
 def _quiet_logs() -> None:
     """Whatever a test before this one did to structlog, which is global, ends here."""

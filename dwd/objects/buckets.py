@@ -9,12 +9,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import replace
 
 from dwd.base.errors import AlreadyExists, Conflict, InvalidArgument, NotFound, PermissionDenied
 from dwd.base.ids import CONTROL_GROUP, stamp_ms
 from dwd.base.policy import AUTO, Policy
 from dwd.base.strong_buckets import strong_unsupported_error
+from dwd.base.writers import UNKNOWN, Writer
 from dwd.blocks.placement.goals import GOAL
 from dwd.blocks.placement.settings import DEFAULT_PROFILE
 from dwd.meta.core.control.commands import CreateBucket, CreateUser, SetUserState
@@ -49,8 +51,10 @@ from dwd.objects.grantees import is_ignored_acl, resolve_requested_acl
 from dwd.objects.new_objects import grants_to_others
 from dwd.objects.setting_history import AT_REST, record_setting_change
 from dwd.objects.settings import CLASSIC_BUCKETS, DEFAULT_COMPRESSION, DEFAULT_ENCRYPTION
-from dwd.objects.trash import BUCKET_REMOVER
 from dwd.objects.values import ANY_POLICY, BucketInfo, Caller
+
+BUCKET_REMOVER: ContextVar[Writer] = ContextVar("bucket_remover", default=UNKNOWN)
+"""Who has asked for the bucket deletion that the current task runs."""
 
 
 async def create_bucket(
@@ -160,10 +164,15 @@ async def _propose_bucket(context: Context, caller: Caller, command: CreateBucke
     except NotFound:  # the shared owner is created on first use
         if command.owner != STS_USER:
             raise
+    await create_shared_owner(context, deadline)
+    return await context.meta.control(command, deadline=deadline)
+
+
+async def create_shared_owner(context: Context, deadline: float) -> None:
+    """Creates the disabled user STS_USER, unless it exists."""
     with suppress(AlreadyExists):
         await context.meta.control(CreateUser(name=STS_USER), deadline=deadline)
         await context.meta.control(SetUserState(name=STS_USER, standing=Standing.DISABLED), deadline=deadline)
-    return await context.meta.control(command, deadline=deadline)
 
 
 def default_encryption(context: Context) -> Encryption:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
 
 from dwd.base.errors import AlreadyExists, NotFound, VersionRefused
+from dwd.base.formats.bucket_owners import OWNERS
 from dwd.base.formats.classification import CLASSIFICATION
 from dwd.base.ids import stamp_from_unix_ms
 from dwd.base.json_form import from_json, to_json
@@ -14,9 +14,10 @@ from dwd.base.replication import SEEDED
 from dwd.base.settings.frameworks import parse_framework_key
 from dwd.base.settings.keys import Level, Scope, split_key
 from dwd.base.units import KIB
-from dwd.base.writers import CLUSTER, UNKNOWN, Writer, add_writer, read_writer
+from dwd.base.writers import CLUSTER, Writer, add_writer, read_writer
 from dwd.meta.core.control.commands import NO_QUOTA, CreateBucket, Holder, SetQuota
 from dwd.meta.core.control.documents import VERSIONING
+from dwd.meta.core.control.iam.entities import CREATED, STS_USER, Entity
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.receipt import Receipt
@@ -28,15 +29,17 @@ from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.meta.view import ControlView
 from dwd.net.keys.data_keys import BUCKET_PURPOSE
+from dwd.objects.access.deleted_names import remove_grants
+from dwd.objects.access.principals import ROLE
+from dwd.objects.access.stored_format import ACL, POLICY
 from dwd.objects.at_rest import stale_keyring_error
+from dwd.objects.buckets import BUCKET_REMOVER, create_shared_owner
 from dwd.objects.context import Context, lock_for, propose, read_current_bucket
 from dwd.objects.core.headers import decode_headers, encode_without_writer
 from dwd.objects.documents import FENCED, MIGRATION
 
 IF_ABSENT = Precondition(if_none_match=("*",))
 PIECE_BYTES = 128 * KIB
-BUCKET_REMOVER: ContextVar[Writer] = ContextVar("bucket_remover", default=UNKNOWN)
-"""Who has asked for the bucket deletion that the current task runs."""
 _NOT_KEPT = frozenset({SEEDED, MIGRATION, CLASSIFICATION})
 """The documents that record progress, and the classification, which returns by itself like the frameworks."""
 
@@ -84,7 +87,8 @@ async def restore_entry(
 async def restore_bucket(context: Context, deleted: DeletedBucket, *, deadline: float) -> BucketRow:
     """Brings back a deleted bucket with its settings, but without objects. Call it again if it was interrupted.
 
-    Raises AlreadyExists trash.name_taken, NotFound trash.no_such_bucket, or NotFound if its owner no longer exists.
+    If its owner has been deleted, it belongs to the shared owner STS_USER, which gives nobody access.
+    Raises AlreadyExists trash.name_taken or NotFound trash.no_such_bucket.
     """
     meta, name = context.meta, deleted.name
     await context.gate.await_open(deadline=deadline)
@@ -96,10 +100,11 @@ async def restore_bucket(context: Context, deleted: DeletedBucket, *, deadline: 
     record = await store.records.find(deleted.record_name)
     encoded = b"".join([piece.value.data async for piece in store.pieces.each(f"{deleted.record_name}/")])
     if record and encoded and (row is None or record.value.is_returning):
-        saved = from_json(Configuration, encoded)
+        saved, owner = _end_former_grants(meta.view, from_json(Configuration, encoded), deleted.owner)
         if row is None:
             await store.records.put(record.name, replace(record.value, is_returning=True), expected=record.revision)
-            await _create_again(context, deleted, saved, store.records.decrypt_secret(record), deadline)
+            key = store.records.decrypt_secret(record)
+            await _create_again(context, replace(deleted, owner=owner), saved, key, deadline)
         await _configure_again(context, name, saved, deadline)
     elif row is None:
         raise NotFound("trash.no_such_bucket", f"bucket {name} is no longer in the trash")
@@ -152,12 +157,21 @@ async def _keep_bucket(context: Context, row: BucketRow, _deadline: float) -> No
 
 
 def _read_configuration(view: ControlView, row: BucketRow) -> Configuration:
+    names = {row.owner}
+
+    def note(name: str) -> bool:
+        names.add(name)
+        return False
+
+    for kind in view.documents(row.name).keys() & {POLICY, ACL}:
+        remove_grants(kind, view.documents(row.name)[kind], note, only_verified=False)
     return Configuration(
         policy=row.policy,
         at_rest=row.at_rest,
         quota=view.quota(Holder.BUCKET, row.name),
         federal_quota=view.federal_quota(Holder.BUCKET, row.name),
         documents={kind: document for kind, document in view.documents(row.name).items() if kind not in _NOT_KEPT},
+        identities={name: _identify(view, name) for name in names},
         settings={
             setting.name: setting.value
             for setting in view.topology().settings
@@ -166,12 +180,30 @@ def _read_configuration(view: ControlView, row: BucketRow) -> Configuration:
     )
 
 
+def _identify(view: ControlView, name: str) -> str:
+    """Returns what tells the user or role apart from others that have had its name. It is empty if there is none."""
+    if name.startswith(ROLE):
+        return view.iam_attributes(Entity.ROLE, name.removeprefix(ROLE)).get(CREATED, "")
+    return str(user.created) if (user := view.user(name)) else ""
+
+
+def _end_former_grants(view: ControlView, saved: Configuration, owner: str) -> tuple[Configuration, str]:
+    """Returns the configuration and the owner, without the users and roles that were deleted after the bucket."""
+    gone = {name for name, identity in saved.identities.items() if identity and identity != _identify(view, name)}
+    documents = dict(saved.documents)
+    for kind in documents.keys() & {POLICY, ACL}:
+        documents[kind] = remove_grants(kind, documents[kind], gone.__contains__, only_verified=False)
+    if owner in gone:
+        owner = STS_USER
+        documents.pop(OWNERS, None)
+    return replace(saved, documents=documents), owner
+
+
 async def _create_again(
     context: Context, deleted: DeletedBucket, saved: Configuration, key: bytes, deadline: float
 ) -> None:
-    if context.meta.view.user(deleted.owner) is None:
-        message = f"user {deleted.owner}, who owned bucket {deleted.name}, no longer exists"
-        raise NotFound("meta.no_such_user", message, hint="create that user, and try again")
+    if deleted.owner == STS_USER:
+        await create_shared_owner(context, deadline)
     command = CreateBucket(
         name=deleted.name,
         owner=deleted.owner,

@@ -33,6 +33,7 @@ RELEASED = {
     1: "d6b0d95505c59fd553d52a8511370a138d0be9cc7f847f66a29c5d209b0f1cc4",
     2: "e0f71747101cd5816c679fb2f14f39041c7e6fced5c09916458076fe327ca8a0",
     3: "a9e9117d31a2f2544c80ee8490f1a8d2f89f523b7d127cfd952dd218fefe8b02",
+    4: "1c80f836e9f4f2b6eadf2de6be58b2cafa28f6cbf0ceb445d33d2a0c832e20e7",
 }
 """The checksum of every migration in the catalogue. A line never changes once its release is out."""
 POPULATION = 40

@@ -52,6 +52,8 @@ class Configuration:
     federal_quota: Quota
     documents: dict[str, bytes]
     settings: dict[str, str]
+    identities: dict[str, str]
+    """When the owner and each grantee were created. Their rights do not pass to namesakes."""
 
 
 @frozen

@@ -28,9 +28,11 @@ from dwd.meta.core.command_versions import require_version
 from dwd.meta.core.shard.replication.commands import Copy, DropCopies
 from dwd.meta.core.shard.replication.queries import Delivery, Sighting
 from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 from dwd.meta.jobs.store import JobStore
 from dwd.meta.records import Records
+from dwd.meta.trash.client import Trash
 from dwd.meta.usage import iter_bucket_usage
 from dwd.objects.removed_regions import record_own_removal
 from dwd.regions.membership.ports import Links
@@ -127,6 +129,8 @@ class DropCopiesKind:
             await job.report(done=done, cursor=json.dumps(cursor, ensure_ascii=False).encode())
         if DROP not in job.plan.steps:
             await record_own_removal(self._meta, self._clock, bucket, current_until)
+        elif job.step_name == DROP:
+            await Trash(self._meta, self._clock).purge(DropTrash(bucket=bucket))
 
     async def verify(self, job: RunningJob) -> None:
         bucket = job.arguments["bucket"]

@@ -41,106 +41,24 @@ from dwd.meta.core.shard.ranges import LAST
 from dwd.meta.core.shard.replication.commands import ForgetBucket, ShareBucket
 from dwd.meta.core.shard.replication.queries import FeedPage
 from dwd.meta.core.shard.resharding import merge, trim
-from dwd.meta.core.shard.resharding.commands import ClaimedAnswer, TrimShard
+from dwd.meta.core.shard.resharding.commands import ClaimedAnswer
 from dwd.meta.core.shard.rows import PlacedBlock
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.store.mirrors import PAGES_A_STEP
 from dwd.meta.store.state_hash import LOCAL_TABLES
 from dwd.objects.bodies import GivenBody
-from dwd.objects.core.chunker import Chunker
-from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.values import CompletedPart, CopySource, ObjectHeaders
-from tests.sim.regions import checkers, reshaping
-from tests.sim.regions.links import Wan
-from tests.sim.regions.report import Report
+from tests.sim.regions import reshaping
 from tests.sim.regions.settle import collect_garbage
-from tests.sim.regions.site import BLOCK_BYTES, Site
-from tests.sim.regions.world import all_regions
+from tests.sim.regions.site import BLOCK_BYTES
 from tests.support.fakes.meta_group import Group, content_hash
 from tests.support.fakes.regions import USER
-from tests.support.fakes.virtual_time import SeededRng, run_mortally
-
-BUCKET, CUT = "bkt", b"bkt\0d/m"
-LEFT, RIGHT = "d/a", "d/z"
-SIZES = {"one block": 200, "some blocks": 3 * BLOCK_BYTES, "a manifest": 70 * BLOCK_BYTES}
-
-
-class Store:
-    """One node with one bucket."""
-
-    def __init__(self, site: Site) -> None:
-        self.site, self.meta, self.objects = site, site.meta, site.objects
-
-    def split(self, cut: bytes = CUT) -> None:
-        bucket, _, key = cut.decode().partition("\0")
-        reshaping.reshard(self.site, (self.meta.view.group_of(bucket, key),), cut)
-
-    def merge(self) -> None:
-        reshaping.trim(self.site)
-        reshaping.reshard(self.site, tuple(self.site.shards)[:2])
-
-    def trim_steps(self) -> Iterator[None]:
-        """Yields before and after each row that goes."""
-        yield
-        for group in self.site.shards:
-            while self.site.rows("SELECT 1 FROM trimming", group=group):
-                self.site.apply(group, TrimShard(limit=1))
-                yield
-
-    async def put(self, key: str, size: int = 10) -> bytes:
-        body = self.site.wan.rng.token_bytes(size)
-        await self.objects.put(USER, BUCKET, key, GivenBody(body), headers=ObjectHeaders(), deadline=self.site.soon())
-        return body
-
-    async def get(self, key: str) -> bytes:
-        opened = await self.objects.open(USER, BUCKET, key, deadline=self.site.soon())
-        return b"".join([bytes(piece) async for piece in opened.chunks()])
-
-    async def copy(self, source: str, key: str) -> None:
-        await self.objects.copy(USER, CopySource(bucket=BUCKET, key=source), BUCKET, key, deadline=self.site.soon())
-
-    async def delete(self, key: str) -> None:
-        await self.objects.delete(USER, BUCKET, key, deadline=self.site.soon())
-
-    async def begin_upload(self, key: str) -> str:
-        options: dict[str, Any] = {"headers": ObjectHeaders(), "checksum_kind": None, "deadline": self.site.soon()}
-        return (await self.objects.create_upload(USER, BUCKET, key, **options)).upload_id
-
-    async def ask_all(self, query: Any) -> list[Any]:
-        return [await self.meta.read_group(group, query, deadline=self.site.soon()) for group in self.site.shards]
-
-    async def collect(self) -> None:
-        """Does all that workers would, deletes what was given up, and checks every count."""
-        reshaping.trim(self.site)
-        await collect_garbage(self.site)
-        assert await reshaping.references(self.site) == []
-        assert list(checkers.counters(self.site)) == []
-        for (block,) in self.site.rows("SELECT block FROM gc"):
-            self.site.shelf.held.pop(block, None)
+from tests.support.meta.one_bucket import BUCKET, LEFT, RIGHT, SIZES, Store, run_story
 
 
 @pytest.fixture
-def run(tmp_path: Path) -> Callable[[Callable[[Store], Awaitable[None]]], None]:
-    async def live(story: Callable[[Store], Awaitable[None]]) -> None:
-        site = Site(all_regions()[0], (b"",), tmp_path, Wan(SeededRng(1), Report()))
-        try:
-            await site.initialise()
-            await site.objects.create_bucket(USER, BUCKET, deadline=site.soon())
-            plain = Encryption(mode=EncryptionMode.NONE)
-            await site.objects.set_bucket_at_rest(USER, BUCKET, compression=0, encryption=plain, deadline=site.soon())
-            await story(Store(site))
-            assert site.report.message == ""
-        finally:
-            site.crash()
-
-    def told(story: Callable[[Store], Awaitable[None]]) -> None:
-        with (
-            patch("tests.sim.regions.site.NodeRegions"),
-            patch("dwd.objects.upload.Chunker", partial(Chunker, BLOCK_BYTES)),
-        ):
-            run_mortally(live(story))
-
-    return told
+def run(tmp_path: Path, no_trash: None) -> Callable[[Callable[[Store], Awaitable[None]]], None]:
+    return partial(run_story, tmp_path)
 
 
 @pytest.mark.slow

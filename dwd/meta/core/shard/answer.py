@@ -51,7 +51,7 @@ from dwd.meta.core.shard.strong.commands import (
     StrongQuery,
 )
 from dwd.meta.core.shard.trash import read as read_trash
-from dwd.meta.core.shard.trash.commands import TrashQuery
+from dwd.meta.core.shard.trash.commands import LocateTrashed, TrashQuery
 from dwd.meta.core.tx import Reader
 
 LONG = (
@@ -79,6 +79,7 @@ LONG = (
     *get_args(SharedQuery),
     *get_args(OutboxQuery),
     *get_args(TrashQuery),
+    LocateTrashed,
     ScanVersions,
     HistoryPage,
     FindBundle,
@@ -174,6 +175,8 @@ def _run_worker_query(reader: Reader, query: Query[object]) -> object:  # noqa: 
             return read_bundles.answer(reader, query)
         case FindNames():
             return read_bundles.find_original_ids(reader, query)
+        case LocateTrashed():
+            return read_objects.locate_trashed(reader, query)
         case InspectVersions():
             return read_placing.inspect(reader, query)
         case queries.GetFences():

@@ -36,6 +36,8 @@ from dwd.meta.core.shard.ranges import common_prefix, prefix_end
 from dwd.meta.core.shard.resharding import bounds, foreign
 from dwd.meta.core.shard.resharding.bounds import Bounds
 from dwd.meta.core.shard.rows import ObjectRow, OwnedBlock, PlacedBlock
+from dwd.meta.core.shard.trash import schema as trash
+from dwd.meta.core.shard.trash.commands import LocateTrashed
 from dwd.meta.core.tx import Reader, Row
 
 IMPORTED_VERSIONS_MAX = 100_000
@@ -121,6 +123,16 @@ def get_blocks(reader: Reader, query: GetBlocks) -> BlocksAnswer:
     end = query.offset + query.length
     walk = _walk_manifest(reader, query.manifest, query.offset, even_deleted=query.even_deleted)
     placed, more = select_range_blocks(walk, query.offset, end, cap_page_limit(query.limit))
+    return BlocksAnswer(blocks=placed, more=more)
+
+
+def locate_trashed(reader: Reader, query: LocateTrashed) -> BlocksAnswer:
+    primary_key = (query.bucket, query.key.encode(), query.created, query.entry.modified, query.entry.removed)
+    statement = f"SELECT {objects.VERSION_COLUMNS} FROM trash WHERE {trash.ONE} AND inline_id IS NULL AND NOT marker"
+    if not trash.is_supported(reader) or (row := reader.row(statement, primary_key)) is None:
+        return BlocksAnswer(blocks=(), more=False)
+    size = objects.decode_object_row(row).size
+    placed, more = select_range_blocks(_iter_object_blocks(reader, row, 0), 0, size, QUERY_PAGE_MAX)
     return BlocksAnswer(blocks=placed, more=more)
 
 

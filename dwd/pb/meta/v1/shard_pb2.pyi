@@ -3904,6 +3904,35 @@ class GetTrashTotals(_message.Message):
 Global___GetTrashTotals: _TypeAlias = GetTrashTotals  # noqa: Y015
 
 @_typing.final
+class LocateTrashed(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    BUCKET_FIELD_NUMBER: _builtins.int
+    KEY_FIELD_NUMBER: _builtins.int
+    CREATED_FIELD_NUMBER: _builtins.int
+    ENTRY_FIELD_NUMBER: _builtins.int
+    bucket: _builtins.str
+    key: _builtins.str
+    created: _builtins.int
+    @_builtins.property
+    def entry(self) -> Global___TrashId: ...
+    def __init__(
+        self,
+        *,
+        bucket: _builtins.str = ...,
+        key: _builtins.str = ...,
+        created: _builtins.int = ...,
+        entry: Global___TrashId | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["entry", b"entry"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "created", b"created", "entry", b"entry", "key", b"key"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___LocateTrashed: _TypeAlias = LocateTrashed  # noqa: Y015
+
+@_typing.final
 class DropTrash(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -20,8 +20,9 @@ from dwd.base.frozen import frozen
 from dwd.base.ids import BlockId, Stamp, job_name
 from dwd.features.compliance.classification.disposal.arguments import Disposal
 from dwd.features.compliance.classification.disposal.erasure import can_rewrite, find_original_block_ids
-from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, GetBlocks, GetObject
+from dwd.meta.core.shard.queries import QUERY_PAGE_MAX, BlocksAnswer, GetBlocks, GetObject, ObjectAnswer
 from dwd.meta.core.shard.rows import ObjectRow, PlacedBlock, UploadRow
+from dwd.meta.core.shard.trash.commands import LocateTrashed, TrashEntry
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.meta.records import Records, zero_padded_name
 from dwd.objects.bulk_delete.listing import Listing, Page
@@ -185,7 +186,30 @@ class Stock:
         if self._disposal.depends_on_tags(self._classification()):
             inventory, covered = await self._add_older_versions(inventory, page, covered)
         to_delete = [row for row in covered if not row.lock.forbids_deletion(inventory.as_of_ms)]
-        locations = await self._locate_blocks(to_delete, room := BLOCKS_MAX - inventory.blocks)
+        kept = inventory.kept + len(covered) - len(to_delete)
+        queries = [
+            GetObject(bucket=row.bucket, key=row.key, version=row.version, limit=QUERY_PAGE_MAX) for row in to_delete
+        ]
+        return await self._add_rows(
+            replace(inventory, key=page.key, version=page.version, kept=kept), to_delete, queries
+        )
+
+    async def add_trashed(self, inventory: Inventory, created: int, entries: Sequence[TrashEntry]) -> Inventory:
+        """Does the same as `add` for entries of the trash."""
+        bucket, entries = self._listing.spec.bucket, [entry for entry in entries if not entry.object.marker]
+        queries = [
+            LocateTrashed(bucket=bucket, key=entry.object.key, created=created, entry=entry.id) for entry in entries
+        ]
+        return await self._add_rows(inventory, [entry.object for entry in entries], queries)
+
+    def includes_older(self, row: ObjectRow) -> bool:
+        """Returns whether this version goes with a selected later version of its key."""
+        return self._disposal.includes_older(self._classification(), row)
+
+    async def _add_rows(
+        self, inventory: Inventory, to_delete: Sequence[ObjectRow], queries: Sequence[GetObject | LocateTrashed]
+    ) -> Inventory:
+        locations = await self._locate_blocks(to_delete, queries, room := BLOCKS_MAX - inventory.blocks)
         blocks, owners = sorted(locations.blocks)[:room], sorted(locations.owners)
         named = can_rewrite(self._listing, owners)
         names = (
@@ -204,11 +228,8 @@ class Stock:
             digest = hashlib.sha256(digest + f"{row.key}\0{row.version}\0{row.etag}".encode()).digest()
         return replace(
             inventory,
-            key=page.key,
-            version=page.version,
             versions=inventory.versions + len(to_delete),
             size=inventory.size + sum(row.size for row in to_delete),
-            kept=inventory.kept + len(covered) - len(to_delete),
             inline=inventory.inline + sum(row.inline_bytes >= 0 for row in to_delete),
             encrypted=inventory.encrypted + sum(bool(row.sealing) for row in to_delete),
             digest=digest,
@@ -278,16 +299,20 @@ class Stock:
             stricter=inventory.stricter + stricter,
         ), covered
 
-    async def _locate_blocks(self, rows: Sequence[ObjectRow], room: int) -> _Locations:
+    async def _locate_blocks(
+        self, rows: Sequence[ObjectRow], queries: Sequence[GetObject | LocateTrashed], room: int
+    ) -> _Locations:
         """Finds the blocks of these object versions, and stops once it has found more than `room` blocks."""
         meta, soon = self._listing.meta, self._listing.soon
         locations = _Locations()
 
-        async def locate(row: ObjectRow) -> None:
+        async def locate(index: int) -> None:
             if len(locations.blocks) > room:
                 return
-            query = GetObject(bucket=row.bucket, key=row.key, version=row.version, limit=QUERY_PAGE_MAX)
-            first = await meta.read(query, deadline=soon())
+            row = rows[index]
+            first: ObjectAnswer | BlocksAnswer = await meta.read_key(
+                row.bucket, row.key, queries[index], deadline=soon()
+            )
             placed, more = first.blocks, first.more
             locations.add(placed)
             while more and len(locations.blocks) <= room:
@@ -306,7 +331,9 @@ class Stock:
                 placed, more = answer.blocks, answer.more
                 locations.add(placed)
 
-        await for_each_concurrent((row for row in rows if row.inline_bytes < 0), locate, at_once=LOOKS_AT_ONCE)
+        await for_each_concurrent(
+            (index for index, row in enumerate(rows) if row.inline_bytes < 0), locate, at_once=LOOKS_AT_ONCE
+        )
         return locations
 
 

@@ -34,6 +34,7 @@ from dwd.features.compliance.classification.disposal import erasure, proof
 from dwd.features.compliance.classification.disposal.arguments import KIND, Disposal, parse_disposal
 from dwd.features.compliance.classification.disposal.certificates import Certificates, Signer, Statement, certify
 from dwd.features.compliance.classification.disposal.inventory import Inventory, Stock
+from dwd.features.compliance.classification.disposal.trash import TrashEraser
 from dwd.meta.core.control.events.commands import RecordEvent
 from dwd.meta.core.control.queries import NEWEST, GetJob, ListJobs
 from dwd.meta.core.control.rows import BucketRow
@@ -82,7 +83,7 @@ class DisposalKind:
         return JobPlan(
             steps=STEPS,
             lines=(
-                f"permanently delete {disposal.description}, including all versions and incomplete uploads",
+                f"permanently delete {disposal.description}, including all versions, trash and incomplete uploads",
                 *(
                     ("also delete older versions of those keys, unless they have another equally strict class",)
                     if by_tags
@@ -144,7 +145,7 @@ class DisposalKind:
             page = await listing.page(await self._require_bucket(job, listing), inventory.key, inventory.version)
             inventory, more = await stock.add(inventory, page), page.more
             await job.report(done=inventory.versions, cursor=to_json(inventory) if more else None)
-        if not inventory.versions:
+        if not (inventory.versions or await TrashEraser(job, listing, stock).has_selected(inventory)):
             reason = (
                 f"all of it must be retained ({counted(inventory.kept, 'version')})"
                 if inventory.kept
@@ -163,6 +164,7 @@ class DisposalKind:
             begun = Progress(until=inventory.until, phase=Phase.UPLOADS)
             await job.report(total=inventory.versions, cursor=to_json(begun), flush=True)
         await Walk(job, listing, created=int(job.plan.details), chosen=partial(stock.should_delete, inventory)).run()
+        await TrashEraser(job, listing, stock).erase(inventory)
         key, version, more, left = "", 0, True, 0
         while more:
             page = await listing.page(await self._require_bucket(job, listing), key, version)

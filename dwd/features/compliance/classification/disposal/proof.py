@@ -113,7 +113,8 @@ def describe_remaining(
     if regions:
         yield (
             f"These regions may have copies until they apply the deletion: {join_first_few(regions)}. They were "
-            "not checked, and their volumes keep the data until compaction, which has no fixed date."
+            "not checked, and their volumes keep the data until compaction, which has no fixed date. A region with a "
+            "trash keeps the data there until it expires, or until the disposal is repeated in that region."
         )
     yield from describe_left_copies(left_out)
     if inventory.inline:

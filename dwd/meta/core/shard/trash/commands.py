@@ -11,6 +11,7 @@ from dwd.base.frozen import fast_dataclass, frozen
 from dwd.base.ids import Stamp
 from dwd.base.writers import Writer
 from dwd.meta.core.query import ShardQuery
+from dwd.meta.core.shard.queries import BlocksAnswer
 from dwd.meta.core.shard.rows import ObjectRow
 
 DROPPED_MAX = 500
@@ -127,6 +128,16 @@ class GetTrashTotals(ShardQuery[TrashTotals]):
 
     bucket: str = ""
     after: str = ""
+
+
+@frozen
+class LocateTrashed(ShardQuery[BlocksAnswer]):
+    """Asks for the first page of an entry's blocks, which GetBlocks continues. A missing entry has none."""
+
+    bucket: str
+    key: str
+    created: int
+    entry: TrashId
 
 
 @frozen

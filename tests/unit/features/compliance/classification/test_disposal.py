@@ -25,6 +25,7 @@ from dwd.features.compliance.classification.disposal.job import STEPS, DisposalK
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.shard.bundles.commands import BundleRow, NextDueBundle
 from dwd.meta.core.shard.queries import FROM_THE_START, GetObject
+from dwd.meta.trash.client import Trash
 from dwd.objects.values import CopySource
 from tests.support.fakes.manual_clock import ManualClock
 from tests.support.fakes.memory_audit_log import MemoryAuditLog
@@ -419,3 +420,16 @@ async def test_earlier_restore_counts_only_when_it_overwrote_during_the_disposal
     _, listing = Disposing(node).kind._parse_arguments({"bucket": "bkt", "reason": "done"})
     for began, named in ((0, [job_name(restore)]), (2**63 - 1, [])):
         assert [one async for one in find_concurrent_restores(listing, JobId(restore + 1), Stamp(began))] == named
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_disposal_erases_its_keys_from_the_trash_and_no_others(node: ObjectNode, is_deleted: bool) -> None:
+    await label(node, "phi", tag=("phi", "1"))
+    for key, tags in (("a", {}), ("a", {"phi": "1"}), ("other", {}), ("other", {})):
+        await put(node, key, LARGE, **tags)
+    if is_deleted:
+        await node.service.delete(OWNER, "bkt", "a", deadline=soon())
+    said = await Disposing(node).run(**{"class": "phi"})
+    assert (said.versions, said.complete) == (2, True)
+    assert "A lookup of 2 blocks by ID on 1 device found no fragments." in said.proven
+    assert [total.entries for total in await Trash(node.meta, CLOCK).totals()] == [1]
