@@ -78,7 +78,7 @@ def test_removing_protection_waits_on_every_route(company, tmp_path):
         return company.node.dwctl(*line.split())
 
     put_and_delete(company, "a")
-    recipient = run(f"backup keygen {tmp_path / 'identity'}").good().json["recipient"]
+    recipient = run(f"backup keygen {tmp_path / 'backup-key'}").good().json["recipient"]
     for line in (
         f"backup repo add vault {tmp_path / 'vault'} --recipient {recipient}",
         "backup policy set nightly --repo vault --rpo 1d",
@@ -91,6 +91,7 @@ def test_removing_protection_waits_on_every_route(company, tmp_path):
         run(line).good()
     for line in (
         "trash purge shared a --yes",
+        "compliance enable soc2 --bucket shared --yes",
         "settings rollback --yes",
         "backup repo schedule vault content monthly",
         "backup policy set nightly --rpo 3650d",
@@ -104,7 +105,7 @@ def test_removing_protection_waits_on_every_route(company, tmp_path):
 
     cluster = run("export").good().json
     cluster["buckets"]["homes"]["object_lock"]["days"] = 1
-    cluster["buckets"]["payroll"]["settings"] = {"trash.period": "off"}
+    cluster["bucket_settings"] = {"trash.period@bucket/payroll": "off"}
     apply = f"apply -f {company.write(json.dumps(cluster))} --yes"
     requests = json.loads(run(apply).err.splitlines()[-1])["error"]["fields"]["approval"]
     assert len(requests.split()) == 2

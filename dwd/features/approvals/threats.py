@@ -50,7 +50,16 @@ BYPASS, URGENT = Treatment.BYPASS, Treatment.URGENT
 _ALERT_WORKERS = ("alerting.", "approvals.", "metrics.history")
 _BACKUP_WORKERS = ("backup.", "dr.schedule")
 _BACKUP_JOBS = ("backup.run", "backup.lock", "backup.verify")
-_CHECKING_WORKERS = ("audit.", "blocks.repair", "blocks.scrub", "blocks.walk", "geo.", "meta.checkpoint", "siem.")
+_CHECKING_WORKERS = (
+    "audit.",
+    "blocks.repair",
+    "blocks.scrub",
+    "blocks.walk",
+    "geo.",
+    "meta.checkpoint",
+    "siem.",
+    "trash.",
+)
 _RECOVERY_RULES = ("Backup", "BucketEmptied", "MetadataCopy", "Trash")
 """How the names of the alert rules begin which report that data may not be recoverable."""
 _SILENT_ANSWERS = ("off", "note")
