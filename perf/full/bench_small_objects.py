@@ -124,6 +124,7 @@ def measure_deletion(store: FullStore, size: int, *, has_blocks: bool) -> dict[s
     def start_expiry() -> None:
         store.dwctl("worker", "set", "objects.lifecycle", "--resume")
 
+    store.dwctl("settings", "set", "trash.period", "off", "--yes", check=False)  # earlier releases have no trash
     for worker in ("blocks.gc", "objects.lifecycle"):
         store.dwctl("worker", "set", worker, "--pause")
     store.cluster.client().put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [rule]})

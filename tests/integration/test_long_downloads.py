@@ -22,6 +22,7 @@ def test_download_ends_whole_after_a_delete_a_split_and_new_leaders(
     monkeypatch.setenv("DWD_GATEWAY_WORKERS", "1")
     cluster, data = make_cluster(3), os.urandom(BLOCKS * BLOCK_BYTES)
     s3 = client_at(cluster.document["s3"], f"http://{cluster.node('n2')['s3']}", read_seconds=60)
+    cluster.dwctl("settings", "set", "trash.period", "off", "--yes").good()
     s3.create_bucket(Bucket="slow")
     s3.put_object(Bucket="slow", Key="read", Body=data)
     for key in ("a", "z"):

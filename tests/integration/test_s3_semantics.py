@@ -185,6 +185,7 @@ def test_nothing_is_left_behind_when_uploads_stay_half_finished(cluster: Cluster
         forgotten = clients[0].create_multipart_upload(Bucket=name, Key="forgotten")["UploadId"]
         clients[0].upload_part(Bucket=name, Key="forgotten", UploadId=forgotten, PartNumber=1, Body=part)
         clients[0].abort_multipart_upload(Bucket=name, Key="forgotten", UploadId=forgotten)
+    cluster.dwctl("trash", "purge", name, "--yes").good()
     until("all fragments are collected", lambda: held(cluster) <= before, seconds=90)
 
 

@@ -8,7 +8,6 @@ from dwd.base.ids import CONTROL_GROUP
 from dwd.features.alerting.points import ALERT_RULES
 from dwd.features.context import FeatureContext
 from dwd.features.diagnosis.points import DOCTOR_CHECKS, MACHINE_FACTS
-from dwd.meta.core.control.state import Part
 from dwd.runtime.pacing import PACE_FULL
 
 
@@ -25,7 +24,6 @@ FEATURE = Feature(
             "dwd.features.trash_space.space_worker:build_workers",
             when=_is_available,
             pace=PACE_FULL,
-            wakes_on=frozenset({Part.BUCKETS}),
         ),
         WorkerSpec("trash.emptied", "dwd.features.trash_space.emptied_worker:build_workers", when=_is_available),
     ),

@@ -54,7 +54,7 @@ class TrashSpaceWorker:
         self._headrooms: defaultdict[int, Headroom] = defaultdict(lambda: Headroom(DEVICE_SHARE))
         self._metadata_headroom = Headroom(METADATA_SHARE)
         self._block_bytes, self._meta_bytes = RecentPeak(SETTLE_SECONDS), RecentPeak(SETTLE_SECONDS)
-        self._is_tight = self._is_short = self._is_reclaiming = False
+        self._is_tight = self._is_short = self._is_reclaiming = self._was_collecting = False
         self._held_at = -math.inf
 
     @property
@@ -74,8 +74,9 @@ class TrashSpaceWorker:
         is_collecting = any(shard.is_collecting for shard in shards)
         if block_bytes + sum(total.meta_bytes for total in totals) >= REPORTED_BYTES_MIN:
             self._held_at = now
-        if not is_collecting:
+        if not is_collecting and not self._was_collecting:  # a device counts its deletions a moment later
             self._block_bytes.clear()
+        self._was_collecting = is_collecting
         devices = await self._measure_devices(block_bytes / stored_bytes, recount=bool(totals) or self._is_reclaiming)
         metadata = self._measure_metadata(devices)
         spaces = [*devices.values(), *filter(None, [metadata])]
@@ -88,6 +89,7 @@ class TrashSpaceWorker:
         if now < self.evictor.evicted_at + SETTLE_SECONDS:
             for worker in (UpkeepWorker, GcWorker, CompactionWorker):
                 self._context.workers.wake(worker.name)
+        self._was_collecting |= self.evictor.evicted_at >= now
         await self._publish_report()
         return Progress.BUSY if has_more else Progress.IDLE
 
@@ -95,7 +97,9 @@ class TrashSpaceWorker:
         """Returns the space of each file system that has writable devices."""
         views = self._context.topology.devices()
         by_file_system: defaultdict[int, list[DeviceReport]] = defaultdict(list)
-        for report in await self._context.blocks.devices(recount=recount):
+        if recount:  # its free space may be a second old, and lack a volume that compaction has just removed
+            await self._context.blocks.devices(recount=True)
+        for report in await self._context.blocks.devices(recount=False):
             if report.failed or report.hung or report.rebuilding or not report.total:
                 continue
             if (trash := int(report.used * trash_share)) != report.trash:

@@ -75,6 +75,7 @@ def sound(**changes: Any) -> Facts:
             "logins",
             "older_regions",
             "admin_policies",
+            "trash_off",
         )
         if source in changes
     }
@@ -264,6 +265,7 @@ FIRING = [
         sound(kept_versions=(advice("r", "it keeps old ones", "dwctl remote list"),)),
     ),
     ("backup-late", "advice", "only manually", sound(backups=(Backup(name="p", automatic=False),))),
+    ("no-trash", "advice", "trash.period", sound(trash_off=True)),
     ("metadata-copy", "critical", "no writable device", with_copy(60)),
     ("metadata-copy", "critical", "behind; /d: full", with_copy(60, has_copy=True, errors=("/d: full",))),
     ("metadata-copy", "warning", "/d: full", with_copy(1, has_copy=True, errors=("/d: full",))),

@@ -100,6 +100,7 @@ QUIET = [
     ("backup-requests", sound(backups=(Backup(name="p", interval_seconds=1),))),
     ("backup-requests", sound(backups=(Backup(name="p", interval_seconds=300, monthly_requests=34_560),))),
     ("kept-versions", sound(kept_versions=())),
+    ("no-trash", sound(trash_off=False)),
     ("metadata-copy", with_copy(1, has_copy=True)),
     ("paused-worker", sound(workers=(Worker(node="n2", name="blocks.repair"),))),
     ("vault", sound(workers=(Worker(node="n2", name="keys.vault"),))),
