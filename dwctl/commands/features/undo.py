@@ -33,16 +33,16 @@ def undo(
     ] = False,
     keep_settings: Annotated[bool, typer.Option("--keep-settings", help="Do not revert bucket settings.")] = False,
     repo: Annotated[str, typer.Option(help="The backup repository; default: those of the bucket's policies.")] = "",
-    no_backup: Annotated[bool, typer.Option("--no-backup", help="Use only the bucket's versions.")] = False,
+    no_backup: Annotated[bool, typer.Option("--no-backup", help="Use only versions and the trash.")] = False,
     check: Annotated[
-        bool, typer.Option("--check", help="Examine every key, change nothing, and fail if anything is left to undo.")
+        bool, typer.Option("--check", help="Examine every key, change nothing, and fail unless everything is back.")
     ] = False,
     list_keys: Annotated[bool, typer.Option("--list", help="List every key of the plan, and change nothing.")] = False,
-    overwrite: Annotated[bool, typer.Option("--overwrite", help="Replace a strong bucket's objects for good.")] = False,
+    overwrite: Annotated[bool, typer.Option("--overwrite", help="Without a trash, replace objects for good.")] = False,
     pace: PaceOption = 1,
     flags: ForcibleJobFlags,
 ) -> None:
-    """Undo the changes to a bucket since a time, or only those of one access key or user. No version is removed."""
+    """Undo the changes to a bucket since a time, or only those of one access key or user. It uses the trash."""
     switches = {"unattributed": unattributed, "keep_settings": keep_settings, "no_backup": no_backup, "check": check}
     arguments = drop_empty(bucket=bucket, since=since, prefix=prefix, repo=repo, pace=str(pace))
     arguments |= {name: text for name, text in (("access_key", key), ("user", user)) if text is not None}

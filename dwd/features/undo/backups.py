@@ -1,4 +1,4 @@
-"""Chooses and opens the backup that supplies what a bucket's versions no longer have."""
+"""Chooses and opens the backup that supplies what a bucket's versions and trash no longer have."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.spec import UndoSpec
 from dwd.meta.core.control.rows import BucketRow
 
-_HINT = "choose another repository with --repo, or pass --no-backup to use only the bucket's versions"
+_HINT = "choose another repository with --repo, or pass --no-backup to use only the bucket's versions and trash"
 
 
 @frozen

@@ -2,12 +2,14 @@
 
 A key returns to its newest version that is not selected. A key whose latest version is not selected is left alone. A
 version that an earlier undo wrote stands for the version that it brought back, so undos can follow each other.
+
+A destroyed version, which the trash or a backup still has, counts like any other if its destruction is selected.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
-from enum import StrEnum
+from enum import Enum, StrEnum, auto
 from typing import NamedTuple
 
 from dwd.base.frozen import frozen
@@ -18,16 +20,21 @@ from dwd.features.backup.core.saved import SavedVersion
 from dwd.features.undo.spec import UNDO_USER, UndoSpec
 from dwd.meta.core.shard.replication.rows import Content
 from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.core.shard.trash.commands import Cause, TrashEntry
 from dwd.objects.at_rest import object_encryption
 from dwd.objects.core.headers import decode_headers
 from dwd.objects.encryption import EncryptionMode
 from dwd.objects.values import ObjectHeaders
 
 NO_END = Stamp(1 << 62)
+_NEVER = Stamp(0)
+MISSING_MAX = 2_000
+"""The most destroyed versions of one key that a decision names."""
 
 
 class Outcome(StrEnum):
     RETURNS = "returns"
+    FROM_TRASH = "from_trash"
     FROM_BACKUP = "from_backup"
     GOES = "goes"
     CHANGED_LATER = "changed_later"
@@ -35,7 +42,7 @@ class Outcome(StrEnum):
     UNRECOVERABLE = "unrecoverable"
 
 
-ACTIONS = frozenset({Outcome.RETURNS, Outcome.FROM_BACKUP, Outcome.GOES})
+ACTIONS = frozenset({Outcome.RETURNS, Outcome.FROM_TRASH, Outcome.FROM_BACKUP, Outcome.GOES})
 
 
 class Decision(NamedTuple):
@@ -48,6 +55,19 @@ class Decision(NamedTuple):
     saved: SavedVersion | None = None
     is_done: bool = False
     """Whether this job has already written the key."""
+    trashed: TrashEntry | None = None
+    """The entry that has `source`, if that is in the trash."""
+    missing: tuple[TrashEntry | SavedVersion, ...] = ()
+    """The permanently deleted versions that return under their own IDs, newest first."""
+    writer: Writer = UNKNOWN
+    """Who made the last change that is undone."""
+    is_partial: bool = False
+    """Whether some destroyed version stays missing even after the key is written."""
+
+    @property
+    def needs_write(self) -> bool:
+        """Whether the key needs a new latest version, or a deletion."""
+        return not self.is_done and bool(self.latest or self.source or self.saved)
 
 
 @frozen
@@ -61,6 +81,18 @@ class Selection:
     """The timestamps between which a selected writer's lifecycle rules applied. Their delete markers are undone too."""
     is_strong: bool = False
     """Whether the bucket is `strong`. Its objects are uploaded again, which is impossible without a customer's key."""
+    created: Stamp = _NEVER
+    """The bucket's creation time, which names its trash. It is 0 if the cluster is too old for a trash."""
+    recorded_after: Stamp = NO_END
+    """The time after which the trash or a continuous backup has every destroyed version."""
+    is_versioned: bool = True
+    own: Writer | None = None
+    """The job, as the writer of its changes."""
+    undo_periods: tuple[tuple[int, int], ...] = ()
+    """When earlier undos ran. Without a trash, nothing else explains the tombstones of the keys that they removed."""
+
+    def is_recorded(self, stamp: int) -> bool:
+        return stamp > self.recorded_after
 
     def selects(self, stamp: Stamp, writer: Writer) -> bool:
         if not self.spec.since <= stamp < self.until:
@@ -68,90 +100,259 @@ class Selection:
         return self.spec.selects(writer) or (writer == LIFECYCLE_RULE and self.expiry[0] <= stamp < self.expiry[1])
 
 
+class _Removal(NamedTuple):
+    stamp: Stamp
+    by: Writer
+    is_overwrite: bool
+
+
+class _Version(NamedTuple):
+    """A version of a key. `record` and `removal` are set if it was destroyed."""
+
+    content: ObjectRow | Content
+    is_null: bool
+    record: TrashEntry | SavedVersion | None = None
+    removal: _Removal | None = None
+
+
+class _Nulls(Enum):
+    """What the newer changes of a key imply for its older null versions."""
+
+    OPEN = auto()
+    WITHDRAWN = auto()
+    """An earlier undo has removed the key, and so has undone the overwrites before that."""
+    DELETED = auto()
+    """A deletion that stays would have removed any of them."""
+    LOST = auto()
+    """The one to return to is in no record."""
+
+
 class KeyHistory:
-    """Summarizes one key's versions, which are added newest first, in constant memory."""
+    """Summarizes one key's versions, which are added newest first, in bounded memory."""
 
     def __init__(self, key: str, selection: Selection) -> None:
         self.key, self._selection = key, selection
+        self.has_matched = False
+        """Whether any change of the key is selected."""
+        self._writer = UNKNOWN
         self._latest: ObjectRow | None = None
-        self._target: ObjectRow | None = None
+        self._previous = NO_END
+        """The timestamp of the version that was added last."""
+        self._target: _Version | None = None
         """The version that the key returns to."""
-        self._undone: ObjectRow | None = None
-        """The oldest version that is undone."""
-        self._undoes_null = False
-        """Whether the null version is undone. Writing it may have destroyed an earlier one."""
         self._is_settled = False
         """Whether older versions can no longer change the target."""
+        self._undoes = False
+        """Whether a change after the target is undone."""
+        self._undone_null: Stamp | None = None
+        """When the oldest undone null version was written. That may have destroyed an earlier one."""
+        self._nulls = _Nulls.OPEN
+        self._null_write: _Removal | None = None
+        """The oldest write of a null version so far, which has replaced any null version before it."""
+        self._deletion: Stamp | None = None
+        """The time of a deletion whose object has not been added."""
+        self._since_start: Outcome | None = None
+        """The outcome if the key was deleted while the job ran."""
+        self._is_doubtful = False
+        """Whether reaching the target undoes a change whose writer is unknown."""
         self._remark: Outcome | None = None
-        self._awaited: int | None = None
-        """The timestamp of the version that an earlier undo brought back. The newer ones are undone already."""
+        self._awaited: Writer | None = None
+        """An earlier undo, until the version that it brought back is added. The newer ones are undone already."""
+        self._missing: list[TrashEntry | SavedVersion] = []
+        self._left_missing: Outcome | None = None
+        """Why a permanently deleted version does not return."""
 
     def add(self, row: ObjectRow) -> None:
         self._latest = self._latest or row
-        if self._awaited is not None:
-            if row.modified > self._awaited:
-                return
-            self._is_settled |= row.modified < self._awaited
-            self._awaited = None
-        writer = read_writer(row.headers)
-        if self._selection.selects(row.modified, writer):
-            if self._is_settled:
-                self._remark = self._remark or Outcome.CHANGED_LATER
-            else:
-                self._target, self._undone = None, row
-                self._undoes_null |= row.version == NULL_VERSION
-            return
-        self._target = self._target or row
-        if writer.user == UNDO_USER:
-            self._awaited = writer.source
-        elif not self._is_settled:
-            self._is_settled = True
-            if writer == UNKNOWN and self._selection.spec.since <= row.modified < self._selection.until:
-                self._remark = Outcome.UNATTRIBUTED
+        self._add(_Version(row, row.version == NULL_VERSION))
+
+    def add_trashed(self, entry: TrashEntry) -> None:
+        if entry.removed_by == self._selection.own:
+            self._since_start = Outcome.GOES
+        removal = _Removal(entry.removed, entry.removed_by, entry.cause is Cause.OVERWRITE)
+        self._add(_Version(entry.object, entry.object.version == NULL_VERSION, entry, removal))
+
+    def add_saved(self, saved: SavedVersion) -> None:
+        """Adds a version from a backup, where only the write that replaced it tells who removed it."""
+        is_null, since = saved.name.version == NULL_VERSION, self._selection.spec.since
+        removal = _Removal(self._deletion or since, UNKNOWN, is_overwrite=False)
+        if is_null and self._null_write and not self._deletion:
+            removal = self._null_write
+        self._add(_Version(saved.content, is_null, saved, removal))
+
+    def add_deletion(self, stamp: Stamp) -> None:
+        if stamp >= self._selection.until:
+            self._since_start = self._since_start or Outcome.CHANGED_LATER
+        else:
+            self._deletion = stamp
 
     def decide(self, saved: SavedVersion | None = None, *, has_backup: bool = False) -> Decision | None:
-        """Returns the key's outcome, or None if there is nothing to say. `saved` is its latest version in a backup."""
+        """Returns the key's outcome, or None if there is nothing to say. `saved` is a last version to add."""
+        if saved:
+            self.add_saved(saved)
+        if has_backup:
+            self._stop_awaiting()
+        decision, missing = self._decide_latest(has_backup=has_backup), tuple(self._missing)
+        is_partial = self._left_missing is not None
+        if decision is None or decision.outcome is Outcome.CHANGED_LATER:
+            if missing:
+                is_trashed = isinstance(missing[0], TrashEntry)
+                decision = Decision(self.key, Outcome.FROM_TRASH if is_trashed else Outcome.FROM_BACKUP)
+            elif self._left_missing:
+                return Decision(self.key, self._left_missing)
+        return decision and decision._replace(missing=missing, writer=self._writer, is_partial=is_partial)
+
+    def _add(self, version: _Version) -> None:
+        stamp, writer = version.content.modified, read_writer(version.content.headers)
+        if stamp == self._previous:  # another record has the same version
+            return
+        if removal := version.removal:
+            self._note_change(removal.stamp, removal.by)
+        is_selected = self._note_change(stamp, writer)
+        if not is_selected:
+            self._collect_missing(version)
+        if not self._is_settled:
+            self._advance(version, writer)
+        elif is_selected or (removal and self._selection.selects(removal.stamp, removal.by)):
+            self._remark = self._remark or Outcome.CHANGED_LATER
+        self._previous, self._deletion = stamp, None
+        if version.is_null:
+            self._null_write = _Removal(stamp, writer, is_overwrite=True)
+
+    def _note_change(self, stamp: Stamp, writer: Writer) -> bool:
+        is_selected = self._selection.selects(stamp, writer)
+        if is_selected and not self.has_matched:
+            self.has_matched, self._writer = True, writer
+        return is_selected
+
+    def _is_unattributed(self, stamp: Stamp, writer: Writer) -> bool:
+        return writer == UNKNOWN and self._selection.spec.since <= stamp < self._selection.until
+
+    def _collect_missing(self, version: _Version) -> None:
+        """Notes a version that was permanently deleted from a versioned bucket, if its ID is still free."""
+        record, removal = version.record, version.removal
+        if not (record and removal and self._selection.is_versioned) or (version.is_null and self._null_write):
+            return
+        if removal.is_overwrite or (isinstance(record, TrashEntry) and record.restored):
+            return
+        if self._selection.selects(removal.stamp, removal.by):
+            if isinstance(record, SavedVersion) and record.lacks_data:
+                self._left_missing = Outcome.UNRECOVERABLE
+            elif len(self._missing) < MISSING_MAX:
+                self._missing.append(record)
+        elif self._is_unattributed(removal.stamp, removal.by) and not self._returns_as_copy(version):
+            self._left_missing = self._left_missing or Outcome.UNATTRIBUTED
+
+    def _returns_as_copy(self, version: _Version) -> bool:
+        if self._awaited:
+            return version.content.modified in {self._awaited.source, self._awaited.saved}
+        return self._undoes and not (self._is_settled or self._is_doubtful)
+
+    def _advance(self, version: _Version, writer: Writer) -> None:
+        """Makes the version the target, unless it is undone or stays destroyed."""
+        stamp = version.content.modified
+        awaited = self._awaited and (self._awaited.source or self._awaited.saved)
+        if awaited is not None and stamp > awaited:
+            return
+        if stamp == awaited:
+            self._awaited = None
+        else:
+            was_awaiting = self._awaited is not None
+            self._stop_awaiting()
+            if self._is_settled or not (was_awaiting or self._undo_removal(version)):
+                return
+        if self._selection.selects(stamp, writer):
+            self._target, self._undoes = None, True
+            if version.is_null:
+                self._undone_null = stamp
+            return
+        self._target = self._target or version
+        if writer.user == UNDO_USER:
+            self._awaited = writer
+        else:
+            self._is_settled = True
+            if self._is_unattributed(stamp, writer):
+                self._remark = Outcome.UNATTRIBUTED
+
+    def _stop_awaiting(self) -> None:
+        """Handles an earlier undo whose source is in no record. A recent one from a backup may be a bad change."""
+        awaited, self._awaited, spec = self._awaited, None, self._selection.spec
+        if awaited and awaited.saved >= spec.since and not self._undoes:
+            self._target, self._undoes, self._is_doubtful = None, True, not spec.selects(UNKNOWN)
+        elif awaited:
+            self._is_settled = True
+
+    def _undo_removal(self, version: _Version) -> bool:
+        """Returns whether the version would still exist without the selected changes."""
+        if (removal := version.removal) is None:
+            return True
+        if version.is_null and self._nulls in {_Nulls.DELETED, _Nulls.LOST}:
+            return False
+        if not self._selection.selects(removal.stamp, removal.by):
+            if not self._is_unattributed(removal.stamp, removal.by):
+                if version.is_null:
+                    self._keep_null_removal(removal)
+                return False
+            self._is_doubtful |= not self._undoes
+        self._undoes = True
+        return True
+
+    def _keep_null_removal(self, removal: _Removal) -> None:
+        if not removal.is_overwrite:
+            self._nulls = _Nulls.WITHDRAWN if removal.by.user == UNDO_USER else _Nulls.DELETED
+        elif self._undoes and self._nulls is _Nulls.OPEN:
+            self._nulls = _Nulls.LOST
+
+    def _decide_latest(self, *, has_backup: bool) -> Decision | None:
         key, latest, target = self.key, self._latest, self._target
         if latest and latest.modified >= self._selection.until:
             return self._decide_written_since_start(latest)
-        is_destroyed = saved and (target is None or target.modified < saved.content.modified)
-        if is_destroyed or (has_backup and self._is_from_backup()):
-            return self._decide_destroyed(saved)
-        if self._undone is None:
+        if latest is None and self._since_start:
+            is_own = self._since_start is Outcome.GOES
+            return Decision(key, self._since_start, is_done=is_own) if self.has_matched or self._undoes else None
+        if self._is_lost(has_backup=has_backup):
+            return Decision(key, Outcome.UNRECOVERABLE)
+        if not self._undoes:
             return Decision(key, self._remark) if self._remark else None
-        if target is None and self._undoes_null and not has_backup:
-            return Decision(key, Outcome.UNRECOVERABLE)  # the write may have replaced an object
-        if _look_alike(latest, target):
+        if _look_alike(latest, target.content if target else None):
             return None
-        return Decision(key, Outcome.GOES if target is None or target.marker else Outcome.RETURNS, latest, target)
+        return Decision(key, Outcome.UNATTRIBUTED) if self._is_doubtful else self._decide_return(target)
 
-    def _is_from_backup(self) -> bool:
-        """Returns whether an earlier undo took a version from a backup that is recent enough to be a bad change."""
-        latest = self._latest
-        if latest is None or latest.marker or self._undone or latest.modified < self._selection.spec.since:
-            return False
-        writer = read_writer(latest.headers)
-        return writer.user == UNDO_USER and writer.saved >= self._selection.spec.since
+    def _is_lost(self, *, has_backup: bool) -> bool:
+        """Returns whether a change may have destroyed an object that is in no record."""
+        selection, deletion = self._selection, self._deletion
+        if self._target or self._nulls is not _Nulls.OPEN:
+            return self._nulls is _Nulls.LOST
+        if deletion and not selection.is_recorded(deletion):
+            if self._null_write and self._null_write.by.user == UNDO_USER:  # it has brought that object back
+                return selection.spec.selects(UNKNOWN) and not has_backup
+            return not (has_backup and any(first <= deletion <= last for first, last in selection.undo_periods))
+        return self._undone_null is not None and not (has_backup or selection.is_recorded(self._undone_null))
+
+    def _decide_return(self, target: _Version | None) -> Decision | None:
+        if target is None:
+            return Decision(self.key, Outcome.GOES, self._latest)
+        key, latest, content, record = self.key, self._latest, target.content, target.record
+        if record in self._missing[:1] and (latest is None or latest.modified < content.modified):
+            return None  # it becomes the latest version under its own ID
+        if isinstance(content, ObjectRow):
+            trashed = record if isinstance(record, TrashEntry) else None
+            outcome = Outcome.GOES if content.marker else Outcome.FROM_TRASH if trashed else Outcome.RETURNS
+            return Decision(key, outcome, latest, content, trashed=trashed)
+        if content.marker or not isinstance(record, SavedVersion):
+            return Decision(key, Outcome.GOES, latest)
+        needs_key = object_encryption(content.sealing).mode is EncryptionMode.CUSTOMER_KEY
+        if record.lacks_data or (needs_key and self._selection.is_strong):
+            return Decision(key, Outcome.UNRECOVERABLE)
+        return Decision(key, Outcome.FROM_BACKUP, latest, saved=record)
 
     def _decide_written_since_start(self, latest: ObjectRow) -> Decision | None:
-        writer = read_writer(latest.headers)
-        if (latest.modified == self._selection.until or self._selection.is_strong) and writer.user == UNDO_USER:
-            outcome = Outcome.GOES if latest.marker else Outcome.RETURNS if writer.source else Outcome.FROM_BACKUP
+        writer, selection = read_writer(latest.headers), self._selection
+        if (latest.modified == selection.until or selection.is_strong) and writer.user == UNDO_USER:
+            returned = Outcome.RETURNS if selection.is_versioned else Outcome.FROM_TRASH
+            outcome = Outcome.GOES if latest.marker else returned if writer.source else Outcome.FROM_BACKUP
             return Decision(self.key, outcome, is_done=True)
-        return Decision(self.key, Outcome.CHANGED_LATER) if self._remark or self._undone else None
-
-    def _decide_destroyed(self, saved: SavedVersion | None) -> Decision | None:
-        """Decides a key whose state of that time is only in the backup."""
-        if _look_alike(self._latest, saved.content if saved else None):
-            return None
-        if self._undone is None and not self._selection.spec.selects(UNKNOWN):
-            return Decision(self.key, Outcome.UNATTRIBUTED)  # a permanent deletion leaves no writer
-        if saved is None or saved.content.marker:
-            return Decision(self.key, Outcome.GOES, self._latest)
-        needs_key = object_encryption(saved.content.sealing).mode is EncryptionMode.CUSTOMER_KEY
-        if saved.lacks_data or (needs_key and self._selection.is_strong):
-            return Decision(self.key, Outcome.UNRECOVERABLE)
-        return Decision(self.key, Outcome.FROM_BACKUP, self._latest, saved=saved)
+        return Decision(self.key, Outcome.CHANGED_LATER) if self.has_matched else None
 
 
 def decode_returning_headers(encoded: bytes) -> ObjectHeaders:

@@ -1,9 +1,11 @@
 """The job bucket.undo.
 
 Invariants:
-* It only adds versions and delete markers, so another undo can take it back. `overwriter` is the exception.
+* What it replaces stays as a version or in the trash, so another undo can take it back (see `coverage.Keeping`).
+* It fails while it knows of a destroyed object that is missing, or of a change that it cannot attribute.
 * All its versions have one timestamp, from the start of the job. A later write in any region therefore stays the
-  latest, even if it arrives after the key was reverted. Earlier writes of other regions are awaited first.
+  latest, even if it arrives after the key was reverted. Earlier writes of other regions are awaited first. A bucket
+  without versions resolves such a late write as a conflict between regions.
 * A repeated page writes nothing twice, because the job recognizes its own versions by that timestamp.
 """
 
@@ -11,31 +13,36 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import aclosing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from dwd.base.crdt.clock import SKEW_MS_MAX, dot_at
-from dwd.base.errors import Conflict, Unavailable
-from dwd.base.ids import JobId, RegionId, Stamp, stamp_from_unix_ms, stamp_ms
+from dwd.base.errors import Conflict, SafetyRefused, Unavailable
+from dwd.base.ids import JobId, RegionId, Stamp, job_name, stamp_from_unix_ms, stamp_ms
 from dwd.base.json_form import from_json, to_json
 from dwd.base.units import UNIX_MS_MAX, format_instant, join_first_few
-from dwd.base.versions import Versioning
 from dwd.features.backup.catalogue import repo_lock
 from dwd.features.backup.restore.source import Source
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.backup.wiring import instant_restores
 from dwd.features.context import FeatureContext
+from dwd.features.undo import coverage
 from dwd.features.undo.backups import open_source
-from dwd.features.undo.decisions import ACTIONS, NO_END, Decision, Outcome, Selection
-from dwd.features.undo.overwriter import Overwriter
-from dwd.features.undo.planner import SETTINGS, Details, build_selection, may_name_keys, plan_undo
+from dwd.features.undo.coverage import Keeping
+from dwd.features.undo.decisions import MISSING_MAX, NO_END, Decision, Outcome, Selection
+from dwd.features.undo.overwriter import Overwriter, overwrite_keys
+from dwd.features.undo.planner import BUCKET, SETTINGS, Details, may_name_keys, open_scanner, plan_undo
 from dwd.features.undo.reverter import Reverter
-from dwd.features.undo.scan import scan
+from dwd.features.undo.scan import Scanner
 from dwd.features.undo.settings import review_settings
 from dwd.features.undo.spec import KIND, UNDO_USER, parse_spec
 from dwd.features.undo.tally import Tally
 from dwd.meta.core.control.documents import SUSPENDED, VERSIONING
+from dwd.meta.core.control.rows import BucketRow
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
+from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.attribution import identify_job
 from dwd.objects.bulk_delete.core.spec import DeleteSpec
 from dwd.objects.bulk_delete.job import PendingSenders
@@ -43,6 +50,7 @@ from dwd.objects.bulk_delete.listing import Listing
 from dwd.objects.bulk_delete.walk import LOOK_SECONDS, read_latest_shard_time, wait_for_older_objects
 from dwd.objects.documents import store_document
 from dwd.objects.setting_history import hash_setting
+from dwd.objects.trash import restore_bucket
 from dwd.runtime.pacing import Pacer
 
 TICK_SECONDS = 0.01
@@ -55,6 +63,7 @@ class _Cursor:
     after: str = ""
     tally: Tally = field(default_factory=Tally)
     is_complete: bool = False
+    has_matched: bool = False
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
@@ -76,7 +85,9 @@ class UndoKind:
 
     async def run(self, job: RunningJob) -> None:
         undo = _Undo(self._sources, self._senders, job)
-        if job.step_name == SETTINGS:
+        if job.step_name == BUCKET:
+            await undo.restore_bucket()
+        elif job.step_name == SETTINGS:
             await undo.revert_settings()
         else:
             result, live = await undo.revert_objects(), {row.job for row in self._sources.dr.jobs.live()}
@@ -88,10 +99,7 @@ class UndoKind:
         job.conclude(self._results.get(job.id, "all keys were processed; run with --check to list those left alone"))
 
     async def cancelled(self, job: RunningJob) -> None:
-        if from_json(Details, job.plan.details).point:
-            for group in self._sources.dr.meta.holders(job.arguments["bucket"]):
-                while (await job.shard(group, CloseVigil(job=job.id))).more:
-                    await job.report()
+        await _close_trackers(self._sources, job)
 
 
 class _Undo:
@@ -105,6 +113,17 @@ class _Undo:
         scope = DeleteSpec(bucket=spec.bucket, prefix=spec.prefix, all_versions=True, pace=spec.pace)
         self._listing = Listing(meta=self._dr.meta, clock=self._dr.clock, spec=scope)
 
+    async def restore_bucket(self) -> None:
+        """Brings the deleted bucket back, and reverts its settings before any object can be read or expire."""
+        dr = self._dr
+        await dr.meta.refresh_view(deadline=dr.deadline())
+        for deleted in list_deleted_buckets(dr.meta.view, self._spec.bucket):
+            if deleted.created == self._details.created:
+                await restore_bucket(dr.objects, deleted, deadline=dr.deadline())
+        await self._listing.require_same_bucket(self._details.created)
+        for setting in (await review_settings(dr, self._spec)).reverted:
+            await self._store_setting(setting.kind, setting.current, setting.wanted or b"")
+
     async def revert_settings(self) -> None:
         """Reverts the planned settings that nobody has changed since."""
         await self._listing.require_same_bucket(self._details.created)
@@ -113,7 +132,7 @@ class _Undo:
                 await self._store_setting(setting.kind, setting.current, setting.wanted)
 
     async def revert_objects(self) -> str:
-        """Reverts or checks all keys, and returns the result. Raises Conflict if a check finds work."""
+        """Reverts or checks all keys, and returns the result. Raises Conflict if damage remains."""
         job, spec, source = self._job, self._spec, None
         cursor = from_json(_Cursor, job.cursor) if job.cursor else await self._begin()
         await wait_for_older_objects(job, self._listing)
@@ -124,10 +143,13 @@ class _Undo:
         if point := self._details.point:
             await repo_lock.acquire_shared(self._dr, point.repo, job)
             source = await open_source(self._sources, point, spec, job.id)
-        selection = await build_selection(self._dr, spec, NO_END if spec.check else cursor.stamp)
+        bucket = await self._listing.require_same_bucket(self._details.created)
+        scanner = await open_scanner(self._sources, spec, bucket, point, source.view if source else None)
+        if not spec.check:
+            scanner.selection = replace(scanner.selection, until=cursor.stamp, own=self._writer)
         while not cursor.is_complete:
-            await self._process_pages(selection, source, cursor)
-        return await self._describe_result(cursor.tally)
+            await self._process_pages(scanner, bucket, source, cursor)
+        return await self._conclude(cursor, scanner.selection, bucket)
 
     async def _begin(self) -> _Cursor:
         job, spec, meta = self._job, self._spec, self._dr.meta
@@ -139,42 +161,79 @@ class _Undo:
         await job.wait(TICK_SECONDS)
         return cursor
 
-    async def _process_pages(self, selection: Selection, source: Source | None, cursor: _Cursor) -> None:
+    async def _process_pages(self, scanner: Scanner, bucket: BucketRow, source: Source | None, cursor: _Cursor) -> None:
         """Advances the cursor to the end, or to a page that must be read again because a key has changed."""
         job, clock, pacer = self._job, self._dr.clock, Pacer(self._spec.pace)
         began = clock.monotonic()
-        async with aclosing(scan(self._dr, selection, source.view if source else None, cursor.after)) as pages:
+        async with aclosing(scanner.iter_pages(cursor.after)) as pages:
             async for page in pages:
+                if source is None and await self._has_trash_shrunk(scanner, bucket):
+                    return
                 decisions = page.decisions if self._spec.check else await self._write(page.decisions, source, cursor)
                 if decisions is None:
                     await job.wait(pacer.compute_pause(clock.monotonic() - began))
                     return
                 cursor.tally.add(decisions)
+                cursor.has_matched |= scanner.has_matched
                 cursor.after, cursor.is_complete, done = page.after, page.is_last, cursor.tally.actions
-                await job.report(done=done, total=job.plan.total and max(done, job.plan.total), cursor=to_json(cursor))
+                total = job.plan.total and max(done, job.plan.total)
+                await job.report(done=done, total=total, cursor=to_json(cursor), flush=page.is_last)
                 if not page.is_last:
                     await job.wait(pacer.compute_pause(clock.monotonic() - began))
                 began = clock.monotonic()
 
+    async def _has_trash_shrunk(self, scanner: Scanner, bucket: BucketRow) -> bool:
+        """Tells the scanner if the trash has given way. It would otherwise take an overwritten key for a new one."""
+        start, selection = (await coverage.read_reach(self._dr, bucket)).start, scanner.selection
+        if start < self._spec.since or min(start, selection.until) <= selection.recorded_after:
+            return False
+        scanner.selection = replace(selection, recorded_after=NO_END)  # it may keep shrinking
+        return True
+
     async def _write(self, decisions: list[Decision], source: Source | None, cursor: _Cursor) -> list[Decision] | None:
-        """Carries out a page's decisions. Returns what has happened, or None if they were outdated."""
-        due = [decision for decision in decisions if decision.outcome in ACTIONS and not decision.is_done]
-        if not due:
+        """Carries out a page's decisions. Returns what has happened, or None if the page must be read again."""
+        due = [decision for decision in decisions if decision.needs_write]
+        missing = [version for decision in decisions for version in decision.missing]
+        if not (due or missing):
             return decisions
-        bucket = await self._listing.require_same_bucket(self._details.created)
-        if source and self._spec.overwrite and bucket.versioning is Versioning.OFF:
-            return _mark_skipped(
-                decisions, await Overwriter(source, self._job, bucket, self._sources.budget).overwrite(due)
-            )
-        if bucket.versioning is Versioning.OFF:
-            await self._store_setting(VERSIONING, b"", SUSPENDED)
-            bucket = await self._listing.require_same_bucket(self._details.created)
-        reverter = Reverter(self._dr, self._job, bucket, cursor.stamp)
+        dr, job, budget = self._dr, self._job, self._sources.budget
+        bucket = await self._prepare_bucket(replaces=any(decision.latest for decision in due))
+        if dr.meta.view.get_strong_config(bucket.name):
+            if source:
+                return _mark_skipped(decisions, await Overwriter(source, job, bucket, budget).overwrite(due))
+            return _mark_skipped(decisions, await overwrite_keys(dr, job, bucket, due))
+        reverter = Reverter(dr, job, bucket, cursor.stamp)
         if not await reverter.revert([decision for decision in due if decision.saved is None]):
             return None
         saved = [decision.saved for decision in due if decision.saved]
-        skipped = await reverter.restore(saved, source, self._sources.budget) if source else set()
+        skipped = await reverter.restore(saved, source, budget) if source else set()
+        has_more = any(len(decision.missing) == MISSING_MAX for decision in decisions)
+        if not await reverter.put_back(missing, source, budget) or has_more:
+            cursor.has_matched = True
+            return None
         return _mark_skipped(decisions, skipped)
+
+    async def _prepare_bucket(self, *, replaces: bool) -> BucketRow:
+        """Makes the bucket keep the objects that are about to be replaced, and returns it. Raises SafetyRefused."""
+        bucket = await self._listing.require_same_bucket(self._details.created)
+        keeping = coverage.choose_keeping(self._dr, self._spec, bucket)
+        if keeping is Keeping.SUSPENDED_VERSIONS:
+            await self._store_setting(VERSIONING, b"", SUSPENDED)
+        elif replaces and keeping is Keeping.NEW_TRASH:
+            period = TRASH_PERIOD.kind.store(TRASH_PERIOD.default)
+            edit = SettingEdit(key=TRASH_PERIOD.key(bucket=bucket.name), value=period)
+            reason = f"keeps what {job_name(self._job.id)} replaces"
+            await self._job.control(ChangeSettings(edits=(edit,), by=UNDO_USER, reason=reason))
+        elif replaces and keeping is Keeping.UNDECIDED:
+            await _close_trackers(self._sources, self._job)
+            raise SafetyRefused(
+                "undo.incomplete",
+                f"bucket {bucket.name} has no versioning or trash, so the undo would destroy the objects it replaces",
+                hint=f"run `dwctl settings set trash.period 7d --bucket {bucket.name}`, or pass --overwrite",
+            )
+        else:
+            return bucket
+        return await self._listing.require_same_bucket(self._details.created)
 
     async def _store_setting(self, kind: str, current: bytes, wanted: bytes) -> None:
         """Stores a setting by compare-and-swap, which is harmless if a former runner does it late."""
@@ -188,7 +247,9 @@ class _Undo:
                 raise Unavailable(error.code, error.message) from error
             raise
 
-    async def _describe_result(self, tally: Tally) -> str:
+    async def _conclude(self, cursor: _Cursor, selection: Selection, bucket: BucketRow) -> str:
+        """Returns the job's result. Raises Conflict if damage remains or cannot be ruled out."""
+        tally, has_backup = cursor.tally, self._details.point is not None
         spec, review = self._spec, await review_settings(self._dr, self._spec)
         parts = list(tally.describe(names_keys=may_name_keys(self._dr, spec.bucket), is_done=not spec.check))
         left = [setting.kind for setting in review.changed]
@@ -199,14 +260,34 @@ class _Undo:
         if spec.check and (tally.actions or review.reverted):
             message = f"changes are left to undo: {'; '.join(parts)}"
             raise Conflict("undo.incomplete", message, hint="run the same command without --check")
-        if spec.check or not (tally.actions or self._details.settings):
-            parts.insert(0, "nothing is left that this undo would change")
-        elif not spec.overwrite:
+        has_written = not spec.check and bool(tally.actions or self._details.settings)
+        if not (cursor.has_matched or tally.counts):
+            parts.append(spec.describe_no_match())
+        if blind_spot := coverage.describe_blind_spot(selection, has_backup=has_backup):
+            parts.append(blind_spot)
+        keeping = coverage.choose_keeping(self._dr, spec, bucket)
+        if has_written and keeping in {Keeping.VERSIONS, Keeping.SUSPENDED_VERSIONS, Keeping.TRASH}:
             since = format_instant(stamp_ms(spec.since))
             parts.append(
                 f"to take this back: dwctl undo {spec.bucket} --since {since} --key {self._writer.key} --no-backup"
             )
+        former = list(coverage.list_former_buckets(self._dr, spec, bucket))
+        if doubt := "" if has_backup else await coverage.explain_unverifiable(self._dr, selection, bucket):
+            parts.insert(0, doubt)
+        if tally.unresolved or former or (doubt and not has_written):
+            await _close_trackers(self._sources, self._job)
+            hint = "--list names the keys; --unattributed undoes changes by unknown writers, and --repo adds a backup"
+            raise Conflict("undo.incomplete", f"the undo is incomplete: {'; '.join(former + parts)}", hint=hint)
+        if not has_written and BUCKET not in self._job.plan.steps:
+            parts.insert(0, "nothing is left that this undo would change")
         return "; ".join(parts)
+
+
+async def _close_trackers(sources: Sources, job: RunningJob) -> None:
+    if from_json(Details, job.plan.details).point:
+        for group in sources.dr.meta.holders(job.arguments["bucket"]):
+            while (await job.shard(group, CloseVigil(job=job.id))).more:
+                await job.report()
 
 
 def _mark_skipped(decisions: list[Decision], skipped: set[str]) -> list[Decision]:

@@ -1,20 +1,21 @@
 """Undoes keys of a `strong` bucket, by the writes that its regions vote on.
 
-Such a bucket keeps no versions, so these writes destroy what they replace. Each is conditional on the object that the
-undo has read, which spares a client's write and makes a former runner's late write harmless.
+Such a bucket keeps no versions, so only a trash keeps what these writes replace. Each is conditional on the object
+that the undo has read, which spares a client's write and makes a former runner's late write harmless.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import aclosing
 
-from dwd.base.errors import Conflict, DwError, NotFound
+from dwd.base.errors import Conflict, DwError, NotFound, Unavailable
 from dwd.base.frozen import frozen
 from dwd.base.ids import LogIndex
 from dwd.base.units import MIB
 from dwd.base.versions import NULL_VERSION
 from dwd.base.writers import add_writer
+from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion
 from dwd.features.backup.restore.core.items import Item
 from dwd.features.backup.restore.instant import BackupSource
@@ -31,6 +32,7 @@ from dwd.objects.attribution import identify_job
 from dwd.objects.context import propose
 from dwd.objects.core.headers import encode_without_writer
 from dwd.objects.core.ranges import ByteRange
+from dwd.objects.trash import restore_entry
 from dwd.objects.upload import Target, Upload
 from dwd.runtime.budget import ByteBudget
 from dwd.runtime.concurrency import for_each_concurrent
@@ -52,41 +54,61 @@ class _SavedBody:
         return None
 
 
+async def overwrite_keys(
+    dr: DrContext,
+    job: RunningJob,
+    bucket: BucketRow,
+    decisions: Sequence[Decision],
+    put_saved: Callable[[SavedVersion, Precondition], Awaitable[bool]] | None = None,
+) -> set[str]:
+    """Replaces or deletes the objects. Returns the keys that it skipped, because clients have changed them."""
+    skipped, writer = set[str](), identify_job(dr.meta, UNDO_USER, job.id)
+
+    async def write(decision: Decision) -> None:
+        key, latest = decision.key, decision.latest
+        condition = Precondition(if_match=(latest.etag,)) if latest else Precondition(if_none_match=("*",))
+
+        def build_deletion(row: BucketRow) -> DeleteSeen:
+            seen = latest.changed if latest else LogIndex(0)
+            return DeleteSeen(
+                bucket=row.name,
+                key=key,
+                bucket_epoch=row.epoch,
+                versioning=row.versioning,
+                seen=seen,
+                marker_headers=add_writer(b"", writer),
+            )
+
+        try:
+            if entry := decision.trashed:
+                await restore_entry(
+                    dr.objects, bucket, entry, writer, precondition=condition, over_quota=True, deadline=dr.deadline()
+                )
+            elif decision.saved is None:
+                await propose(dr.objects, bucket, build_deletion, deadline=dr.deadline())
+            elif not (put_saved and await put_saved(decision.saved, condition)):
+                skipped.add(key)
+        except (Conflict, NotFound) as error:
+            if error.code == "trash.no_such_entry":
+                raise Unavailable(error.code, error.message) from error
+            if error.code not in {"objects.precondition_failed", "objects.no_such_key", "meta.object_changed"}:
+                raise
+            skipped.add(key)
+        await job.wait(0)
+
+    await for_each_concurrent(decisions, write, at_once=KEYS_AT_ONCE)
+    return skipped
+
+
 class Overwriter:
-    """Carries out the decisions of one page."""
+    """Carries out the decisions of one page, with a backup."""
 
     def __init__(self, source: Source, job: RunningJob, bucket: BucketRow, budget: ByteBudget) -> None:
         self._source, self._job, self._bucket, self._budget, self._dr = source, job, bucket, budget, source.dr
 
     async def overwrite(self, decisions: Sequence[Decision]) -> set[str]:
         """Replaces or deletes the objects. Returns the keys that it skipped, because clients have changed them."""
-        skipped = set[str]()
-
-        async def write(decision: Decision) -> None:
-            if not await self._write(decision):
-                skipped.add(decision.key)
-            await self._job.wait(0)
-
-        await for_each_concurrent(decisions, write, at_once=KEYS_AT_ONCE)
-        return skipped
-
-    async def _write(self, decision: Decision) -> bool:
-        key, latest = decision.key, decision.latest
-        condition = Precondition(if_match=(latest.etag,)) if latest else Precondition(if_none_match=("*",))
-
-        def build_deletion(row: BucketRow) -> DeleteSeen:
-            seen = latest.changed if latest else LogIndex(0)
-            return DeleteSeen(bucket=row.name, key=key, bucket_epoch=row.epoch, versioning=row.versioning, seen=seen)
-
-        try:
-            if decision.saved:
-                return await self._put(decision.saved, condition)
-            await propose(self._dr.objects, self._bucket, build_deletion, deadline=self._dr.deadline())
-        except (Conflict, NotFound) as error:
-            if error.code not in {"objects.precondition_failed", "objects.no_such_key", "meta.object_changed"}:
-                raise
-            return False
-        return True
+        return await overwrite_keys(self._dr, self._job, self._bucket, decisions, self._put)
 
     async def _put(self, saved: SavedVersion, condition: Precondition) -> bool:
         """Stores the saved object in one part, with its ETag and checksum. Returns False if the key has changed."""

@@ -2,41 +2,56 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import aclosing
+from dataclasses import replace
 
 from dwd.base import writers
-from dwd.base.errors import InvalidArgument, NotFound, SafetyRefused
+from dwd.base.errors import Conflict, InvalidArgument, NotFound, SafetyRefused
 from dwd.base.escaping import escape_invisible
 from dwd.base.frozen import frozen
 from dwd.base.ids import CONTROL_GROUP, Stamp, stamp_ms
-from dwd.base.json_form import to_json
+from dwd.base.json_form import from_json, to_json
 from dwd.base.settings.frameworks import enabled_frameworks
-from dwd.base.units import format_instant, join_first_few
+from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.repository.view import View
 from dwd.features.backup.restore.sources import Sources
+from dwd.features.undo import coverage
+from dwd.features.undo.archive import open_archive
 from dwd.features.undo.backups import RecoveryPoint, choose_backup
+from dwd.features.undo.coverage import Keeping
 from dwd.features.undo.decisions import NO_END, Decision, Selection
-from dwd.features.undo.scan import Page, scan
-from dwd.features.undo.settings import review_settings
+from dwd.features.undo.sample import Sample
+from dwd.features.undo.scan import Page, Scanner
+from dwd.features.undo.settings import SettingsReview, review_settings
 from dwd.features.undo.spec import UndoSpec
-from dwd.features.undo.tally import Tally
 from dwd.meta.core.command_versions import version_needed_error
-from dwd.meta.core.control.rows import BucketRow, Standing
+from dwd.meta.core.control.documents import OBJECT_LOCK, VERSIONING
+from dwd.meta.core.control.rows import BucketRow, BucketState, Standing
 from dwd.meta.jobs.kinds import JobPlan
+from dwd.meta.trash.buckets import Configuration, DeletedBucket, DeletedBuckets, list_deleted_buckets
+from dwd.meta.trash.client import Trash
 from dwd.objects.consistency import require_listable, wrong_region_error
 from dwd.objects.context import read_current_bucket
 from dwd.objects.regions_port import require_port
 from dwd.objects.setting_history import hash_setting
 
 SETTINGS, OBJECTS, CHECK = "revert settings", "revert objects", "check objects"
+BUCKET = "restore bucket"
 PAGE_KEYS = 500
 SAMPLE_SECONDS = 3.0
 SAMPLE_KEYS = 5_000
 """A plan stops counting after this time, or this many affected keys."""
+_ACTIONS = {
+    Keeping.VERSIONS: "add versions and delete markers, and remove none",
+    Keeping.SUSPENDED_VERSIONS: "add versions and delete markers, and remove none",
+    Keeping.TRASH: "move the objects that are replaced or go to the trash",
+    Keeping.NEW_TRASH: "turn the bucket's trash on if objects are replaced or go, to keep those (--overwrite does not)",
+    Keeping.NOWHERE: "replace and delete objects for good",
+    Keeping.UNDECIDED: "stop if an object would be replaced or go, since no trash would keep it (see --overwrite)",
+}
 
 
 @frozen
@@ -54,36 +69,46 @@ class Details:
 async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan:
     dr = sources.dr
     bucket = await _require_undoable(dr, spec)
-    point, backup = await choose_backup(sources, spec, bucket) or (None, None)
-    review, selection = await review_settings(dr, spec), await build_selection(dr, spec)
-    if selection.is_strong and point is None:
+    point, backup = await _choose_needed_backup(sources, spec, bucket)
+    scanner, keeping = (
+        await open_scanner(sources, spec, bucket, point, backup),
+        coverage.choose_keeping(dr, spec, bucket),
+    )
+    is_deleted = any(former.created == bucket.created for former in list_deleted_buckets(dr.meta.view, spec.bucket))
+    review, selection = await _review_if_present(dr, spec), scanner.selection
+    if selection.is_strong and point is None and keeping is not Keeping.TRASH:
         raise SafetyRefused(
             "undo.needs_backup",
             f"bucket {spec.bucket} uses `strong` consistency, which keeps no versions, and this undo has no backup",
             hint="omit --no-backup, pass --repo, or use the region that has a backup from before --since",
         )
-    if selection.is_strong and not (spec.overwrite or spec.check):
+    if selection.is_strong and keeping is Keeping.UNDECIDED and not spec.check:
         raise SafetyRefused(
             "undo.strong_bucket",
             f"bucket {spec.bucket} uses `strong` consistency, which keeps no versions, so an undo cannot be taken back",
             hint="back the bucket up as it is now, then pass --overwrite",
         )
-    estimates, total = await _sample(dr, selection, backup)
+    sample = Sample(dr, scanner)
+    await sample.collect(SAMPLE_SECONDS, SAMPLE_KEYS)
     settings = {setting.kind: hash_setting(setting.current) for setting in review.reverted}
     waits = not (force or selection.is_strong)
     return JobPlan(
-        steps=(CHECK,) if spec.check else (SETTINGS, OBJECTS),
+        steps=(CHECK,) if spec.check else (BUCKET if is_deleted else SETTINGS, OBJECTS),
         lines=(f"check that nothing is left to undo of {spec.description}; change nothing",)
         if spec.check
-        else (*_describe(spec, bucket, point), *(setting.description for setting in review.reverted)),
+        else (
+            *_describe(spec, keeping, point, is_deleted=is_deleted),
+            *(setting.description for setting in review.reverted),
+        ),
         warnings=(
             *(setting.description for setting in review.changed if setting.wanted is None),
-            *_list_blind_spots(spec, bucket, point),
+            *_list_blind_spots(selection, bucket, point),
+            *coverage.list_former_buckets(dr, spec, bucket),
             *_list_live_writers(dr, spec),
             *(("writes that have not arrived from other regions may be hidden or missed",) if force else ()),
         ),
-        estimates=tuple(estimates),
-        total=total,
+        estimates=tuple(sample.describe(names_keys=may_name_keys(dr, spec.bucket))),
+        total=sample.tally.actions if sample.is_whole else 0,
         unit="keys",
         details=to_json(Details(created=bucket.created, point=point, settings=settings, waits_for_regions=waits)),
     )
@@ -92,9 +117,10 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
 async def list_decisions(sources: Sources, spec: UndoSpec, after: str) -> Page:
     """Returns the plan's next keys. A page that is not the last always ends later than `after`."""
     dr, decisions = sources.dr, list[Decision]()
-    _, backup = await choose_backup(sources, spec, await _require_undoable(dr, spec)) or (None, None)
-    selection, limit = await build_selection(dr, spec), dr.deadline(SAMPLE_SECONDS)
-    async with aclosing(scan(dr, selection, backup, after)) as pages:
+    bucket = await _require_undoable(dr, spec)
+    scanner = await open_scanner(sources, spec, bucket, *await _choose_needed_backup(sources, spec, bucket))
+    limit = dr.deadline(SAMPLE_SECONDS)
+    async with aclosing(scanner.iter_pages(after)) as pages:
         async for page in pages:
             decisions += page.decisions
             if page.after != after and (len(decisions) >= PAGE_KEYS or dr.clock.monotonic() > limit):
@@ -102,17 +128,84 @@ async def list_decisions(sources: Sources, spec: UndoSpec, after: str) -> Page:
     return Page(decisions, after, is_last=True)
 
 
+async def open_scanner(
+    sources: Sources, spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None, backup: View | None
+) -> Scanner:
+    """Opens all records of the bucket's past."""
+    dr = sources.dr
+    selection = await build_selection(dr, spec)
+    archive = await open_archive(sources, point.repo, backup, spec) if point and backup else None
+    is_archived = archive and archive.is_complete
+    selection = replace(
+        selection,
+        created=bucket.created if coverage.supports_trash(dr) else Stamp(0),
+        recorded_after=Stamp(0) if is_archived else (await coverage.read_reach(dr, bucket)).start,
+        is_versioned=bucket.versioning is not Versioning.OFF,
+        undo_periods=await coverage.list_undo_periods(dr, spec.bucket) if backup else (),
+    )
+    return Scanner(dr, selection, backup, archive)
+
+
 async def build_selection(dr: DrContext, spec: UndoSpec, until: Stamp = NO_END) -> Selection:
     """For a `strong` bucket, this also fetches the writes that were decided without this region."""
     if pact := dr.meta.view.get_strong_config(spec.bucket):
         reads = require_port(dr.objects.regions.strong_reads)
         require_listable(await reads.settle_range(pact, spec.prefix, "", deadline=dr.deadline()))
-    return Selection(spec=spec, until=until, expiry=(await review_settings(dr, spec)).expiry, is_strong=bool(pact))
+    return Selection(spec=spec, until=until, expiry=(await _review_if_present(dr, spec)).expiry, is_strong=bool(pact))
 
 
 def may_name_keys(dr: DrContext, bucket: str) -> bool:
     """Returns False under a compliance framework: object names may then be sensitive, and every role can read jobs."""
     return not enabled_frameworks(dr.meta.view.topology(), bucket)
+
+
+async def _review_if_present(dr: DrContext, spec: UndoSpec) -> SettingsReview:
+    is_present = dr.meta.view.bucket(spec.bucket) is not None
+    return await review_settings(dr, spec) if is_present else SettingsReview(changed=(), expiry=(0, 0))
+
+
+async def _choose_needed_backup(
+    sources: Sources, spec: UndoSpec, bucket: BucketRow
+) -> tuple[RecoveryPoint, View] | tuple[None, None]:
+    """Opens no repository unasked while the trash reaches back far enough."""
+    dr = sources.dr
+    has_trash = Trash(dr.meta, dr.clock).seconds(spec.bucket)
+    if has_trash and not spec.repo and (await coverage.read_reach(dr, bucket)).start < spec.since:
+        return None, None
+    return await choose_backup(sources, spec, bucket) or (None, None)
+
+
+def _choose_deleted_bucket(dr: DrContext, spec: UndoSpec) -> DeletedBucket | None:
+    """Returns the bucket that lost this name first since the start of the undo, if it is in the trash."""
+    former = list_deleted_buckets(dr.meta.view, spec.bucket)
+    if not former:
+        return None
+    deleted = next((bucket for bucket in reversed(former) if bucket.deleted >= spec.since), former[0])
+    remover = writers.Writer(deleted.user, deleted.access_key)
+    when, who = format_instant(stamp_ms(deleted.deleted)), escape_invisible(str(remover)) or "an unknown writer"
+    message = f"bucket {spec.bucket} was deleted at {when} by {who}"
+    if not Selection(spec=spec).selects(deleted.deleted, remover):
+        hint = f"select that deletion too, or run `dwctl trash restore {spec.bucket}`"
+        raise NotFound("objects.no_such_bucket", f"{message}, which this undo does not select", hint=hint)
+    if spec.check:
+        raise Conflict("undo.incomplete", message, hint="run the same command without --check")
+    return deleted
+
+
+async def _read_deleted_row(dr: DrContext, deleted: DeletedBucket) -> BucketRow:
+    """Returns as much of a deleted bucket's row as a plan needs."""
+    pieces = DeletedBuckets(dr.meta, dr.clock).pieces.each(f"{deleted.record_name}/")
+    documents = from_json(Configuration, b"".join([piece.value.data async for piece in pieces])).documents
+    return BucketRow(
+        name=deleted.name,
+        owner=deleted.owner,
+        profile="",
+        state=BucketState.ACTIVE,
+        epoch=0,
+        created=deleted.created,
+        versioning=Versioning.ENABLED if VERSIONING in documents else Versioning.OFF,
+        object_lock=documents.get(OBJECT_LOCK, b""),
+    )
 
 
 async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
@@ -122,55 +215,41 @@ async def _require_undoable(dr: DrContext, spec: UndoSpec) -> BucketRow:
     try:
         bucket = await read_current_bucket(dr.objects, spec.bucket, deadline=dr.deadline())
     except NotFound as error:
+        if deleted := _choose_deleted_bucket(dr, spec):
+            return await _read_deleted_row(dr, deleted)
         error.hint = f"to bring back a deleted bucket, run `dwctl restore REPO --bucket {spec.bucket} --at TIME`"
         raise
     federation, replication = dr.meta.view.federation(), dr.meta.view.replication(spec.bucket)
     if federation and not replication.is_full_replica(federation.own):
         raise wrong_region_error(federation, replication, spec.bucket)
-    if spec.overwrite and not dr.meta.view.get_strong_config(spec.bucket):
-        raise InvalidArgument("undo.arguments", f"bucket {spec.bucket} is not `strong`", hint="omit --overwrite")
+    is_unversioned = bucket.versioning is Versioning.OFF and coverage.supports_trash(dr)
+    if spec.overwrite and not (is_unversioned or dr.meta.view.get_strong_config(spec.bucket)):
+        raise InvalidArgument("undo.arguments", f"an undo keeps versions in {spec.bucket}", hint="omit --overwrite")
     return bucket
 
 
-async def _sample(dr: DrContext, selection: Selection, backup: View | None) -> tuple[list[str], int]:
-    """Describes the outcomes of the first keys. Also returns the number of keys to write, or 0 if it is unknown."""
-    tally, by_writer, limit, rest = Tally(), Counter[str](), dr.deadline(SAMPLE_SECONDS), ""
-    async with aclosing(scan(dr, selection, backup)) as pages:
-        async for page in pages:
-            tally.add(page.decisions)
-            by_writer.update(str(writers.read_writer(due.latest.headers)) for due in page.decisions if due.latest)
-            if not page.is_last and (sum(tally.counts.values()) >= SAMPLE_KEYS or dr.clock.monotonic() > limit):
-                rest = "these figures cover only the first part of the bucket; --list names all keys"
-                break
-    lines = [
-        *([] if tally.actions else ["found no key that needs to change"]),
-        *tally.describe(names_keys=may_name_keys(dr, selection.spec.bucket)),
-    ]
-    if by_writer:
-        names = (f"{escape_invisible(name) or 'unknown'}: {count:,}" for name, count in by_writer.most_common())
-        lines.append(f"last writers of the keys that change: {join_first_few(names)}")
-    return ([*lines, rest], 0) if rest else (lines, tally.actions)
-
-
-def _describe(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
+def _describe(spec: UndoSpec, keeping: Keeping, point: RecoveryPoint | None, *, is_deleted: bool) -> Iterator[str]:
     yield f"undo {spec.description}"
-    action = (
-        "replace and delete objects for good" if spec.overwrite else "add versions and delete markers, and remove none"
-    )
-    yield f"{action}; keys written after the job starts are left alone"
+    if is_deleted:
+        yield f"restore the deleted bucket {spec.bucket} from the trash, and undo the changes to its settings"
+    if point or keeping in {Keeping.VERSIONS, Keeping.TRASH}:
+        yield f"{_ACTIONS[keeping]}; keys written after the job starts are left alone"
     if point:
         when = format_instant(stamp_ms(point.stamp))
-        yield f"take what has no version left from repository {point.repo}, as of {when}"
-        if bucket.versioning is Versioning.OFF and not spec.overwrite:
+        yield f"take what has no version left from repository {point.repo}, as of {when} or its last archived state"
+        if keeping is Keeping.SUSPENDED_VERSIONS:
             yield "change versioning from off to suspended, to keep the replaced objects; it cannot be turned off again"
 
 
-def _list_blind_spots(spec: UndoSpec, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
+def _list_blind_spots(selection: Selection, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:
     yield "edits to the tags, ACLs and locks of existing versions are not attributed or undone"
     if bucket.object_lock:
         yield "returned versions get the bucket's present default retention: correct that first if it was changed"
+    spec, blind_spot = selection.spec, coverage.describe_blind_spot(selection, has_backup=point is not None)
+    if not blind_spot:
+        return
+    yield blind_spot
     if point is None:
-        yield "no backup is used, so permanently deleted objects and versions are neither listed nor recovered"
         if bucket.versioning is Versioning.SUSPENDED:
             yield "versioning is suspended: a key whose null version was overwritten returns to an older version"
         return

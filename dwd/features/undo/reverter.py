@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from itertools import groupby
@@ -10,7 +10,7 @@ from itertools import groupby
 from dwd.base.errors import Conflict, Unavailable
 from dwd.base.ids import Stamp
 from dwd.base.units import KIB
-from dwd.base.versions import UNLOCKED, Lock
+from dwd.base.versions import NULL_VERSION, UNLOCKED, Lock, Versioning
 from dwd.base.writers import Writer, add_writer
 from dwd.features.backup.context import DrContext
 from dwd.features.backup.core.saved import SavedVersion
@@ -24,6 +24,8 @@ from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.batches import split_into_batches
 from dwd.meta.core.shard.commands import BATCH_MAX, Reversion, RevertKeys
 from dwd.meta.core.shard.replication.rows import Slot
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.core.shard.trash.commands import TrashEntry, TrashSource
 from dwd.meta.jobs.kinds import RunningJob
 from dwd.objects.attribution import identify_job
 from dwd.objects.context import lock_for
@@ -44,16 +46,63 @@ class Reverter:
 
     async def revert(self, decisions: Sequence[Decision]) -> bool:
         """Returns keys to their earlier versions, or hides them. Returns False if some key has changed meanwhile."""
+        return await self._propose([(self._build_reversion(due), due.source) for due in decisions]) == len(decisions)
+
+    async def put_back(
+        self, missing: Sequence[TrashEntry | SavedVersion], source: Source | None, budget: ByteBudget
+    ) -> bool:
+        """Restores permanently deleted versions under their own IDs. Returns False if the trash has dropped some."""
+        due, items = list[tuple[Reversion, ObjectRow]](), list[Item]()
+        for record in missing:
+            if isinstance(record, TrashEntry):
+                entry = TrashSource(created=self._bucket.created, entry=record.id, in_place=True)
+                due.append(
+                    (Reversion(key=record.object.key, latest=Stamp(0), headers=b"", trashed=entry), record.object)
+                )
+            else:
+                slot = Slot(key=record.name.key, name=record.name.version)
+                items.append(Item(saved=record, bucket=self._bucket.name, slot=slot, content=record.content))
+        count = await self._propose(due)
+        if source:
+            for batch in self._split(items):
+                await VersionWriter(source, self._bucket, self._job.shard, budget).fill(batch)
+        return count == len(due)
+
+    async def restore(self, versions: Sequence[SavedVersion], source: Source, budget: ByteBudget) -> set[str]:
+        """Adds saved versions as new versions. Returns the keys that it skipped, because clients have changed them."""
+        name, items = self._bucket.name, [self._build_item(saved) for saved in versions]
+        states = await source.inspect(name, [item.latest_lookup for item in items])
+        changed = {item.slot.key for item, state in zip(items, states, strict=True) if state.touched}
+        replaced = {
+            item.slot.key: state.content.modified for item, state in zip(items, states, strict=True) if state.content
+        }
+        for batch in self._split([item for item in items if item.slot.key not in changed]):
+            writer = VersionWriter(source, self._bucket, self._job.shard, budget)
+            if self._bucket.versioning is Versioning.OFF:
+                await writer.replace([(item, replaced.get(item.slot.key, 0)) for item in batch])
+            else:
+                await writer.fill(batch)
+        return changed
+
+    def _split(self, items: Sequence[Item]) -> Iterator[Sequence[Item]]:
+        for _, of_shard in groupby(items, lambda item: self._dr.meta.view.group_of(item.bucket, item.slot.key)):
+            yield from split_by_size(
+                of_shard, lambda item: item.command_bytes, bytes_max=BATCH_BYTES, count_max=BATCH_MAX
+            )
+
+    async def _propose(self, reversions: Sequence[tuple[Reversion, ObjectRow | None]]) -> int:
+        """Commits the reversions, each of which comes with its source. Returns how many were applied."""
         bucket, count = self._bucket, 0
-        for group, of_shard in groupby(decisions, lambda due: self._dr.meta.view.group_of(bucket.name, due.key)):
+        for group, of_shard in groupby(reversions, lambda due: self._dr.meta.view.group_of(bucket.name, due[0].key)):
             for fitting in split_by_size(of_shard, _measure, bytes_max=BATCH_BYTES, count_max=BATCH_MAX):
-                for batch in split_into_batches(fitting, lambda due: due.source.size if due.source else 0):
+                for batch in split_into_batches(fitting, lambda due: due[1].size if due[1] else 0):
                     command = RevertKeys(
                         job=self._job.id,
                         bucket=bucket.name,
                         bucket_epoch=bucket.epoch,
                         stamp=self._stamp,
-                        reversions=tuple(map(self._build_reversion, batch)),
+                        reversions=tuple(reversion for reversion, _ in batch),
+                        unversioned=bucket.versioning is Versioning.OFF,
                     )
                     try:
                         count += (await self._job.shard(group, command)).count
@@ -61,21 +110,7 @@ class Reverter:
                         if error.code in {TOO_EARLY, "meta.bucket_stale"}:
                             raise Unavailable(error.code, error.message) from error
                         raise
-        return count == len(decisions)
-
-    async def restore(self, versions: Sequence[SavedVersion], source: Source, budget: ByteBudget) -> set[str]:
-        """Adds saved versions as new versions. Returns the keys that it skipped, because clients have changed them."""
-        name, items = self._bucket.name, [self._build_item(saved) for saved in versions]
-        states = await source.inspect(name, [item.latest_lookup for item in items])
-        changed = {item.slot.key for item, state in zip(items, states, strict=True) if state.touched}
-        due = (item for item in items if item.slot.key not in changed)
-        for _, of_shard in groupby(due, lambda item: self._dr.meta.view.group_of(name, item.slot.key)):
-            batches = split_by_size(
-                of_shard, lambda item: item.command_bytes, bytes_max=BATCH_BYTES, count_max=BATCH_MAX
-            )
-            for batch in batches:
-                await VersionWriter(source, self._bucket, self._job.shard, budget).fill(batch)
-        return changed
+        return count
 
     def _build_reversion(self, decision: Decision) -> Reversion:
         source, latest = decision.source, decision.latest.modified if decision.latest else Stamp(0)
@@ -89,6 +124,7 @@ class Reverter:
             source=source.version,
             source_seen=source.changed,
             lock=self._choose_lock(decision.key, source.headers),
+            trashed=TrashSource(created=self._bucket.created, entry=decision.trashed.id) if decision.trashed else None,
         )
 
     def _build_item(self, saved: SavedVersion) -> Item:
@@ -99,7 +135,8 @@ class Reverter:
             headers=add_writer(_encode_returning_headers(headers), self._writer._replace(saved=saved.content.modified)),
             lock=self._choose_lock(key, headers),
         )
-        return Item(saved=saved, bucket=self._bucket.name, slot=Slot(key=key, name=self._stamp), content=content)
+        name = NULL_VERSION if self._bucket.versioning is Versioning.OFF else self._stamp
+        return Item(saved=saved, bucket=self._bucket.name, slot=Slot(key=key, name=name), content=content)
 
     def _choose_lock(self, key: str, headers: bytes) -> Lock:
         """Returns the lock that any new version of the key would get."""
@@ -113,6 +150,6 @@ def _encode_returning_headers(encoded: bytes) -> bytes:
     return encode_without_writer(decode_returning_headers(encoded))
 
 
-def _measure(decision: Decision) -> int:
-    source = decision.source
-    return len(decision.key.encode()) + (len(source.headers) + max(source.inline_bytes, 0) if source else 0)
+def _measure(due: tuple[Reversion, ObjectRow | None]) -> int:
+    reversion, source = due
+    return len(reversion.key.encode()) + (len(source.headers) + max(source.inline_bytes, 0) if source else 0)

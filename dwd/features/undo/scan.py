@@ -1,24 +1,30 @@
-"""Reads a bucket's versions beside those of a backup, in key order and in bounded memory."""
+"""Joins a bucket's versions with its trash, its tombstones and a backup, in key order and in bounded memory."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing
+from collections.abc import AsyncGenerator
+from contextlib import AsyncExitStack, aclosing
 from dataclasses import replace
 from typing import NamedTuple
 
 from dwd.base.limits import LIST_PAGE_MAX
-from dwd.base.versions import DRAFTED, is_hidden_version
 from dwd.features.backup.context import DrContext
-from dwd.features.backup.core.saved import SavedVersion, Scope, VersionName
+from dwd.features.backup.core.saved import SavedVersion
 from dwd.features.backup.repository.view import View
+from dwd.features.undo import streams
+from dwd.features.undo.archive import Archive
 from dwd.features.undo.decisions import Decision, KeyHistory, Selection
-from dwd.features.undo.spec import UndoSpec
+from dwd.features.undo.streams import Deletion, Event, Stream
 from dwd.meta.core.shard.commands import BATCH_MAX
 from dwd.meta.core.shard.queries import ListVersions
+from dwd.meta.core.shard.rows import ObjectRow
+from dwd.meta.core.shard.trash.commands import TrashEntry
 
 COMPARED_MAX = 2_000
-"""The most keys that are compared with a backup for one page."""
+"""The most keys that are examined for one page."""
+ONE_KEY_PAGE = 32
+_RANKS: dict[type, int] = {Deletion: 0, ObjectRow: 1, TrashEntry: 2, SavedVersion: 3, type(None): 4}
+"""The order of events with one timestamp. The first record of a version is used."""
 
 
 class Page(NamedTuple):
@@ -29,82 +35,102 @@ class Page(NamedTuple):
     is_last: bool = False
 
 
-async def scan(dr: DrContext, selection: Selection, backup: View | None, after: str = "") -> AsyncGenerator[Page, None]:
-    """Yields the decisions for the keys after `after`. A page may be empty."""
-    if backup is None:
-        async for histories, resume, is_last in _iter_histories(dr, selection, after, selection.spec.since):
-            yield Page([decision for history in histories if (decision := history.decide())], resume, is_last)
-        return
-    decisions, compared = list[Decision](), 0
-    async with aclosing(_iter_pairs(dr, selection, backup, after)) as pairs:
-        async for history, saved in pairs:
-            if history:
-                if decision := history.decide(saved, has_backup=True):
-                    decisions.append(decision)
-                after, compared = history.key, compared + 1
-            if history is None or len(decisions) == BATCH_MAX or compared == COMPARED_MAX:
-                yield Page(decisions, after)
-                decisions, compared = [], 0
-    yield Page(decisions, after, is_last=True)
+class Scanner:
+    """Decides the keys of one undo."""
 
+    def __init__(self, dr: DrContext, selection: Selection, backup: View | None, archive: Archive | None) -> None:
+        self._dr, self.selection, self._backup, self._archive = dr, selection, backup, archive
+        self.has_matched = False
+        """Whether it has met a selected change, even one that is undone already."""
 
-async def _iter_histories(
-    dr: DrContext, selection: Selection, after: str, since: int
-) -> AsyncIterator[tuple[list[KeyHistory], str, bool]]:
-    """Yields for each page of versions its complete histories, the key to resume after, and whether it is the last."""
-    spec = selection.spec
-    query = ListVersions(bucket=spec.bucket, prefix=spec.prefix, after_key=after, limit=LIST_PAGE_MAX, since=since)
-    histories: list[KeyHistory] = []
-    while True:
-        answer = await dr.meta.list_versions(query, deadline=dr.deadline())
-        for row in answer.versions:
-            if not histories or histories[-1].key != row.key:
-                histories.append(KeyHistory(row.key, selection))
-            histories[-1].add(row)
-        needs_older = answer.next_version and (not answer.versions or answer.versions[-1].modified >= spec.since)
-        unfinished = [histories.pop()] if needs_older else []
-        after = histories[-1].key if histories else after
-        if answer.truncated and not unfinished:
-            after = answer.next_key
-        yield histories, after, not answer.truncated
-        if not answer.truncated:
-            return
-        histories = unfinished
-        query = replace(query, after_key=answer.next_key, after_version=answer.next_version if needs_older else 0)
+    async def iter_pages(self, after: str = "") -> AsyncGenerator[Page, None]:
+        """Yields the decisions for the keys after `after`. A page may be empty."""
+        decisions, writes, compared = list[Decision](), 0, 0
+        history: KeyHistory | None = None
+        async with aclosing(self._merge(self.selection, after, LIST_PAGE_MAX)) as events:
+            async for event in events:
+                if history and (history.key != event.key or not event.stamp):
+                    if decision := self._decide(history):
+                        decisions.append(decision)
+                        writes += 1 + len(decision.missing)
+                    after, compared, history = history.key, compared + 1, None
+                if event.fact:
+                    history = history or KeyHistory(event.key, self.selection)
+                    _add(history, event)
+                elif not event.stamp:
+                    after = event.key
+                if event.fact is None or writes >= BATCH_MAX or compared == COMPARED_MAX:
+                    yield Page(decisions, after)
+                    decisions, writes, compared = [], 0, 0
+        if history and (decision := self._decide(history)):
+            decisions.append(decision)
+        yield Page(decisions, history.key if history else after, is_last=True)
 
+    async def decide_key(self, key: str) -> Decision | None:
+        selection = replace(self.selection, spec=replace(self.selection.spec, prefix=key))
+        history = KeyHistory(key, selection)
+        async with aclosing(self._merge(selection, "", ONE_KEY_PAGE)) as events:
+            async for event in events:
+                if event.key != key:
+                    break
+                _add(history, event)
+        return self._decide(history)
 
-async def _iter_pairs(
-    dr: DrContext, selection: Selection, backup: View, after: str
-) -> AsyncGenerator[tuple[KeyHistory | None, SavedVersion | None], None]:
-    """Yields each key of the bucket or the backup, with its latest saved version, and None amid a very long history."""
-    async with aclosing(_iter_latest_saved(backup, selection.spec, after)) as versions:
-        saved = await anext(versions, None)
-        async for histories, _, _ in _iter_histories(dr, selection, after, 0):
-            if not histories:
-                yield None, None
-            for history in histories:
-                while saved and saved.name.key < history.key:
-                    yield KeyHistory(saved.name.key, selection), saved
-                    saved = await anext(versions, None)
-                if saved and saved.name.key == history.key:
-                    yield history, saved
-                    saved = await anext(versions, None)
+    def _decide(self, history: KeyHistory) -> Decision | None:
+        self.has_matched |= history.has_matched
+        return history.decide(has_backup=self._backup is not None)
+
+    async def _merge(self, selection: Selection, after: str, limit: int) -> Stream:
+        """Merges the streams. Without a backup, it reads only recent versions, and the latest of each changed key."""
+        dr, spec = self._dr, selection.spec
+        query = ListVersions(bucket=spec.bucket, prefix=spec.prefix, after_key=after, limit=limit, since=spec.since)
+        sources = [streams.iter_versions(dr, replace(query, since=0) if self._backup else query)]
+        if selection.created:
+            sources.append(streams.iter_versions(dr, replace(query, tombstones=True)))
+            sources.append(streams.iter_trash(dr, selection, after, limit))
+        if self._archive:
+            sources.append(streams.iter_archived(self._archive, spec, after))
+        if self._backup:
+            sources.append(streams.iter_saved(self._backup, spec, after))
+        async with AsyncExitStack() as stack:
+            heads: dict[Stream | None, Event] = {}
+            for opened in sources:
+                if first := await anext(await stack.enter_async_context(aclosing(opened)), None):
+                    heads[opened] = first
+            key, latest_versions = "", streams.LatestVersions(dr, spec)
+            while heads:
+                source = min(heads, key=lambda stream: _order(heads[stream]))
+                if not self._backup and heads[source].fact and heads[source].key != key:
+                    key, listed = heads[source].key, heads.get(sources[0])
+                    is_listed = listed and listed.key == key and listed.fact
+                    if not is_listed and (row := await latest_versions.find(key)):
+                        heads[None] = Event(key, row.modified, row)
+                        continue
+                yield heads[source]
+                if source and (following := await anext(source, None)):
+                    heads[source] = following
                 else:
-                    yield history, None
-        while saved:
-            yield KeyHistory(saved.name.key, selection), saved
-            saved = await anext(versions, None)
+                    del heads[source]
 
 
-async def _iter_latest_saved(backup: View, spec: UndoSpec, after: str) -> AsyncGenerator[SavedVersion, None]:
-    start = VersionName(bucket=spec.bucket, key=after, version=DRAFTED) if after else None
-    latest: SavedVersion | None = None
-    async for saved in backup.versions(Scope(bucket=spec.bucket, prefix=spec.prefix), after=start):
-        if latest and latest.name.key != saved.name.key:
-            yield latest
-            latest = None
-        is_newer = latest is None or saved.content.modified > latest.content.modified
-        if is_newer and not is_hidden_version(saved.name.version):
-            latest = saved
-    if latest:
-        yield latest
+def scan(dr: DrContext, selection: Selection, backup: View | None, after: str = "") -> AsyncGenerator[Page, None]:
+    """Works like `Scanner.iter_pages`, without the changes that followed the backup."""
+    return Scanner(dr, selection, backup, None).iter_pages(after)
+
+
+def _order(event: Event) -> tuple[str, int, int]:
+    return event.key, -event.stamp, _RANKS[type(event.fact)]
+
+
+def _add(history: KeyHistory, event: Event) -> None:
+    match event.fact:
+        case ObjectRow():
+            history.add(event.fact)
+        case TrashEntry():
+            history.add_trashed(event.fact)
+        case SavedVersion():
+            history.add_saved(event.fact)
+        case Deletion():
+            history.add_deletion(event.fact.stamp)
+        case None:
+            pass

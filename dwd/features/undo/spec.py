@@ -52,6 +52,11 @@ class UndoSpec:
         under = f" under {self.prefix!r}" if self.prefix else ""
         return f"what {who} did in bucket {self.bucket}{under} since {format_instant(stamp_ms(self.since))}"
 
+    def describe_no_match(self) -> str:
+        options = {"--since": self.since, "--key": self.access_key, "--user": self.user, "--prefix": self.prefix}
+        given = " and ".join(name for name, value in options.items() if value)
+        return f"no change of an object matches {self.description}: check {given}"
+
 
 def parse_spec(arguments: Mapping[str, str], now_unix_ms: int) -> UndoSpec:
     """Parses a job's arguments. Raises InvalidArgument."""

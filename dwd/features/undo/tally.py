@@ -11,6 +11,7 @@ EXAMPLES_MAX = 5
 KEY_CHARACTERS_MAX = 60
 _LABELS = {
     Outcome.RETURNS: ("return to an earlier version", "returned to an earlier version"),
+    Outcome.FROM_TRASH: ("return from the trash", "returned from the trash"),
     Outcome.FROM_BACKUP: ("return from the backup", "returned from the backup"),
     Outcome.GOES: ("go", "went"),
     Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
@@ -26,6 +27,13 @@ class Tally:
 
     counts: dict[Outcome, int] = field(default_factory=dict)
     examples: dict[Outcome, list[str]] = field(default_factory=dict)
+    partial: int = 0
+    """The number of written keys of which a destroyed version stays missing."""
+
+    @property
+    def unresolved(self) -> int:
+        """The number of keys that may stay damaged."""
+        return self.counts.get(Outcome.UNATTRIBUTED, 0) + self.counts.get(Outcome.UNRECOVERABLE, 0) + self.partial
 
     @property
     def actions(self) -> int:
@@ -35,6 +43,8 @@ class Tally:
     def add(self, decisions: Iterable[Decision]) -> None:
         for decision in decisions:
             count = self.counts[decision.outcome] = self.counts.get(decision.outcome, 0) + 1
+            if decision.is_partial and decision.outcome in ACTIONS:
+                self.partial += 1
             if count <= EXAMPLES_MAX:
                 self.examples.setdefault(decision.outcome, []).append(_quote_key(decision.key))
 
@@ -43,6 +53,8 @@ class Tally:
             if count := self.counts.get(outcome):
                 names = ", ".join(self.examples[outcome]) + (", ..." if count > EXAMPLES_MAX else "")
                 yield f"keys that {done if is_done else planned}: {count:,}" + (f" ({names})" if names_keys else "")
+        if self.partial:
+            yield f"keys that still lack an older version, unattributed or unrecoverable: {self.partial:,}"
 
 
 def _quote_key(key: str) -> str:

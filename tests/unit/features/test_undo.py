@@ -14,6 +14,8 @@ from dwd.base.ids import job_name
 from dwd.base.units import format_instant
 from dwd.base.versions import Versioning
 from dwd.base.writers import LIFECYCLE_RULE, UNKNOWN, Writer, add_writer, read_writer
+from dwd.features.backup.capture.archiver import Archiver
+from dwd.features.backup.catalogue.entries import Policy, policies
 from dwd.features.backup.restore.sources import Sources
 from dwd.features.undo.decisions import Decision, Outcome, Selection
 from dwd.features.undo.job import UndoKind
@@ -21,15 +23,21 @@ from dwd.features.undo.overwriter import Overwriter
 from dwd.features.undo.planner import list_decisions
 from dwd.features.undo.scan import scan
 from dwd.features.undo.spec import KIND, parse_spec
+from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.commands import DeleteObject, RevertKeys
 from dwd.meta.core.shard.queries import ListVersions
+from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.meta.jobs.leased import LeasedJob
+from dwd.meta.trash.client import Trash
+from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.headers import DEFAULT, decode_headers, encode_headers
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Rule, Rules, When, encode_rules
+from dwd.objects.core.names import version_name
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.setting_history import CHANGES_MAX, SettingChange, trim_history
 from dwd.objects.values import Caller, CopySource, ObjectHeaders
+from dwd.runtime.pacing import PACE_FULL
 from tests.support.fakes.dr_node import backup_kinds, dr_node
 from tests.support.fakes.meta_nodes import CLOCK, soon
 from tests.support.fakes.object_node import object_node
@@ -38,6 +46,7 @@ from tests.support.fakes.restore_site import OWNER, Site
 from tests.support.fakes.solo_job import SoloJob
 
 THIEF, OTHER = (Caller(user="u", access_key=key, admin=True) for key in ("leaked", "other"))
+INCOMPLETE = "undo.incomplete"
 LARGE = bytes(range(256)) * 100
 EXPIRY = encode_rules(Rules(rules=(Rule(id="all", expires=When(days=1)),)))
 
@@ -58,6 +67,12 @@ async def plain(tmp_path):
 async def site(plain):
     await plain.objects.set_versioning(OWNER, "photos", Versioning.ENABLED, deadline=soon())
     return plain
+
+
+async def turn_trash_off(site, bucket=""):
+    edit = SettingEdit(key=TRASH_PERIOD.key(bucket=bucket), value="off")
+    await site.meta.control(ChangeSettings(edits=(edit,), by="test"), deadline=soon())
+    await site.meta.refresh_view(deadline=soon())
 
 
 async def write(site, caller, bucket="photos", **bodies):
@@ -160,7 +175,7 @@ async def test_one_key_is_undone_without_copying_and_the_undo_is_undone(site, mo
     assert await list_rows(site) == rows
 
     monkeypatch.setattr(site.shelf, "write", None)
-    job = await undo(site, since, access_key="leaked")
+    job = await undo(site, since, access_key="leaked", fails=INCOMPLETE)
     assert job.plan.estimates[:4] == (
         "keys that return to an earlier version: 3 ('big', 'expired', 'gone')",
         "keys that go: 1 ('note')",
@@ -172,9 +187,9 @@ async def test_one_key_is_undone_without_copying_and_the_undo_is_undone(site, mo
     assert await read_all(site) == wanted
     assert LIFECYCLE not in site.meta.view.documents("photos")
     assert {row.version for row in rows} < {row.version for row in await list_rows(site)}
-    assert "settings" not in (await undo(site, since, access_key="leaked", check="true")).result
+    assert "settings" not in (await undo(site, since, access_key="leaked", check="true", fails=INCOMPLETE)).error
 
-    await undo(site, since, access_key=job_name(job.job))
+    await undo(site, since, access_key=job_name(job.job), fails=INCOMPLETE)
     assert await read_all(site) == attacked
     assert site.meta.view.documents("photos")[LIFECYCLE] == EXPIRY
     await undo(site, since, access_key="leaked", unattributed="true")
@@ -241,6 +256,7 @@ async def test_interrupted_job_writes_each_key_once_and_spares_a_concurrent_writ
 @pytest.mark.slow
 async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, monkeypatch):
     monkeypatch.setattr("dwd.features.undo.scan.COMPARED_MAX", 2)
+    await turn_trash_off(plain)
     await write(plain, OWNER, big=LARGE * 200, deleted=b"d", honest=b"1", small=LARGE, zlast=b"z")
     await plain.add_repository(tmp_path / "vault")
     with pytest.raises(NotFound, match="no backup"):
@@ -250,12 +266,11 @@ async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, 
     await write(plain, THIEF, big=b"x", deleted=None, small=b"x", note=b"pay", zlast=None)
     await write(plain, OWNER, honest=b"2")
     attacked = await read_all(plain)
-    assert (
-        "cannot be recovered, left alone: 3" in (await undo(plain, since, access_key="leaked", no_backup="true")).result
-    )
+    job = await undo(plain, since, access_key="leaked", no_backup="true", fails=INCOMPLETE)
+    assert "cannot be recovered, left alone: 5" in job.error
+    job = await undo(plain, since, access_key="leaked", fails=INCOMPLETE)
+    assert "--unattributed: 2 ('deleted', 'zlast')" in job.error
     assert plain.meta.view.bucket("photos").versioning is Versioning.OFF
-
-    assert "--unattributed: 2 ('deleted', 'zlast')" in (await undo(plain, since, access_key="leaked")).result
     assert await read_all(plain) == (wanted := {"big": LARGE * 200, "honest": b"2", "small": LARGE})
     await undo(plain, since, access_key="leaked", unattributed="true")
     assert await read_all(plain) == wanted | {"deleted": b"d", "zlast": b"z"}
@@ -266,6 +281,7 @@ async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, 
 
 @pytest.mark.slow
 async def test_destroyed_version_returns_from_a_backup_which_keeps_writers(site, tmp_path):
+    await turn_trash_off(site)
     await write(site, OTHER, a=b"older", b=None)
     good = await site.put("a", b"good")
     await site.add_repository(tmp_path / "vault")
@@ -299,12 +315,15 @@ async def test_flood_of_settings_does_not_hide_an_expiry_rule(site, monkeypatch,
 
 
 async def test_destroyed_null_version_is_reported_behind_other_bad_versions(plain):
+    await turn_trash_off(plain)
     await write(plain, OWNER, a=b"good")
     since = await now()
     for versioning in (Versioning.ENABLED, Versioning.SUSPENDED):
         await plain.objects.set_versioning(THIEF, "photos", versioning, deadline=soon())
         await write(plain, THIEF, a=b"bad")
-    assert "cannot be recovered, left alone: 1" in (await undo(plain, since, access_key="leaked")).result
+    assert (
+        "cannot be recovered, left alone: 1" in (await undo(plain, since, access_key="leaked", fails=INCOMPLETE)).error
+    )
 
 
 async def test_overwriting_undo_spares_a_later_write_of_the_same_bytes(plain):
@@ -325,6 +344,7 @@ async def test_check_fails_while_the_key_keeps_writing(site, monkeypatch):
 
 @pytest.mark.slow
 async def test_undo_from_too_late_a_backup_can_be_repeated_from_earlier(plain, tmp_path):
+    await turn_trash_off(plain)
     await write(plain, OWNER, a=b"good")
     await plain.add_repository(tmp_path / "vault")
     times = []
@@ -333,14 +353,16 @@ async def test_undo_from_too_late_a_backup_can_be_repeated_from_earlier(plain, t
         times.append(await now())
         await write(plain, THIEF, a=body, note=body)
     await undo(plain, times[1], access_key="leaked")
-    assert "--unattributed: 2" in (await undo(plain, times[0], access_key="leaked", check="true")).result
+    assert (
+        "--unattributed: 2" in (await undo(plain, times[0], access_key="leaked", check="true", fails=INCOMPLETE)).error
+    )
     await undo(plain, times[0], access_key="leaked", unattributed="true")
     assert await read_all(plain) == {"a": b"good"}
     await undo(plain, times[1], access_key="other", unattributed="true")
     assert await read_all(plain) == {"a": b"good"}, "the later backup, which holds the damage, is not used again"
 
 
-async def test_scan_beside_a_backup_pauses_within_a_key_and_skips_its_old_versions(site, monkeypatch):
+async def test_scan_beside_a_backup_pauses_within_a_key(site, monkeypatch):
     async def no_versions(*_, **__):
         for saved in ():
             yield saved
@@ -353,7 +375,7 @@ async def test_scan_beside_a_backup_pauses_within_a_key_and_skips_its_old_versio
     selection = Selection(spec=parse_spec({"bucket": "photos", "since": since}, CLOCK.unix_ms()))
     dr = SimpleNamespace(meta=site.meta, deadline=soon)
     pages = [page async for page in scan(dr, selection, SimpleNamespace(versions=no_versions))]
-    assert [len(page.decisions) for page in pages] == [0, 0, 0, 0, 1, 0]
+    assert [len(page.decisions) for page in pages] == [0] * 7 + [1]
 
 
 class RegionJob(SoloJob):
@@ -456,3 +478,196 @@ async def test_region_that_lacks_the_earlier_version_receives_the_data(tmp_path)
         world.wires.heal()
         await world.converge()
         assert await read_all(eu, BUCKET) == await read_all(us, BUCKET) == wanted
+
+
+async def destroy(site, caller, row):
+    await site.objects.delete_version(caller, "photos", row.key, version_name(row.version), deadline=soon())
+
+
+async def back_up_continuously(site, path):
+    await site.add_repository(path)
+    await policies(site.parts).put("all", Policy(repo="vault", continuous=True, urgent=True))
+    await site.back_up()
+    site.node.workers.add(Archiver(site.parts), pace=PACE_FULL)
+
+
+@pytest.mark.parametrize("versioning", list(Versioning))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.campaign) for seed in range(1, 6))])
+@pytest.mark.slow
+async def test_trash_returns_the_bucket_in_which_the_key_did_nothing(plain, monkeypatch, versioning, seed):
+    rng, model = random.Random(seed), {}
+    monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", rng.choice((1, 3, 50)))
+    monkeypatch.setattr("dwd.features.undo.streams.READ_AHEAD", 2)
+    monkeypatch.setattr("dwd.meta.core.shard.read_objects.SKIPPED_MAX", rng.choice((1, 3)))
+
+    async def change(callers, count, *, bad):
+        for _ in range(count):
+            caller, key = rng.choice(callers), f"k{rng.randrange(24)}"
+            rows = [row for row in await list_rows(plain) if row.key == key]
+            if caller is bad and rows and versioning is not Versioning.OFF and rng.random() < 0.4:
+                await destroy(plain, caller, rng.choice(rows))
+                continue
+            body = None if rows and rng.random() < 0.4 else rng.randbytes(rng.choice((8, 20_000)))
+            await write(plain, caller, **{key: body})
+            if caller is not bad:
+                model[key] = body
+
+    await change([OTHER], 12, bad=None)
+    for state in () if versioning is Versioning.OFF else (Versioning.ENABLED, versioning):
+        await plain.objects.set_versioning(OWNER, "photos", state, deadline=soon())
+        await change([THIEF, OTHER], 10, bad=None)
+    since = await now()
+    await change([THIEF, THIEF, OTHER], 60, bad=THIEF)
+    attacked, wanted = await read_all(plain), {key: body for key, body in model.items() if body}
+    monkeypatch.setattr(plain.shelf, "write", None)
+    await undo(plain, since, access_key="leaked", check="true", fails=INCOMPLETE)
+    job = await undo(plain, since, access_key="leaked")
+    assert await read_all(plain) == wanted
+    await undo(plain, since, access_key="leaked", check="true")
+    assert plain.meta.view.bucket("photos").versioning is versioning
+    if versioning is Versioning.OFF:
+        await undo(plain, since, access_key=job_name(job.job))
+        assert await read_all(plain) == attacked
+        await undo(plain, since, access_key="leaked")
+        assert await read_all(plain) == wanted
+
+
+async def test_deleted_bucket_returns_with_all_versions_under_their_ids(site, monkeypatch):
+    for module in ("decisions", "job"):
+        monkeypatch.setattr(f"dwd.features.undo.{module}.MISSING_MAX", 2)
+    for body in (b"1", None, LARGE):
+        await write(site, OWNER, a=body, b=None if body == LARGE else b"b")
+    rows, since = await site.rows(), await now()
+    await site.objects.set_document(THIEF, "photos", LIFECYCLE, EXPIRY, deadline=soon())
+    for row in await list_rows(site):
+        await destroy(site, THIEF, row)
+    await site.objects.delete_bucket(THIEF, "photos", deadline=soon())
+    with pytest.raises(NotFound, match=r"by u \(leaked\), which this undo does not select"):
+        await undo(site, since, access_key="other")
+    await site.objects.create_bucket(THIEF, "photos", deadline=soon())
+    assert "only while its name is free" in (await undo(site, since, check="true", fails=INCOMPLETE)).error
+    await site.objects.delete_bucket(OWNER, "photos", deadline=soon())
+    await undo(site, since, access_key="leaked")
+    assert (await site.rows(), await read_all(site)) == (rows, {"a": LARGE})
+    assert LIFECYCLE not in site.meta.view.documents("photos")
+    await undo(site, since, access_key="leaked", check="true")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("off_for", ["", "photos"])
+async def test_continuous_backup_is_read_just_before_each_destruction(plain, tmp_path, off_for):
+    await turn_trash_off(plain, off_for)
+    await write(plain, OWNER, edited=b"old")
+    await back_up_continuously(plain, tmp_path / "vault")
+    since = await now()
+    await write(plain, THIEF, probe=b"bad", edited=b"bad")
+    await write(plain, OWNER, **(wanted := {"deleted": LARGE, "edited": b"new", "replaced": LARGE * 2}))
+    await write(plain, THIEF, deleted=None, edited=b"bad")
+    await plain.back_up()
+    await write(plain, THIEF, replaced=b"bad")
+    for check in ("false", "true"):
+        job = await undo(plain, since, access_key="leaked", check=check, fails=INCOMPLETE)
+        assert "--unattributed: 1 ('deleted')" in job.error
+    await undo(plain, since, access_key="leaked", unattributed="true")
+    assert await read_all(plain) == wanted
+    assert "no trash" not in (await undo(plain, since, access_key="leaked", check="true")).result
+    assert plain.meta.view.bucket("photos").versioning is Versioning.OFF
+    assert bool(Trash(plain.meta, CLOCK).seconds("photos")) == (not off_for)
+
+
+@pytest.mark.slow
+async def test_check_tells_its_own_deletions_from_uploads_that_a_nightly_backup_missed(plain, tmp_path):
+    await turn_trash_off(plain)
+    await plain.add_repository(tmp_path / "vault")
+    await plain.back_up()
+    since = await now()
+    await write(plain, OWNER, upload=b"good")
+    await write(plain, THIEF, upload=None, note=b"pay")
+    for check in ("false", "true"):
+        job = await undo(plain, since, access_key="leaked", overwrite="true", check=check, fails=INCOMPLETE)
+        assert "cannot be recovered, left alone: 1 ('upload')" in job.error
+    assert not await read_all(plain)
+    assert not Trash(plain.meta, CLOCK).seconds("photos")
+
+
+@pytest.mark.slow
+async def test_check_fails_until_a_destroyed_noncurrent_version_is_back(site, tmp_path):
+    await turn_trash_off(site)
+    for body in (LARGE, b"2"):
+        await site.put("a", body)
+    await site.add_repository(tmp_path / "vault")
+    await site.back_up()
+    rows, since = await site.rows(), await now()
+    await destroy(site, THIEF, (await list_rows(site))[-1])
+    assert "destroyed for good" in (await undo(site, since, no_backup="true", check="true", fails=INCOMPLETE)).error
+    await undo(site, since, access_key="leaked", check="true", fails=INCOMPLETE)
+    await undo(site, since, access_key="leaked", unattributed="true")
+    assert await site.rows() == rows
+    await undo(site, since, access_key="leaked", check="true")
+
+
+async def test_undo_fails_and_removes_nothing_if_the_trash_gives_way_meanwhile(plain, monkeypatch):
+    await write(plain, OWNER, deleted=b"good", replaced=b"good")
+    since, propose = await now(), LeasedJob.shard
+    await write(plain, THIEF, deleted=None, replaced=b"bad")
+
+    async def evict_first(job, group, command):
+        if isinstance(command, RevertKeys):
+            await Trash(plain.meta, CLOCK).purge(DropTrash())
+        return await propose(job, group, command)
+
+    monkeypatch.setattr(LeasedJob, "shard", evict_first)
+    assert "cannot be recovered, left alone: 2" in (await undo(plain, since, fails=INCOMPLETE)).error
+    assert await read_all(plain) == {"replaced": b"bad"}
+    monkeypatch.setattr("dwd.features.undo.coverage.TOMBSTONE_MS", 0)
+    assert "more than a day ago" in (await undo(plain, since, prefix="x", check="true", fails=INCOMPLETE)).error
+
+
+async def test_state_that_the_trash_dropped_as_surplus_is_reported(plain):
+    for body in (b"0", b"1"):
+        await write(plain, OWNER, a=body)
+    since = await now()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("dwd.meta.core.shard.trash.thinning.is_due", lambda states: states == 6)
+        patch.setattr("dwd.meta.core.shard.trash.thinning.choose_surplus", lambda _: [1])
+        for _ in range(5):
+            await write(plain, OWNER, a=b"bad")
+    assert "cannot be recovered, left alone: 1" in (await undo(plain, since, fails=INCOMPLETE)).error
+
+
+async def test_clients_keep_what_they_write_and_delete_during_an_undo_from_the_trash(plain, monkeypatch):
+    await write(plain, OWNER, a=b"good", b=b"good", c=b"good")
+    since, propose = await now(), LeasedJob.shard
+    await write(plain, THIEF, a=None, b=None, c=None, note=b"pay")
+
+    async def disturb(job, group, command):
+        if isinstance(command, RevertKeys):
+            await write(plain, OWNER, a=b"honest", b=b"honest")
+            await write(plain, OWNER, b=None)
+        return await propose(job, group, command)
+
+    monkeypatch.setattr(LeasedJob, "shard", disturb)
+    monkeypatch.setattr("dwd.features.undo.planner.choose_backup", None)
+    assert "trash: 1 ('c'); keys that went: 1 ('note')" in (await undo(plain, since)).result
+    assert await read_all(plain) == {"a": b"honest", "c": b"good"}
+
+
+@pytest.mark.parametrize("wrong", [{"access_key": "leakde"}, {"user": "nobody"}, {"prefix": "/a"}])
+async def test_filter_that_matches_nothing_says_so(plain, wrong):
+    await write(plain, THIEF, a=b"bad")
+    job = await undo(plain, "1h", **wrong)
+    assert "no change of an object matches" in job.plan.estimates[-1]
+    assert "no change of an object matches" in job.result
+
+
+@pytest.mark.parametrize("body", [b"bad", None])
+async def test_plan_finds_the_last_change_wherever_it_sorts(plain, monkeypatch, body):
+    monkeypatch.setattr("dwd.meta.core.shard.read_objects.SKIPPED_MAX", 1)
+    monkeypatch.setattr("dwd.features.undo.planner.SAMPLE_SECONDS", -1)
+    await write(plain, OWNER, **dict.fromkeys("abcz", b"good"))
+    arguments = {"bucket": "photos", "since": await now(), "access_key": "leaked"}
+    await write(plain, THIEF, **{"y" if body else "z": body})
+    await write(plain, OWNER, x=b"honest")
+    plan, _ = await plain.parts.jobs.plan(KIND, arguments, force=False)
+    assert "last writers of the keys that change: u (leaked): 1" in plan.estimates
+    assert "only a part" in plan.estimates[-1]

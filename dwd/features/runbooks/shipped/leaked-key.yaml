@@ -5,7 +5,7 @@ parameters:
   key: {required: true, description: Access key ID.}
   bucket: {required: true, description: Bucket name.}
   since: {required: true, description: "A time before the first bad change, such as 2026-11-30T21:40Z or 2h."}
-  unattributed: {type: boolean, description: "Also undo changes whose writer is unknown, such as permanent deletions."}
+  unattributed: {type: boolean, description: "Also undo changes by unknown writers, such as deletions without a trash."}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
@@ -41,7 +41,7 @@ steps:
       access_key: ${{ params.key }}
       unattributed: *unattributed
   - id: verify
-    title: Check that nothing is left to undo
+    title: Check that everything is back
     do: bucket.undo
     with:
       bucket: ${{ params.bucket }}
