@@ -99,10 +99,12 @@ class Application(_message.Message):
     AUTHORITIES_FIELD_NUMBER: _builtins.int
     HAS_BUCKETS_FIELD_NUMBER: _builtins.int
     VERSION_FIELD_NUMBER: _builtins.int
+    AS_MINIO_FIELD_NUMBER: _builtins.int
     cluster: _builtins.str
     authorities: _builtins.str
     has_buckets: _builtins.bool
     version: _builtins.int
+    as_minio: _builtins.bool
     @_builtins.property
     def endpoints(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -113,10 +115,11 @@ class Application(_message.Message):
         authorities: _builtins.str = ...,
         has_buckets: _builtins.bool = ...,
         version: _builtins.int = ...,
+        as_minio: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authorities", b"authorities", "cluster", b"cluster", "endpoints", b"endpoints", "has_buckets", b"has_buckets", "version", b"version"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["as_minio", b"as_minio", "authorities", b"authorities", "cluster", b"cluster", "endpoints", b"endpoints", "has_buckets", b"has_buckets", "version", b"version"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
