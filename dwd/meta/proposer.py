@@ -118,13 +118,7 @@ class Proposer:
         `seen_version` is a version that the group has already reported to the caller as being in use.
         """
         require_version(command, max(self._known_to(group), seen_version), once=once is not None)
-        try:
-            self._admit(group, command)
-        except NoSpace as refusal:
-            if self._space_waiter is None:
-                raise
-            await self._space_waiter.recheck(partial(self._admit, group, command), refusal, deadline)
-        trash = await self._mark_for_trash(group, command, deadline) if self._mark_for_trash else 0
+        trash = await self._prepare(group, command, deadline)
         for _ in range(EXPIRED_RETRIES_MAX):
             session = self._sessions.get(group) or await self._ensure_session(group, deadline)
             sequence = session.begin()
@@ -161,6 +155,16 @@ class Proposer:
             if ambiguous:
                 raise OutcomeUnknown("meta.outcome_unknown", "the session expired while the command was in flight")
         raise Busy("meta.sessions", "the group evicts sessions before they can be used")
+
+    async def _prepare(self, group: GroupId, command: Command, deadline: float) -> int:
+        """Waits until the command is admitted, and returns `Envelope.trash`. Raises NoSpace."""
+        try:
+            self._admit(group, command)
+        except NoSpace as refusal:
+            if self._space_waiter is None:
+                raise
+            await self._space_waiter.recheck(partial(self._admit, group, command), refusal, deadline)
+        return await self._mark_for_trash(group, command, deadline) if self._mark_for_trash else 0
 
     async def _resend_to_child_shard(
         self, group: GroupId, payload: bytes, owner: Callable[[], GroupId] | None, deadline: float

@@ -108,7 +108,7 @@ def test_folder_and_bucket_are_deleted_after_confirmation(tab: Page, s3: Any) ->
         tab.get_by_label("to confirm").fill(name)
         press(tab, "Delete bucket", answer)
     tab.get_by_role("button", name="Empty bucket").click()
-    expect(tab.locator("main")).to_contain_text("permanently delete every object in bucket scratch")
+    expect(tab.locator("main")).to_contain_text("delete every object in bucket scratch")
     visit(tab, "/scratch")
     follow(tab, f"Delete folder {MARKUP_KEY}/")
     press(tab, "Start this job", "has started")

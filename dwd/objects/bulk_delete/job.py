@@ -12,12 +12,13 @@ from functools import partial
 
 from dwd.base.clock import Clock
 from dwd.base.errors import Conflict, SafetyRefused
-from dwd.base.units import counted, format_bytes, join_first_few
+from dwd.base.units import counted, format_bytes, format_seconds, join_first_few
 from dwd.base.versions import Versioning
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.queries import GetJob
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
+from dwd.meta.trash.client import Trash
 from dwd.meta.usage import iter_bucket_usage
 from dwd.meta.view import ControlView
 from dwd.objects.bulk_delete.core.progress import Progress
@@ -146,14 +147,17 @@ def _choose_unit(listing: Listing, bucket: BucketRow) -> str:
 
 
 def _describe_plan(listing: Listing, bucket: BucketRow) -> Iterator[str]:
-    spec = listing.spec
+    spec, seconds = listing.spec, Trash(listing.meta, listing.clock).seconds(bucket.name)
+    how = "" if seconds else "permanently "
     if listing.delete_marker_mode(bucket) is Versioning.OFF:
         versions = "" if bucket.versioning is Versioning.OFF else ", including all versions and delete markers"
-        yield f"permanently delete every object in {spec.description}{versions}"
+        yield f"{how}delete every object in {spec.description}{versions}"
     else:
         yield f"put a delete marker on every object in {spec.description}; earlier versions are kept"
         if bucket.versioning is Versioning.SUSPENDED:
-            yield 'versioning is suspended, so "null" versions are permanently deleted'
+            yield f'versioning is suspended, so "null" versions are {how}deleted'
+    if seconds and listing.delete_marker_mode(bucket) is not Versioning.ENABLED:
+        yield f"deleted objects stay in the trash for up to {format_seconds(seconds)}, unless you purge them"
     if spec.all_versions:
         yield "abort incomplete multipart uploads there"
     yield "objects written after the job starts are kept"

@@ -24,6 +24,7 @@ from dwd.base.versions import NULL_VERSION
 from dwd.blocks.healing.bundle_worker import BundleWorker
 from dwd.meta.core.shard.commands import AckGc, Moved, MoveVersions, ReplaceBlock
 from dwd.meta.core.shard.queries import GetObject
+from dwd.meta.core.shard.trash.commands import DropTrash
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.ranges import RangeRequest
 from dwd.objects.encryption import Encryption, EncryptionMode
@@ -144,6 +145,9 @@ class _World:
 
     async def _collect(self) -> None:
         site = self._site
+        for group in list(site.shards):
+            if site.rows("SELECT 1 FROM trash", group=group):
+                site.apply(group, DropTrash())
         if gone := tuple(row[0] for row in site.rows("SELECT block FROM gc")):
             for block in gone:
                 site.shelf.held.pop(block, None)
@@ -255,6 +259,7 @@ def _miscounted(site: Site) -> Iterator[str]:
     laws = {
         "references": (
             "blocks, 1 FROM objects",
+            "blocks, 1 FROM trash",
             "bundle, 1 FROM bundles",
             "name, -refs FROM members",
             "coalesce(name, block), -refs FROM blocks",

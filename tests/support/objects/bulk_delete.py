@@ -13,6 +13,7 @@ from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.shard.answer import run_query
 from dwd.meta.core.shard.commands import PutObject
 from dwd.meta.core.shard.queries import ListUploads, ListVersions
+from dwd.meta.core.versions import NEWEST
 from tests.support.fakes.job_cluster import JobCluster, JobNode
 
 NOBODY = NodeId(0)
@@ -26,6 +27,7 @@ class TwoShards:
     """What the job uses of `MetaClient`. A client writes "b" anew as soon as the job has found it gone."""
 
     def __init__(self, node: JobNode) -> None:
+        self.version, self.topology = lambda _: NEWEST, node.topology
         self._node = node
         self.view = self
         self.read, self.holders, self.refresh_view = node.read, node.holders, node.refresh_view

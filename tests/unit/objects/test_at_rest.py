@@ -269,6 +269,7 @@ async def test_compressed_types_are_left_alone_when_the_bucket_compresses(node: 
     assert {placed.owned.stored.packing for placed in answer.blocks} == {0}
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_usage_tells_what_is_saved_when_blocks_are_packed(node: ObjectNode) -> None:
     from dwd.meta.core.shard.queries import GetUsage  # noqa: PLC0415
 

@@ -46,6 +46,8 @@ from tests.support.objects.shared_blocks import (
 )
 from tests.support.regions.strong import make_strong
 
+pytestmark = pytest.mark.usefixtures("no_trash")
+
 
 async def delete(node: ObjectNode, *keys: str) -> None:
     for key in keys:

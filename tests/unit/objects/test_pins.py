@@ -37,6 +37,8 @@ from tests.support.objects.bodies import BytesBody, Pieces, pattern
 DATA = pattern(max(4 * NARROW_BYTES, 600_000))
 KEY = (ADMIN, "bkt", "k")
 
+pytestmark = pytest.mark.usefixtures("no_trash")
+
 
 class Site:
     """A node whose collector respects pins."""

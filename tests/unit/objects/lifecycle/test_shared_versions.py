@@ -110,6 +110,7 @@ async def test_block_takes_the_warmest_class_of_its_versions(site):
         assert await settle(site) == expected
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_block_follows_when_the_warmer_version_is_deleted(site):
     await delete_and_undo(site)
     await move(site, 0)
@@ -174,6 +175,7 @@ async def test_deletion_stops_reading_versions_at_the_first_warm_one(site, monke
 
 
 @pytest.mark.parametrize("in_parts", [False, True])
+@pytest.mark.usefixtures("no_trash")
 async def test_block_takes_the_warmest_class_of_its_copies_until_they_are_deleted(site, in_parts):
     source, where, objects = CopySource(bucket="bkt", key="k"), ("bkt", "copy"), site.objects
     if in_parts:

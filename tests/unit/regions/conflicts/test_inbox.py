@@ -61,6 +61,7 @@ async def test_both_sides_are_shown_and_a_stale_decision_is_refused(world: World
         await call(eu, "ShowConflict", key="k")
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_losers_of_every_size_are_taken_without_their_customers_key(world: World) -> None:
     eu, us = world.sites
     secret, lost = os.urandom(32), {str(size): os.urandom(size) for size in (0, 100, 100_000, BLOCK_BYTES + 1)}

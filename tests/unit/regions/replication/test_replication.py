@@ -134,6 +134,7 @@ async def test_loser_is_kept_in_both_regions_when_writes_were_concurrent(world: 
     assert eu.rows("SELECT * FROM leaves") == us.rows("SELECT * FROM leaves")
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_nothing_is_kept_when_each_write_had_seen_the_one_before(world: World) -> None:
     eu, us = world.sites
     for site in (eu, us):

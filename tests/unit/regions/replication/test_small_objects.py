@@ -50,6 +50,7 @@ def list_requests(world):
     return [keys for offer in offers if (keys := [one.slot.key for one in offer.versions if one.block])]
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_small_objects_share_a_request_and_a_block_and_can_be_deleted_singly(world):
     eu, us = world.sites
     await write(world)

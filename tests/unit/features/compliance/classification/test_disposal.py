@@ -192,6 +192,7 @@ async def stored_with(node: ObjectNode, key: str) -> bytes:
 
 
 @pytest.mark.parametrize("meanwhile", ["", "a rewrite", "a slow rewrite", "a copy"])
+@pytest.mark.usefixtures("no_trash")
 async def test_bundle_is_rewritten_without_the_disposed_member(node: ObjectNode, meanwhile: str) -> None:
     await together(node, "old/a", "old/b", "c", "d", "e", "f", "g")
     await node.service.delete(OWNER, "bkt", "g", deadline=soon())
@@ -249,6 +250,7 @@ async def due_bundle(node: ObjectNode) -> tuple[Any, Any, BundleRow]:
     return group, node.meta.view.bucket("bkt"), due.bundle
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_stalled_worker_moves_no_disposed_bytes_into_a_new_bundle(node: ObjectNode) -> None:
     due, disposing = await due_bundle(node), Disposing(node)
     before = await stored_with(node, "c")
@@ -258,6 +260,7 @@ async def test_stalled_worker_moves_no_disposed_bytes_into_a_new_bundle(node: Ob
     assert await stored_with(node, "c") == before
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_purge_begins_when_a_stalled_worker_can_write_no_more(node: ObjectNode) -> None:
     due, disposing, clock = await due_bundle(node), Disposing(node), ManualClock()
 
@@ -278,6 +281,7 @@ async def test_purge_begins_when_a_stalled_worker_can_write_no_more(node: Object
 
 
 @pytest.mark.parametrize("when", ["during the rewrite", "after it"])
+@pytest.mark.usefixtures("no_trash")
 async def test_certificate_is_true_when_the_last_copy_is_deleted_meanwhile(node: ObjectNode, when: str) -> None:
     await due_bundle(node)
     await node.service.copy(OWNER, CopySource(bucket="bkt", key="old/a"), "bkt", "copy", deadline=soon())

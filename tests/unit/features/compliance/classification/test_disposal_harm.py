@@ -26,7 +26,7 @@ from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.queries import GetBucket
 from dwd.meta.core.migrations.commands import SetVersion
 from dwd.meta.core.shard.commands import AckGc, PutObject
-from dwd.meta.core.shard.queries import GcPage, GetObject, ListVersions
+from dwd.meta.core.shard.queries import GcPage, ListVersions
 from dwd.meta.core.versions import NEWEST, OLDEST
 from dwd.meta.jobs.kinds import JobKind
 from tests.support.fakes.job_cluster import JobCluster, JobNode
@@ -118,7 +118,7 @@ class Meta(TwoShards):
 
     def __init__(self, node: JobNode, blocks: Blocks) -> None:
         super().__init__(node)
-        self._blocks, self.read = blocks, self._read
+        self._blocks, self.read = blocks, node.read
         self.control, self.shard, self.topology = node.control, node.shard, node.topology
         self.version, self.documents, self.classification = lambda _: NEWEST, lambda _: {}, lambda _: UNCLASSIFIED
 
@@ -138,10 +138,11 @@ class Meta(TwoShards):
             self._node.cluster.apply(NOBODY, group, AckGc(blocks=(row.stored.block,)), None)
         return answer
 
-    async def _read(self, query: Any, *, deadline: float) -> Any:
-        if isinstance(query, GetObject):
-            return await self._ask(owner(query.key), query)
-        return await self._node.read(query, deadline=deadline)
+    async def read_key(self, _bucket: str, key: str, query: Any, *, deadline: float) -> Any:
+        return await self._ask(owner(key), query)
+
+    async def retry_on_wrong_shard(self, work: Any, *, deadline: float) -> Any:
+        return await work()
 
 
 @pytest.mark.slow
