@@ -72,6 +72,9 @@ def read_bucket(world, region, bucket):
 
 
 def back_up(world, bucket, path, *options):
+    """Leaves a backup as the bucket's only protection."""
+    for region in world.s3:
+        world.dwctl(region, "settings", "set", "trash.period", "off", "--bucket", bucket, "--yes").good()
     (path / "vault").mkdir()
     recipient = world.dwctl("eu", "backup", "keygen", str(path / "key")).good().json["recipient"]
     world.dwctl("eu", "backup", "repo", "add", bucket, str(path / "vault"), "--recipient", recipient).good()
@@ -189,6 +192,26 @@ def test_both_regions_share_blocks_which_outlive_their_first_versions(world):
         assert "dwd/undo" not in str(world.s3[region].head_object(Bucket=bucket, Key="z"))
 
 
+@pytest.mark.parametrize("is_strong", [False, True])
+def test_trash_undoes_a_bucket_of_two_regions(world, is_strong):
+    bucket, (key, thief) = world.bucket("trash-strong" if is_strong else "trash"), create_key(world)
+    if is_strong:
+        world.dwctl("eu", "geo", "bucket", bucket, "--consistency", "strong").good()
+        until("it is strong", lambda: world.dwctl("us", "geo", "bucket", bucket).json["strong"]["state"] == "active")
+    wanted = write_every_layout(world, bucket)
+    undo = ("undo", bucket, "--since", format_instant(clock.unix_ms()), "--key", key["id"])
+    for name in ("note", *wanted):
+        if name.startswith("sealed"):
+            thief.delete_object(Bucket=bucket, Key=name)
+        else:
+            thief.put_object(Bucket=bucket, Key=name, Body=b"pay")
+    world.dwctl("us", *undo, "--yes").good()
+    for region, s3 in world.s3.items():
+        world.dwctl(region, *undo, "--check").good()
+        assert read_bucket(world, region, bucket) == wanted
+        assert "Status" not in s3.get_bucket_versioning(Bucket=bucket)
+
+
 def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
     bucket, (key, thief) = world.bucket("strong"), create_key(world)
     world.dwctl("eu", "geo", "bucket", bucket, "--consistency", "strong").good()
@@ -240,7 +263,7 @@ def test_strong_bucket_keeps_what_a_damaged_backup_or_a_customer_key_cannot_repl
         assert "undo.incomplete" in str(world.dwctl(*undo, "--check"))
     pack.write_bytes(intact)
     for flags in (("--overwrite", "--yes"), ("--check",)):
-        assert "cannot be recovered, left alone: 1 ('secret')" in world.dwctl(*undo, *flags).good().out
+        assert "cannot be recovered, left alone: 1 ('secret')" in world.dwctl(*undo, *flags, json_out=False).err
     assert read_bucket(world, "eu", bucket) == read_bucket(world, "us", bucket) == attacked | {"large": body}
 
 

@@ -38,6 +38,7 @@ class Outcome(StrEnum):
     FROM_BACKUP = "from_backup"
     GOES = "goes"
     CHANGED_LATER = "changed_later"
+    STAYS_DELETED = "stays_deleted"
     UNATTRIBUTED = "unattributed"
     UNRECOVERABLE = "unrecoverable"
 
@@ -135,6 +136,7 @@ class KeyHistory:
         self.has_matched = False
         """Whether any change of the key is selected."""
         self._writer = UNKNOWN
+        self._is_in_trash = False
         self._latest: ObjectRow | None = None
         self._previous = NO_END
         """The timestamp of the version that was added last."""
@@ -167,6 +169,7 @@ class KeyHistory:
         self._add(_Version(row, row.version == NULL_VERSION))
 
     def add_trashed(self, entry: TrashEntry) -> None:
+        self._is_in_trash = True
         if entry.removed_by == self._selection.own:
             self._since_start = Outcome.GOES
         removal = _Removal(entry.removed, entry.removed_by, entry.cause is Cause.OVERWRITE)
@@ -194,7 +197,7 @@ class KeyHistory:
             self._stop_awaiting()
         decision, missing = self._decide_latest(has_backup=has_backup), tuple(self._missing)
         is_partial = self._left_missing is not None
-        if decision is None or decision.outcome is Outcome.CHANGED_LATER:
+        if decision is None or decision.outcome in {Outcome.CHANGED_LATER, Outcome.STAYS_DELETED}:
             if missing:
                 is_trashed = isinstance(missing[0], TrashEntry)
                 decision = Decision(self.key, Outcome.FROM_TRASH if is_trashed else Outcome.FROM_BACKUP)
@@ -315,7 +318,8 @@ class KeyHistory:
         if not self._undoes:
             return Decision(key, self._remark) if self._remark else None
         if _look_alike(latest, target.content if target else None):
-            return None
+            was_created = latest is None and self._is_in_trash and self._writer.user not in {"", UNDO_USER}
+            return Decision(key, Outcome.STAYS_DELETED) if was_created else None
         return Decision(key, Outcome.UNATTRIBUTED) if self._is_doubtful else self._decide_return(target)
 
     def _is_lost(self, *, has_backup: bool) -> bool:

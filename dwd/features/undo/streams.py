@@ -108,7 +108,7 @@ async def iter_saved(backup: View, spec: UndoSpec, after: str) -> Stream:
     saved = await anext(versions, None)
     while saved:
         key, null, others = saved.name.key, list[Event](), deque[Event](maxlen=SAVED_VERSIONS_MAX)
-        while saved and saved.name.key == key:
+        while saved is not None and saved.name.key == key:
             if not is_hidden_version(saved.name.version):
                 (null if saved.name.version == NULL_VERSION else others).append(
                     Event(key, saved.content.modified, saved)

@@ -15,6 +15,7 @@ _LABELS = {
     Outcome.FROM_BACKUP: ("return from the backup", "returned from the backup"),
     Outcome.GOES: ("go", "went"),
     Outcome.CHANGED_LATER: ("others changed afterwards, left alone",) * 2,
+    Outcome.STAYS_DELETED: ("were also created after --since, left in the trash",) * 2,
     Outcome.UNATTRIBUTED: ("cannot be attributed, left alone without --unattributed",) * 2,
     Outcome.UNRECOVERABLE: ("cannot be recovered, left alone",) * 2,
 }

@@ -671,3 +671,32 @@ async def test_plan_finds_the_last_change_wherever_it_sorts(plain, monkeypatch, 
     plan, _ = await plain.parts.jobs.plan(KIND, arguments, force=False)
     assert "last writers of the keys that change: u (leaked): 1" in plan.estimates
     assert "only a part" in plan.estimates[-1]
+
+
+async def test_undo_from_before_the_upload_says_why_nothing_returns(plain):
+    for body in (b"good", None):
+        await write(plain, OWNER, a=body)
+    assert "also created after --since, left in the trash: 1 ('a')" in (await undo(plain, "1h")).result
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_framework", [False, True])
+async def test_replaced_object_is_not_lost_where_no_trash_may_be_turned_on(plain, tmp_path, monkeypatch, has_framework):
+    await turn_trash_off(plain)
+    await write(plain, OWNER, a=b"good")
+    await plain.add_repository(tmp_path / "vault")
+    await plain.back_up()
+    since = await now()
+    await write(plain, THIEF, a=b"bad")
+    if has_framework:
+        monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
+        assert "--overwrite" in (await undo(plain, since, fails=INCOMPLETE)).error
+        assert await read_all(plain) == {"a": b"bad"}
+        await undo(plain, since, overwrite="true")
+    else:
+        monkeypatch.setattr("dwd.features.undo.coverage.supports_trash", lambda _: False)
+        await undo(plain, since)
+        assert len(await list_rows(plain)) == 2
+    assert await read_all(plain) == {"a": b"good"}
+    assert not Trash(plain.meta, CLOCK).seconds("photos")
+    await undo(plain, since, check="true")
