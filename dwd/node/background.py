@@ -131,12 +131,7 @@ class Background:
     @classmethod
     @asynccontextmanager
     async def open(
-        cls,
-        node_context: NodeContext,
-        network: Network,
-        storage: Storage,
-        metadata: Metadata,
-        disk: DiskMonitor | None = None,
+        cls, node_context: NodeContext, network: Network, storage: Storage, metadata: Metadata
     ) -> AsyncIterator[Background]:
         """Builds the components and registers the fragment service, without starting any worker."""
         clock, dead_after_ms = node_context.clock, int(node_context.settings.blocks.dead_after_seconds * 1000)
@@ -194,7 +189,6 @@ class Background:
                 workers=workers,
                 finder=build_discovery_worker(node_context, network, metadata.host),
                 copy=copy,
-                metadata_disk=disk,
             )
 
     def start(self, addresses: NodeAddresses) -> None:

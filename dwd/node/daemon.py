@@ -17,6 +17,7 @@ import asyncio
 import math
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from functools import partial
 
 import structlog
@@ -128,7 +129,8 @@ class Daemon:
         window = await stack.enter_async_context(guard_version(node_context, metadata))
         audit_recovery(node_context.files, node_context.paths, node_context.identity.credential, metadata.trail)
         collector = await stack.enter_async_context(export_traces(self._settings, metadata.client.view))
-        background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata, disk))
+        background = await stack.enter_async_context(Background.open(node_context, network, storage, metadata))
+        background = replace(background, metadata_disk=disk)
         stack.callback(start_disk_workers(disk, node_context, storage.log, metadata, background.workers))
         shutdown = GracefulShutdown(node_context, metadata, background.survival.door, tasks)
         checks = {SET_UP_CHECK: self._explain_pending_setup} if self._pending_set_up else {}

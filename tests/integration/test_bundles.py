@@ -39,6 +39,7 @@ def test_neighbours_outlive_lost_devices_and_the_rewriting_of_their_block(cluste
         for key in others:
             s3.delete_object(Bucket=name, Key=key)
             del contents[key]
+        cluster.dwctl("trash", "purge", name, "--yes").good()
         cluster.wait_whole(pages=True)
         until("the last member has a block of its own", lambda: not bundle_of(kept)["block"], seconds=180)
         for key, content in contents.items():

@@ -139,6 +139,7 @@ def test_nothing_is_lost_or_resurrected_when_the_node_is_killed_at_every_step(
         lifecycle(node, key, moment)
     assert node.deaths >= by_form(short=6, long=22)
 
+    cluster.dwctl("trash", "purge", BUCKET, "--yes").good()
     until(
         "the collector has nothing left",
         lambda: cluster.status()["redundancy"]["gc_pending"] == 0,

@@ -77,18 +77,18 @@ def stack() -> Iterator[ExitStack]:
 
 
 def test_store_that_is_filled_and_emptied_accepts_as_much_as_without_a_trash(tmp_path: Path, stack: ExitStack) -> None:
-    """The first fill meets no trash. A device notices its reserve up to a second late, so more than it may fit."""
+    """The first fill meets no trash. Compaction may leave 5 % of a full device dead, with or without one."""
     store = Store(tmp_path, stack, "device")
-    promised = (DISK_BYTES - store.status()["devices"][0]["reserve_bytes"]) // MIB
     accepted = [store.fill("first", MIB, DISK_BYTES // MIB)]
+    assert accepted[0] * MIB <= DISK_BYTES - store.status()["devices"][0]["reserve_bytes"] + MIB
     for cycle in range(by_form(short=2, long=10)):
         store.empty()
         until("the space counts as free", lambda: store.status()["usable_capacity"]["free_bytes"] > 0.8 * DISK_BYTES)
         kept = store.status()["trash"]["bytes"] // MIB
         assert kept > accepted[-1] / 2
         accepted.append(store.fill(str(cycle), MIB, DISK_BYTES // MIB))
-        print(f"MiB accepted: {accepted}; promised: {promised}; kept: {kept}")  # noqa: T201 - the figures of a run
-        assert accepted[-1] >= 0.95 * min(accepted[0], promised)
+        print(f"MiB accepted: {accepted}; kept: {kept}")  # noqa: T201 - the figures of a run
+        assert accepted[-1] >= 0.95 * accepted[0]
     until("the lost reach is reported", lambda: store.find_alert("TrashShrinking"))
 
 

@@ -160,6 +160,8 @@ class Device:
         size = sum(len(f.content) for f in fragments)
         async with self._writing.hold(size, deadline=self._writing.deadline_after(CALL_SECONDS)):
             volumes = self._require_writable()
+            if self.space.record_write(size):  # a fast writer must not take the space that compaction needs
+                self._looked_at = float("-inf")
             await self._require_space(repair=all(f.is_repair for f in fragments))
             self.fence.check(f.layout_epoch for f in fragments)
             self._repaired.update(f.key for f in fragments if f.is_repair and len(self._repaired) < REPAIRED_MAX)

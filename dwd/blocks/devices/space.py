@@ -28,17 +28,24 @@ class Space:
         self.total = 0
         self.trash = 0
         """The estimated size of the fragments that only the trash keeps."""
+        self._written = 0
         self._device = device
         self._sizes = sizes
         self._full_at: float | None = None
 
     def record_measurement(self, available: int, total: int, now: float) -> None:
         self.available, self.total = available, total
+        self._written = 0
         if available >= self.reserve:
             self._full_at = None
         elif self._full_at is None:
             self._full_at = now
             _log.warning("device is full", device=hex_id(self._device), available_bytes=available)
+
+    def record_write(self, size: int) -> bool:
+        """Counts a write. Returns whether those since the last measurement may have reached the reserve."""
+        self._written += size
+        return 0 <= self.available - self.reserve < self._written
 
     @property
     def reserve(self) -> int:

@@ -46,4 +46,4 @@ def count_trash_as_free(context: FeatureContext, machine: Machine) -> Machine:
     return replace(machine, disks=tuple(map(add_trash, machine.disks)))
 
 
-CHECKS = FeatureChecks(checks=(check_trash,), after="survival-goal", sources={SOURCE: _is_trash_off})
+CHECKS = FeatureChecks(checks=(check_trash,), after="metadata-copy", sources={SOURCE: _is_trash_off})

@@ -31,7 +31,7 @@ FEATURE = Feature(
     extensions=(
         KINDS.add("dwd.features.trash_space.kinds:KINDS"),
         ALERT_RULES.add("dwd.features.trash_space.alerts:SECTIONS"),
-        CLUSTER_STATUS.add("dwd.features.trash_space.status:add_trash", when=_is_available),
+        CLUSTER_STATUS.add("dwd.features.trash_space.api:add_trash", when=_is_available),
         DOCTOR_CHECKS.add("dwd.features.trash_space.doctor:CHECKS"),
         MACHINE_FACTS.add("dwd.features.trash_space.doctor:count_trash_as_free"),
     ),

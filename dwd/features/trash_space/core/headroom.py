@@ -8,12 +8,13 @@ that. Deleting objects from a nearly full store therefore drops none of them.
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
-from dwd.blocks.devices.volumes.sizes import LIVE_SHARE_SHORT
 
 DEVICE_SHARE = 0.15
 """The headroom of a device. Compaction leaves up to a tenth of the data dead, and that counts as headroom."""
 METADATA_SHARE = 0.5
 """The headroom of a metadata disk. Repairing or splitting a shard copies its database, with the trash."""
+DEAD_SHARE_LEFT = 0.05
+"""What compaction may leave on a full device (`dwd.blocks.devices.volumes.sizes.LIVE_SHARE_SHORT`)."""
 SHARE_MIN = 0.03
 TOLERATED_SHARE = 0.1
 """How much of a small headroom writes may take before the trash gives way."""
@@ -38,7 +39,7 @@ class DiskSpace:
     @property
     def uncompactable(self) -> int:
         """The dead bytes that compaction may leave even on a full device."""
-        return min(self.dead, int((1 - LIVE_SHARE_SHORT) * (self.used + self.dead)))
+        return min(self.dead, int(DEAD_SHARE_LEFT * (self.used + self.dead)))
 
     @property
     def is_full(self) -> bool:
