@@ -1984,7 +1984,7 @@ COMMENTS = {
     'dwd.admin.v1.TuneAlertRuleRequest.reset': 'If true, resets the rule to its defaults before applying the other fields.',
     'dwd.admin.v1.Undo': 'Any node can serve these calls.',
     'dwd.admin.v1.Undo.ListUndoKeys': "Returns a page of the keys in an undo's plan, in order. Errors: InvalidArgument, NotFound, SafetyRefused.",
-    'dwd.admin.v1.UndoKey.outcome': 'One of returns, from_trash, from_backup, goes, changed_later, unattributed or unrecoverable.',
+    'dwd.admin.v1.UndoKey.outcome': 'One of returns, from_trash, from_backup, goes, changed_later, stays_deleted, unattributed or unrecoverable.',
     'dwd.admin.v1.UndrainRegionRequest.force': 'Lets a fenced region reopen although others reject some of its changes. Only that region accepts this.',
     'dwd.admin.v1.UnlockRepositoryReply.kept': 'The number of lock files that are too young to be deleted.',
     'dwd.admin.v1.UnlockRepositoryReply.removed': 'The number of lock files that were deleted.',
