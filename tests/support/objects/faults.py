@@ -16,6 +16,8 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import Drain, ExpireAbandoned
 from dwd.meta.core.shard.queries import GcPage
+from dwd.meta.core.shard.trash.commands import DropTrash
+from dwd.meta.trash.client import Trash
 from dwd.objects.service import ObjectService
 from tests.support.fakes.meta_nodes import SHARD, soon
 from tests.support.fakes.object_node import ObjectNode
@@ -90,8 +92,9 @@ class Gateway:
 
 
 async def collect(node: ObjectNode) -> int:
-    """Give up what dead gateways left, and every block that nothing names any more; how many there were."""
+    """Empties the trash, collects what dead gateways left and all garbage, and returns the number of blocks."""
     await node.meta.shard(SHARD, ExpireAbandoned(lists_before=FAR, uploads_before=FAR, limit=100), deadline=soon())
+    await Trash(node.meta, node.context.clock).purge(DropTrash())
     while (await node.meta.shard(SHARD, Drain(limit=100), deadline=soon())).more:
         pass
     rows = (await node.meta.read_group(SHARD, GcPage(before=Stamp(FAR), limit=1_000), deadline=soon())).rows

@@ -20,7 +20,9 @@ from tests.support.fakes.solo_job import SoloJob
 from tests.support.regions.copies import drop
 from tests.support.regions.replication import configure, move
 
-ROWS = " UNION ALL ".join(f"SELECT 1 FROM {one}" for one in ("objects", "versions", "displaced", "entries", "leaves"))
+ROWS = " UNION ALL ".join(
+    f"SELECT 1 FROM {one}" for one in ("objects", "versions", "trash", "displaced", "entries", "leaves")
+)
 
 
 @pytest.fixture
