@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
@@ -110,6 +110,8 @@ class Background:
     catalogue: ClientCatalogue
     healing: HealContext
     disks: DeviceMembership | None = None
+    is_setting_up: Callable[[], bool] = bool
+    """Returns whether S3 must still answer 503, because the first key and buckets may be missing."""
     reports: NodeBlockReports
     objects: ObjectService
     object_context: Context

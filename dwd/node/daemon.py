@@ -136,8 +136,8 @@ class Daemon:
         checks = {SET_UP_CHECK: self._explain_pending_setup} if self._pending_set_up else {}
         bootstrap = load_bootstrap(node_context.paths, node_context.identity)
         serve_at = node_context.clock.monotonic() + SET_UP_SECONDS_MAX if bootstrap is None else math.inf
-        opening = Listeners.open(background, lag, shutdown, checks, partial(self._is_setting_up, serve_at))
-        listeners = self._listeners = await stack.enter_async_context(opening)
+        background = replace(background, is_setting_up=partial(self._is_setting_up, serve_at))
+        listeners = self._listeners = await stack.enter_async_context(Listeners.open(background, lag, shutdown, checks))
         if bootstrap is not None:
             await create_initial_groups(metadata.host, node_context.identity, bootstrap, node_context.rng)
             await propose_cluster(

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 from dwd.base.clock import Clock
 from dwd.base.errors import PermissionDenied, Unauthenticated
-from dwd.meta.core.control.iam.details import PARENT, may_assume
+from dwd.meta.core.control.iam.details import IAM_API, PARENT, may_assume
 from dwd.meta.core.control.iam.entities import (
     DOCUMENT,
     EXPIRES,
@@ -115,9 +115,9 @@ class ControlCredentials:
                 raise _build_revoked_error()
             caller = await self._build_role_caller(access_key, session, user_attributes, document)
         else:
-            rights = await self._policies.build_user_rights(
-                user_attributes, key=document, session=session.policy if session else "", admin=user.admin
-            )
+            limit, rights = session.policy if session else "", None
+            if not user.admin or document or limit or user_attributes.keys() - {IAM_API}:  # else nothing to evaluate
+                rights = await self._policies.build_user_rights(user_attributes, key=document, session=limit)
             caller = Caller(user=user.name, access_key=access_key, admin=user.admin, rights=rights)
         return Credential(
             caller=caller,

@@ -28,9 +28,12 @@ EXTENDED_METHODS = {
     # Only programs call these. dwd never does.
     "AdminMethods.create_iam_group",
     "AdminMethods.put_oidc_provider",
+    "AdminMethods.set_iam_group",
     "AdminMethods.set_ldap",
     "AdminMethods.set_sign_on",
     "AdminMethods.set_user",
+    # A model's constructor, whose new field is optional.
+    "GroupEntry",
 }
 """Methods that have gained a parameter since the last release, with the reason why overrides keep working."""
 SAMPLE = """

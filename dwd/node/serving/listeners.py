@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
@@ -65,7 +65,6 @@ class Listeners:
         lag: LoopLag,
         shutdown: GracefulShutdown,
         start_checks: Mapping[str, Check] | None = None,
-        is_setting_up: Callable[[], bool] = lambda: False,
     ) -> AsyncIterator[Listeners]:
         """Starts the features, and binds all listeners. Raises Unavailable when a port is taken."""
         node_context, network, metadata = background.node_context, background.network, background.metadata
@@ -80,7 +79,7 @@ class Listeners:
             admin_tls, s3_tls = _load_certificates(background)
             options = gateway_options(settings, node_context.descriptors.s3, s3_tls)
             s3 = _make_s3_server(background, context, options)
-            s3.is_setting_up = is_setting_up
+            s3.is_setting_up = background.is_setting_up
             s3.queue.is_overloaded = partial(metadata.client.freshness.is_starved, lag.sustained_seconds)
             _start_keyring_sync(node_context, metadata, feature_stack)
             context.middleware.checks.append(partial(require_scope, metadata.client.view))

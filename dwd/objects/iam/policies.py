@@ -57,16 +57,13 @@ class PolicyReader:
         self._view = view
         self._parsed: dict[tuple[Labelled, bool], tuple[Statement, ...]] = {}
 
-    async def build_user_rights(
-        self, own: Attributes, *, key: str = "", session: str = "", admin: bool = False
-    ) -> Rights | None:
+    async def build_user_rights(self, own: Attributes, *, key: str = "", session: str = "") -> Rights | None:
         """Returns the rights of the user with attributes `own`, or None if no policy or restriction applies.
 
-        `key` and `session` are the policy documents that limit the access key and the session. `admin` only saves
-        work, for an administrator to whom nothing applies.
+        `key` and `session` are the policy documents that limit the access key and the session.
         """
         attached, limits = self._list_user_policies(own), _list_limiting_policies(key, session)
-        is_restricted = NO_NEW_BUCKETS in own or LDAP_LOGIN in own or (not admin and stands_in_for_minio(self._view))
+        is_restricted = NO_NEW_BUCKETS in own or LDAP_LOGIN in own or stands_in_for_minio(self._view)
         if not (attached or limits or is_restricted or _list_principal_keys(own)):
             return None
         return await self._build_rights(own, attached, limits, creates_buckets=NO_NEW_BUCKETS not in own)
