@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import groupby
+from textwrap import fill
 
 from dwd.api.admin.kinds.declaration import KINDS, Kind
 from dwd.meta.core.control.backup_rules import LeftOut, Resumed, Saved
@@ -16,25 +17,35 @@ _HEAD = """\
 * **Restored** applies to a restore of the whole cluster. "On connect" means after `--connect` or the takeover.
   "Manual task" means that the restore lists what you have to do.
 * **Replicated** says whether other regions get it. Set up everything else in each region.
-* **Blocks a rollback** gives the condition, and the [version](versions.md) below which it applies.
 
-| Kind | Section | Restored | Replicated | Blocks a rollback |
-| --- | --- | --- | --- | --- |"""
+| Kind | Section | Restored | Replicated |
+| --- | --- | --- | --- |"""
+_ROLLBACK_HEAD = """
+## What blocks a rollback
+
+| Kind | Condition | Below [version](versions.md) |
+| --- | --- | --- |"""
 
 
 def reference() -> str:
     kinds = {kind.name: kind for declared in KINDS.load_all() for kind in declared}
     listed = [kind for kind in kinds.values() if kind.title]
     rows = [_format_row(kind, kinds[kind.stored_with or kind.name]) for kind in listed]
-    notes = [f"* **{kind.title}.** {kind.note}" for kind in listed if kind.note]
-    return "\n".join([_HEAD, *rows, "", "## Exceptions", "", *notes, ""])
+    notes = [fill(f"* **{kind.title}.** {kind.note}", 120, subsequent_indent="  ") for kind in listed if kind.note]
+    checks = [row for kind in listed for row in _format_checks(kind)]
+    return "\n".join([_HEAD, *rows, "", "## Exceptions", "", *notes, _ROLLBACK_HEAD, *checks, ""])
+
+
+def _format_checks(kind: Kind) -> list[str]:
+    blocking = groupby((check for check in kind.rollback_checks if not check.only_warns), lambda check: check.when)
+    return [
+        f"| {kind.title} | {when} | {', '.join(str(check.version) for check in group)} |" for when, group in blocking
+    ]
 
 
 def _format_row(kind: Kind, storage: Kind) -> str:
-    blocking = groupby((check for check in kind.rollback_checks if not check.only_warns), lambda check: check.when)
-    checks = "; ".join(f"{when} ({', '.join(str(check.version) for check in group)})" for when, group in blocking)
     section = f"`{kind.name}`" if kind.handler else ""
-    return f"| {kind.title} | {section} | {_describe_restore(storage)} | {kind.replication.value} | {checks} |"
+    return f"| {kind.title} | {section} | {_describe_restore(storage)} | {kind.replication.value} |"
 
 
 def _describe_restore(kind: Kind) -> str:
