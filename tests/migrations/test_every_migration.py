@@ -209,6 +209,7 @@ def _forward_back_forward(group: Subject, case: Case) -> None:
 def test_forward_of_shards_cannot_fail_on_their_rows() -> None:
     """A merge runs it on a parent that is closed for good, where nobody can correct a row. Leave rows to a walk."""
     for migration in (one for one in MIGRATIONS if Scope.SHARD in one.scopes):
-        assert all(re.match(r"\s*CREATE (TABLE \w+ \(|TRIGGER )", one) for one in migration.forward)
         created = re.findall(r"CREATE TABLE (\w+)", " ".join(migration.forward))
+        allowed = rf"\s*CREATE (TABLE \w+ \(|TRIGGER |INDEX \w+ ON ({'|'.join(created)}) )"
+        assert all(re.match(allowed, one) for one in migration.forward)
         assert set(re.findall(r"(?:FROM|JOIN) (\w+)", migration.holds)) <= {*created, "sqlite_schema"}
