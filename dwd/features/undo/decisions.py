@@ -330,7 +330,7 @@ class KeyHistory:
         if deletion and not selection.is_recorded(deletion):
             if self._null_write and self._null_write.by.user == UNDO_USER:  # it has brought that object back
                 return selection.spec.selects(UNKNOWN) and not has_backup
-            return not (has_backup and any(first <= deletion <= last for first, last in selection.undo_periods))
+            return not any(first <= deletion <= last for first, last in selection.undo_periods)
         return self._undone_null is not None and not (has_backup or selection.is_recorded(self._undone_null))
 
     def _decide_return(self, target: _Version | None) -> Decision | None:

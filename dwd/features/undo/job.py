@@ -42,6 +42,7 @@ from dwd.meta.core.control.settings.commands import ChangeSettings, SettingEdit
 from dwd.meta.core.shard.restore.commands import CloseVigil, OpenVigil
 from dwd.meta.jobs.kinds import JobKind, JobPlan, RunningJob
 from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.client import Trash
 from dwd.meta.trash.settings import TRASH_PERIOD
 from dwd.objects.attribution import identify_job
 from dwd.objects.bulk_delete.core.spec import DeleteSpec
@@ -110,6 +111,7 @@ class _Undo:
         self._spec = spec = parse_spec(job.arguments, UNIX_MS_MAX)
         self._details = from_json(Details, job.plan.details)
         self._writer = identify_job(self._dr.meta, UNDO_USER, job.id)
+        self._has_trash = bool(Trash(self._dr.meta, self._dr.clock).seconds(spec.bucket))
         scope = DeleteSpec(bucket=spec.bucket, prefix=spec.prefix, all_versions=True, pace=spec.pace)
         self._listing = Listing(meta=self._dr.meta, clock=self._dr.clock, spec=scope)
 
@@ -167,7 +169,7 @@ class _Undo:
         began = clock.monotonic()
         async with aclosing(scanner.iter_pages(cursor.after)) as pages:
             async for page in pages:
-                if source is None and await self._has_trash_shrunk(scanner, bucket):
+                if self._has_trash and source is None and await self._has_trash_shrunk(scanner, bucket):
                     return
                 decisions = page.decisions if self._spec.check else await self._write(page.decisions, source, cursor)
                 if decisions is None:

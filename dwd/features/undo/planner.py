@@ -141,8 +141,9 @@ async def open_scanner(
         created=bucket.created if coverage.supports_trash(dr) else Stamp(0),
         recorded_after=Stamp(0) if is_archived else (await coverage.read_reach(dr, bucket)).start,
         is_versioned=bucket.versioning is not Versioning.OFF,
-        undo_periods=await coverage.list_undo_periods(dr, spec.bucket) if backup else (),
     )
+    if not selection.is_recorded(spec.since):
+        selection = replace(selection, undo_periods=await coverage.list_undo_periods(dr, spec.bucket))
     return Scanner(dr, selection, backup, archive)
 
 
@@ -167,10 +168,10 @@ async def _review_if_present(dr: DrContext, spec: UndoSpec) -> SettingsReview:
 async def _choose_needed_backup(
     sources: Sources, spec: UndoSpec, bucket: BucketRow
 ) -> tuple[RecoveryPoint, View] | tuple[None, None]:
-    """Opens no repository unasked while the trash reaches back far enough."""
+    """Opens no repository unasked while the trash has all that was destroyed."""
     dr = sources.dr
-    has_trash = Trash(dr.meta, dr.clock).seconds(spec.bucket)
-    if has_trash and not spec.repo and (await coverage.read_reach(dr, bucket)).start < spec.since:
+    is_required = dr.meta.view.get_strong_config(spec.bucket) and not Trash(dr.meta, dr.clock).seconds(spec.bucket)
+    if not (is_required or spec.repo) and (await coverage.read_reach(dr, bucket)).start < spec.since:
         return None, None
     return await choose_backup(sources, spec, bucket) or (None, None)
 
@@ -232,7 +233,7 @@ def _describe(spec: UndoSpec, keeping: Keeping, point: RecoveryPoint | None, *, 
     yield f"undo {spec.description}"
     if is_deleted:
         yield f"restore the deleted bucket {spec.bucket} from the trash, and undo the changes to its settings"
-    if point or keeping in {Keeping.VERSIONS, Keeping.TRASH}:
+    if point or keeping is not Keeping.SUSPENDED_VERSIONS:
         yield f"{_ACTIONS[keeping]}; keys written after the job starts are left alone"
     if point:
         when = format_instant(stamp_ms(point.stamp))
@@ -246,6 +247,8 @@ def _list_blind_spots(selection: Selection, bucket: BucketRow, point: RecoveryPo
     if bucket.object_lock:
         yield "returned versions get the bucket's present default retention: correct that first if it was changed"
     spec, blind_spot = selection.spec, coverage.describe_blind_spot(selection, has_backup=point is not None)
+    if point and stamp_ms(point.stamp) < stamp_ms(spec.since) - 1:
+        yield "the backup is older than the start of the undo: keys without a version also lose the changes in between"
     if not blind_spot:
         return
     yield blind_spot
@@ -253,8 +256,6 @@ def _list_blind_spots(selection: Selection, bucket: BucketRow, point: RecoveryPo
         if bucket.versioning is Versioning.SUSPENDED:
             yield "versioning is suspended: a key whose null version was overwritten returns to an older version"
         return
-    if stamp_ms(point.stamp) < stamp_ms(spec.since) - 1:
-        yield "the backup is older than the start of the undo: keys without a version also lose the changes in between"
     if bucket.versioning is not Versioning.ENABLED and (spec.access_key or spec.user):
         yield "without versioning, only a key's last writer is known: what others wrote since the backup is not in it"
 

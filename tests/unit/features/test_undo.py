@@ -700,3 +700,13 @@ async def test_replaced_object_is_not_lost_where_no_trash_may_be_turned_on(plain
     assert await read_all(plain) == {"a": b"good"}
     assert not Trash(plain.meta, CLOCK).seconds("photos")
     await undo(plain, since, check="true")
+
+
+async def test_new_keys_go_without_a_trash_if_nothing_was_destroyed(plain, monkeypatch):
+    monkeypatch.setattr("dwd.features.undo.scan.LIST_PAGE_MAX", 1)
+    await turn_trash_off(plain, "photos")
+    since = await now()
+    await write(plain, THIEF, a=b"bad", b=b"bad", c=b"bad")
+    assert "for good" in (await undo(plain, since)).plan.lines[1]
+    assert not await read_all(plain)
+    await undo(plain, since, check="true")
