@@ -524,7 +524,8 @@ def test_every_table_of_a_shard_has_its_rule(tmp_path: Path) -> None:
     group.close()
     assert sorted([*merge.DISJOINT, *merge.COMBINED, *merge.EMPTIED, *merge.BY_HAND]) == sorted(tables)
     follow_others = {"members", "foreign_names", "history", "answered"}
-    assert keyed - follow_others <= {getattr(stage, "table", "") for stage in trim.STAGES}
+    stages = (*trim.STAGES, *(getattr(stage, "first", None) for stage in trim.STAGES))
+    assert keyed - follow_others <= {getattr(stage, "table", "") for stage in stages}
 
 
 def test_foreign_blocks_are_looked_for_in_every_answer_that_has_blocks() -> None:

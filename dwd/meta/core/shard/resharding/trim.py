@@ -119,12 +119,13 @@ class _WithTrash:
     """Extends a stage by the trash, which must be trimmed before the blocks, but cannot have a stage index there."""
 
     first: _Ends
+    table: LiteralString = "trash"
 
     def step(self, shard: Shard, budget: int, at: At) -> tuple[int, bool]:
         work, more = self.first.step(shard, budget, at)
         if more or not shard.trash.is_supported:
             return work, more
-        stage = _Ends("trash", trash.PRIMARY_KEY, f"{trash.WEIGHTS}, {_BYTES}", _trim_trash_entry)
+        stage = _Ends(self.table, trash.PRIMARY_KEY, f"{trash.WEIGHTS}, {_BYTES}", _trim_trash_entry)
         further, more = stage.step(shard, budget - work, at)
         return work + further, more
 
