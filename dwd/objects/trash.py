@@ -189,10 +189,13 @@ def _identify(view: ControlView, name: str) -> str:
 
 def _end_former_grants(view: ControlView, saved: Configuration, owner: str) -> tuple[Configuration, str]:
     """Returns the configuration and the owner, without the users and roles that were deleted after the bucket."""
-    gone = {name for name, identity in saved.identities.items() if identity and identity != _identify(view, name)}
+    changed = {name for name, identity in saved.identities.items() if identity != _identify(view, name)}
+    gone = {name for name in changed if saved.identities[name]}
     documents = dict(saved.documents)
     for kind in documents.keys() & {POLICY, ACL}:
         documents[kind] = remove_grants(kind, documents[kind], gone.__contains__, only_verified=False)
+        # Creating a name removes the grants left under it, but only from buckets that exist.
+        documents[kind] = remove_grants(kind, documents[kind], changed.__contains__, only_verified=True)
     if owner in gone:
         owner = STS_USER
         documents.pop(OWNERS, None)

@@ -129,8 +129,8 @@ async def require_unused_tiers(context: AdminContext, remote: str) -> tuple[str,
                 f"{row.value} still stores {counted(live, 'block', commas=True)} in use and "
                 f"{counted(garbage, 'block', commas=True)} pending deletion",
                 hint=(
-                    "run `dwctl bucket set-profile BUCKET PROFILE` to move a bucket's blocks back; deletion takes "
-                    "a minute"
+                    "run `dwctl bucket set-profile BUCKET PROFILE` to move a bucket's blocks back, and `dwctl trash "
+                    "purge BUCKET` for a deleted bucket; deletion takes a minute"
                 ),
             )
         if context.clock.unix_ms() - stamp_ms(row.changed) < ON_THEIR_WAY_SECONDS * 1_000:

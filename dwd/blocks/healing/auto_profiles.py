@@ -28,6 +28,7 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.rows import OwnedBlock
+from dwd.meta.trash.buckets import is_block_of_deleted_bucket
 from dwd.meta.view import ControlView
 
 CONVERSION_VERSION = gates.AUTO_CONVERSION
@@ -96,7 +97,7 @@ class AutoProfiles:
 
     def plan_conversion(self, owned: OwnedBlock) -> Conversion | None:
         """Returns the conversion that the `auto` profile calls for on this block, if any."""
-        policy = self._find_auto_policy(owned.bucket, owned.storage_class)
+        policy = self._find_auto_policy(owned.bucket, owned.storage_class) or self._find_trash_policy(owned)
         if policy is None:
             return None
         row, settings = owned.stored, self._view.topology()
@@ -124,6 +125,12 @@ class AutoProfiles:
             policy = class_policy(storage_class, policy_of(bucket, settings), settings)
             self._last_policy = bucket, settings, storage_class, policy
         return policy if is_auto(policy) else None
+
+    def _find_trash_policy(self, owned: OwnedBlock) -> Policy | None:
+        """Returns `auto` for a deleted bucket's block that no longer fits the devices. It would hold up a drain."""
+        if not is_block_of_deleted_bucket(self._view, owned.bucket, owned.stored.block):
+            return None
+        return Policy() if parse_scheme(owned.stored.profile).fragments > self._store.domains().devices else None
 
     def _is_enabled(self, bucket: str) -> bool:
         return self._get_version() >= CONVERSION_VERSION and AUTO_CONVERT.effective_value(

@@ -30,6 +30,7 @@ from dwd.meta.core.shard.bundles import schema
 from dwd.meta.core.shard.bundles.commands import ERASURE_VERSION, BundleRow, MoveMembers, NextDueBundle, OwnedMember
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.idle_groups import IdleGroups
+from dwd.meta.trash.buckets import is_block_of_deleted_bucket
 from dwd.runtime.observability import metrics
 from dwd.runtime.observability.metrics import Audience
 from dwd.runtime.passes import Passes
@@ -137,6 +138,8 @@ class BundleWorker:
         return int.from_bytes(bundle.name[:8]) <= stamp_from_unix_ms(self._clock.unix_ms() - self._young_ms)
 
     async def _rewrite(self, group: GroupId, bundle: BundleRow) -> None:
+        if is_block_of_deleted_bucket(self._meta.view, bundle.owned.bucket, bundle.name):
+            return
         bucket = self._meta.view.bucket(bundle.owned.bucket)
         if bucket is not None and bucket.name not in self._rewriter.unwritable:
             await self._rewriter.rewrite(group, bucket, bundle)

@@ -29,6 +29,7 @@ from dwd.meta.core.shard.commands import DueBlocks, SettleBlocks
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.idle_groups import IdleGroups
+from dwd.meta.trash.buckets import is_block_of_deleted_bucket
 from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.worker import Progress
 
@@ -169,8 +170,10 @@ class ClassWorker:
     def _find_target_profile(self, owned: OwnedBlock) -> tuple[Profile, str] | None:
         """Returns the profile to encode the block with, and the value for its row's `wanted` field (`target_profile`).
 
-        Returns None if the block's bucket is not known to this node yet, or is being deleted.
+        Returns None if the block's bucket is not known to this node yet, or has been deleted.
         """
+        if is_block_of_deleted_bucket(self._meta.view, owned.bucket, owned.stored.block):
+            return None
         bucket = self._meta.view.bucket(owned.bucket)
         topology = self._meta.view.topology()
         return None if bucket is None else target_profile(self._store, owned, policy_of(bucket, topology), topology)

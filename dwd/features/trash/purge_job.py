@@ -57,7 +57,8 @@ class PurgeKind:
         selection, is_resumed = Selection(self._meta, self._clock, job.arguments), bool(job.cursor)
         progress = from_json(_Progress, job.cursor) if is_resumed else _Progress(await selection.read_shard_time(job))
         await job.report(cursor=to_json(progress), flush=True)
-        for created in json.loads(job.plan.details):
+        # 0 is every bucket of the name. Taken one by one, each command would scan the others' entries again.
+        for created in json.loads(job.plan.details) if "bucket_id" in job.arguments else (0,):
             command = DropTrash(
                 through=progress.through,
                 bucket=selection.bucket,

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from dwd.base.clock import Clock
 from dwd.base.frozen import frozen
-from dwd.base.ids import Stamp
+from dwd.base.ids import BlockId, Stamp, stamp_ms
 from dwd.base.json_form import from_json
 from dwd.base.policy import Policy
 from dwd.meta.client import MetaClient
@@ -86,6 +86,21 @@ def list_deleted_buckets(view: ControlView, name: str = "") -> list[DeletedBucke
         for bucket in list_records(view, name)
         if bucket.is_returning or not exists(view, bucket.name, bucket.created)
     ]
+
+
+def is_block_of_deleted_bucket(view: ControlView, name: str, block: BlockId) -> bool:
+    """Returns whether the block's time of writing places it in a deleted bucket, and not in one that has its name now.
+
+    Such a block must not take the present bucket's policy, nor be encrypted with its key for a remote tier.
+    """
+    if not view.has_records(KIND):
+        return False
+    row, written_ms = view.bucket(name), stamp_ms(Stamp(int.from_bytes(block[:8])))
+    return any(
+        row is None or stamp_ms(former.created) <= written_ms < stamp_ms(max(former.deleted, row.created))
+        for former in list_records(view, name)
+        if row is None or former.created != row.created
+    )
 
 
 def exists(view: ControlView, name: str, created: int) -> bool:

@@ -87,6 +87,7 @@ class RemoteTiers:
             raise Unavailable(AWAY, f"remote {tier.remote} failed recently and is temporarily skipped")
         # the local control state may still have the key of an earlier bucket of that name. The caller has already
         # read the block's row: if the bucket was recreated since, that row is gone and never references this block.
+        # Callers leave out the rows that the trash keeps (`is_block_of_deleted_bucket`).
         bucket = (await self._meta.read(GetBucket(name=owner.bucket), deadline=deadline)).bucket
         sealed = await asyncio.to_thread(self._build_cipher(stored, owner, bucket).seal, [data])
         async with self._guard_write(tier, min(deadline, self._clock.monotonic() + CALL_SECONDS_MAX)):

@@ -23,7 +23,14 @@ from dwd.meta.client import MetaClient
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.idempotency import Once, extract_earlier_receipt, make_duplicate_error
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.commands import CompleteUpload, DeleteObject, DeleteSeen, DeleteVersion, Precondition
+from dwd.meta.core.shard.commands import (
+    CompleteUpload,
+    CopyInsideShard,
+    DeleteObject,
+    DeleteSeen,
+    DeleteVersion,
+    Precondition,
+)
 from dwd.meta.core.shard.put import Draftable
 from dwd.meta.core.shard.strong.commands import DropDraft
 from dwd.meta.core.shard.strong.rows import Fate
@@ -95,8 +102,10 @@ class StrongWriter:
 
         The ID is NO_DOT if the change has no such condition.
         """
-        if isinstance(change, CompleteUpload) and change.precondition != decrees.ANY:
-            # A draft consumes the upload, so check first: an upload whose precondition already fails is kept.
+        if (isinstance(change, CompleteUpload) and change.precondition != decrees.ANY) or (
+            isinstance(change, CopyInsideShard) and change.trashed
+        ):
+            # A draft consumes the upload, or marks the entry of the trash as restored. So check first.
             before = (await self._proposer.read_local_state(pact, change.key, deadline=deadline)).shown
             chosen = await self._proposer.read_chosen(pact, change.key, deadline=deadline)
             motion = Motion(draft=NO_DOT, condition=change.precondition)

@@ -34,7 +34,7 @@ class Bench:
     def __init__(self, cluster: MemoryCluster, control: Group, shard: Group) -> None:
         self.cluster, self.control, self.shard_group = cluster, control, shard
         self.store = cluster.stores[NodeId(1)]
-        self.view = SimpleNamespace(topology=lambda: control.ask(GetTopology()))
+        self.view = SimpleNamespace(has_records=lambda _: False, topology=lambda: control.ask(GetTopology()))
         self.contents: dict[str, bytes] = {}
         self.kind = ProfileKind(
             meta=self,  # type: ignore[arg-type]

@@ -234,6 +234,9 @@ class JobNode:
     def job(self, job: JobId) -> JobRow | None:
         return read.job(self.cluster.machines[CONTROL_GROUP].tx, job).job
 
+    def has_records(self, kind: str) -> bool:
+        return False
+
     def topology(self) -> Topology:
         return self.cluster.machines[CONTROL_GROUP].topology()
 

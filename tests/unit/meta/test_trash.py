@@ -21,13 +21,15 @@ from dwd.meta.core.shard.changelog.commands import ReleaseHold, ScanVersions, Se
 from dwd.meta.core.shard.commands import Expired, ExpireVersions, Precondition
 from dwd.meta.core.shard.queries import ListVersions
 from dwd.meta.core.shard.trash import thinning
-from dwd.meta.core.shard.trash.commands import Cause, DropTrash, ListTrash
+from dwd.meta.core.shard.trash.commands import END_OF_TIME, Cause, DropTrash, ListTrash
 from dwd.meta.trash.buckets import list_deleted_buckets
 from dwd.meta.trash.client import Trash
 from dwd.meta.trash.expiry import TrashExpiry
 from dwd.objects.bodies import GivenBody
+from dwd.objects.context import version_id
 from dwd.objects.encryption import Encryption, EncryptionMode
 from dwd.objects.trash import keep_deleted_buckets, restore_bucket, restore_entry
+from dwd.objects.trash_entries import Outcome, restore_to_key
 from dwd.objects.values import ObjectHeaders
 from tests.support.fakes.meta_group import SHARD
 from tests.support.fakes.regions import USER
@@ -357,3 +359,59 @@ async def test_restored_bucket_reaches_the_other_region(eu, us, net):
     await assert_all_return(Store(eu), bodies)
     await asyncio.sleep(4 * SETTLE_SECONDS)
     assert {key: await Store(us).get(key) for key in bodies} == bodies
+
+
+@pytest.mark.slow
+@in_two_regions
+async def test_refused_restore_in_a_strong_bucket_does_not_count_as_done(eu, us, net):
+    store = Store(eu)
+    await make_strong(eu)
+    body, _ = await store.put("k"), await store.put("k")
+    row, outcomes = eu.meta.view.bucket(BUCKET), []
+    for through in (0, 0, END_OF_TIME):
+        (entry,) = await entries(store)
+        outcomes.append(
+            await restore_to_key(eu.context, row, entry, UNKNOWN, replace_through=through, deadline=eu.soon())
+        )
+    assert outcomes == [Outcome.KEY_EXISTS, Outcome.KEY_EXISTS, Outcome.RESTORED]
+    await trash(store).purge(DropTrash())
+    assert await store.get("k") == await Store(us).get("k") == body
+
+
+@pytest.mark.slow
+@in_two_regions
+async def test_versions_restored_in_place_reach_the_other_region(eu, us, net):
+    here, there = Store(eu), Store(us)
+    keep_deleted_buckets(eu.context), keep_deleted_buckets(us.context)
+    await eu.objects.set_versioning(USER, BUCKET, Versioning.ENABLED, deadline=eu.soon())
+    body = [await here.put("k", size) for size in (10, 200)][-1]
+    rows = await versions(here)
+    for deleted_seconds in (None, 0, 2 * SETTLE_SECONDS):
+        for row in rows:
+            await eu.objects.delete_version(USER, BUCKET, "k", version_id(row), deadline=eu.soon())
+        await asyncio.sleep(SETTLE_SECONDS)
+        if deleted_seconds is not None:
+            await eu.objects.delete_bucket(USER, BUCKET, deadline=eu.soon())
+            await asyncio.sleep(deleted_seconds)
+            await restore_bucket(eu.context, list_deleted_buckets(eu.meta.view)[0], deadline=eu.soon())
+        for entry in await entries(here):
+            if not entry.restored:
+                await restore(here, entry, in_place=True)
+        await asyncio.sleep(3 * SETTLE_SECONDS)
+        for store in (here, there):
+            assert [row.version for row in await versions(store)] == [row.version for row in rows], deleted_seconds
+            assert await store.get("k") == body
+
+
+@story
+async def test_leftover_grant_does_not_pass_to_a_user_created_while_the_bucket_was_deleted(store):
+    soon, meta, user = store.site.soon, store.meta, "arn:aws:iam::000000000000:user/late"
+    keep_deleted_buckets(store.site.context)
+    grant = {"Effect": "Allow", "Principal": {"AWS": user}, "Action": "s3:*", "Resource": f"arn:aws:s3:::{BUCKET}/*"}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [grant]}).encode()
+    await store.put("k"), await store.delete("k")
+    await meta.set_bucket_document(BUCKET, "policy", policy, fenced=False, deadline=soon())
+    await meta.delete_bucket(BUCKET, deadline=soon())
+    await meta.control(CreateUser(name="late"), deadline=soon())
+    await restore_bucket(store.site.context, list_deleted_buckets(meta.view)[0], deadline=soon())
+    assert user not in meta.view.documents(BUCKET)["policy"].decode()

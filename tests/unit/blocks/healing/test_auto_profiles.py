@@ -62,10 +62,11 @@ class Site:
             device=lambda device: SimpleNamespace(node=1, draining=device in self.draining),
             node=lambda _: SimpleNamespace(standing=self.standing),
         )
-        view = SimpleNamespace(
+        self.view = view = SimpleNamespace(
             topology=lambda: control,
             revision=lambda _: next(revisions),
             bucket=lambda name: SimpleNamespace(name=name, policy=Policy(profile=self.profile)),
+            has_records=lambda _: False,
         )
         profiles = AutoProfiles(view=view, topology=self.topology, store=self.store, get_version=lambda: self.version)
         self.queue = HealQueue(clock)
@@ -233,6 +234,16 @@ async def test_only_the_drain_of_a_node_leaves_a_single_copy(site, standing, sch
     for node in (2, 3, 4):
         site.stop_writing_to(node, drained=True)
     assert await site.heal() == scheme
+
+
+async def test_block_of_a_bucket_in_the_trash_does_not_hold_up_a_drain(site, monkeypatch):
+    site.view.bucket, site.view.has_records = lambda _: None, lambda _: True
+    monkeypatch.setattr("dwd.meta.trash.buckets.list_records", lambda *_: [SimpleNamespace()])
+    site.stop_writing_to(4, drained=True)
+    await site.put("replica-3")
+    assert await site.heal() == "replica-3"
+    site.stop_writing_to(3, drained=True)
+    assert await site.heal() == "replica-2"
 
 
 async def test_drain_keeps_all_copies_when_the_replacement_disk_turns_read_only(site):

@@ -35,7 +35,9 @@ class Node:
     def __init__(self, bench: Bench) -> None:
         self.bench, self.dies, self.stale, self.freshness = bench, -1, False, self
         self.view = SimpleNamespace(
-            bucket=lambda _: bench.row, topology=lambda: SimpleNamespace(setting=lambda name: CLASSES.get(name, ""))
+            has_records=lambda _: False,
+            bucket=lambda _: bench.row,
+            topology=lambda: SimpleNamespace(setting=lambda name: CLASSES.get(name, "")),
         )
 
     async def ensure(self) -> None:

@@ -15,6 +15,7 @@ from dwd.base.blocks import Owner
 from dwd.base.errors import Conflict, Corrupt, Unavailable
 from dwd.base.ids import GroupId, NodeId
 from dwd.base.units import DAY_MS
+from dwd.base.writers import Writer
 from dwd.blocks.healing.heal_queue import HealQueue
 from dwd.blocks.healing.presence import Presence
 from dwd.blocks.healing.profile_job import STORE, ProfileKind
@@ -28,7 +29,10 @@ from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.commands import CopyInsideShard, DueRestores, ShardCommand
 from dwd.meta.core.shard.queries import BlockPage
+from dwd.meta.core.shard.trash.commands import ListTrash
 from dwd.meta.jobs.kinds import JobPlan
+from dwd.meta.trash.buckets import list_deleted_buckets
+from dwd.meta.trash.client import Trash
 from dwd.objects.bodies import GivenBody
 from dwd.objects.core.lifecycle_rules import LIFECYCLE, Filter, Move, Rule, Rules, When, encode_rules
 from dwd.objects.core.ranges import RangeRequest
@@ -37,6 +41,7 @@ from dwd.objects.lifecycle.restores import RestoreWorker
 from dwd.objects.lifecycle.worker import LifecycleWorker
 from dwd.objects.s3client.ports import RemoteObject
 from dwd.objects.s3protocol.dates import parse_http_date
+from dwd.objects.trash import restore_bucket, restore_entry
 from dwd.objects.values import CopySource, ObjectHeaders
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.silence import record_progress
@@ -132,6 +137,7 @@ async def test_object_put_into_the_class_moves_and_leaves_nothing_on_devices(tie
     assert await get(tiered, "k") == DATA
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_copy_on_the_remote_goes_after_its_object_once_the_remote_is_there(tiered: TierNode) -> None:
     await put(tiered, "k")
     await put(tiered, "kept")
@@ -409,3 +415,26 @@ async def test_blocks_are_in_flight_together_to_a_tier_and_back(
     reads = InFlight(monkeypatch, tiered.far, "open", after=20, expected=8)
     assert await get(tiered, "k") == short_blocks.DATA
     assert (writes.peak, reads.peak) == (expected, 8)
+
+
+async def test_block_in_the_trash_is_not_uploaded_with_the_key_of_a_later_bucket(tiered: TierNode) -> None:
+    service, meta, context = tiered.service, tiered.node.meta, tiered.node.context
+
+    async def remove_bucket() -> None:
+        await service.delete(ADMIN, "bkt", "k", deadline=soon())
+        await service.delete_bucket(ADMIN, "bkt", deadline=soon())
+
+    await put(tiered, "k")
+    await remove_bucket()
+    (first,) = list_deleted_buckets(meta.view)
+    await service.create_bucket(ADMIN, "bkt", deadline=soon())
+    await put(tiered, "k", DATA[1:])
+    await tiered.settle()
+    uploaded = await tiered.keys_there()
+    await remove_bucket()
+    row = await restore_bucket(context, first, deadline=soon())
+    async for entry in Trash(meta, CLOCK).each(ListTrash(bucket="bkt", created=row.created)):
+        await restore_entry(context, row, entry, Writer("admin"), deadline=soon())
+    await tiered.settle()
+    assert await get(tiered, "k") == DATA
+    assert (len(uploaded), len(await tiered.keys_there())) == (1, 2)
