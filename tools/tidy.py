@@ -54,7 +54,7 @@ TRACES = re.compile(
             "registry." + r"npmjs",
             r"/work/" + r"[a-z.]",
             r"/home/" + r"[a-z]",
-            r"/root/" + r"[\w.]",
+            r"/root/" + r"(?!\.minio\b)[\w.]",  # MinIO's image keeps its certificates there, on every machine
             "py" + r"env/versions",
         )
     )

@@ -98,13 +98,7 @@ def initialise(
     """
     paths = paths_of(settings)
     initial_shards(shards)
-    if identities.exists(paths.identity):
-        raise AlreadyExists(
-            "node.already_initialised",
-            f"{paths.identity} already contains a node identity",
-            hint="start the node with `dwd run`, or use other directories for a second cluster",
-        )
-    require_nothing_to_restore(settings, OsFiles())
+    _require_new_node(settings, paths)
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))
     authority = create_authority(cluster, clock=clock)
@@ -152,6 +146,16 @@ def load_bootstrap(paths: Paths, identity: Identity) -> Bootstrap | None:
         return Bootstrap(**values)
     except (ValueError, KeyError, TypeError) as error:
         raise Corrupt("node.bootstrap_damaged", f"cannot read {paths.bootstrap}") from error
+
+
+def _require_new_node(settings: Settings, paths: Paths) -> None:
+    if identities.exists(paths.identity):
+        raise AlreadyExists(
+            "node.already_initialised",
+            f"{paths.identity} already contains a node identity",
+            hint="start the node with `dwd run`, or use other directories for a second cluster",
+        )
+    require_nothing_to_restore(settings, OsFiles())
 
 
 def _write_bootstrap_files(paths: Paths, public: bytes, bootstrap: Bootstrap, restore: bytes) -> None:

@@ -134,6 +134,10 @@ def test_trace_of_a_machine_is_found_when_in_any_file(tmp_path: Path, name: str,
     assert breach.startswith(f"{name}:1: names a registry or a machine's path")
 
 
+def test_certificate_folder_of_the_minio_image_is_no_trace(tmp_path: Path) -> None:
+    assert breaches(tmp_path, USED | {"deploy/compose.yaml": "./certs:/root/.minio/certs\n"}) == []
+
+
 def test_binary_files_are_left_alone_when_searched(tmp_path: Path) -> None:
     (tmp_path / "golden.bin").write_bytes(b"\0\1 /wo" + b"rk/main")
     assert list(tidy.found(tmp_path, ["golden.bin"])) == []
