@@ -234,7 +234,11 @@ def test_strong_bucket_is_overwritten_from_a_backup(world, tmp_path):
     world.dwctl("eu", "keyring", "enable", "named").good()
     world.dwctl(*undo, "--overwrite", "--yes").good()
     assert read_bucket(world, "us", bucket) == read_bucket(world, "eu", bucket) == wanted | {"plain10": b"honest"}
-    world.dwctl(*undo, "--check").good()
+    assert "may have replaced" in str(world.dwctl(*undo, "--check"))
+    world.dwctl(*undo, "--check", "--force").good()
+    parameters = (f"key={key['id']}", f"bucket={bucket}", f"since={undo[4]}", "accept_unverified=true", "approvals=0")
+    world.dwctl("eu", "settings", "set", "trash.period", "7d", "--bucket", bucket, "--yes").good()
+    world.dwctl("eu", "runbook", "run", "leaked-key", *parameters, "--yes").good()
 
 
 def test_strong_bucket_keeps_what_a_damaged_backup_or_a_customer_key_cannot_replace(world, tmp_path):

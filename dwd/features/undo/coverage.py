@@ -14,6 +14,7 @@ from dwd.base.versions import Versioning
 from dwd.features.backup.context import DrContext
 from dwd.features.undo.decisions import NO_END, Selection
 from dwd.features.undo.spec import KIND, UndoSpec
+from dwd.meta.core.control.job_rows import JobRow
 from dwd.meta.core.control.rows import BucketRow
 from dwd.meta.core.shard.trash.commands import GetTrashTotals
 from dwd.meta.trash.buckets import list_deleted_buckets
@@ -24,6 +25,8 @@ from dwd.runtime.concurrency import map_concurrent
 
 TOMBSTONE_MS = int(UpkeepOptions().tombstone_hours * 3_600_000)
 JOBS_READ = 200
+_HIDDEN_LOSS = "the changes may have replaced or deleted uploads that no trash or backup has"
+"""Later checks look for this text in the results of earlier undos, which may have removed the evidence."""
 _NO_BUCKET = "-"
 """A name from which nothing is ever removed. Its trash is complete since the shard has had one."""
 
@@ -33,13 +36,13 @@ class Keeping(Enum):
 
     VERSIONS = auto()
     SUSPENDED_VERSIONS = auto()
-    """The cluster is too old for a trash, so the undo suspends versioning."""
+    """The cluster is too old for a trash, or a compliance framework rules it out, so the undo suspends versioning."""
     TRASH = auto()
     NEW_TRASH = auto()
     """The undo turns the bucket's trash on."""
     NOWHERE = auto()
     UNDECIDED = auto()
-    """The operator must choose between a trash and --overwrite."""
+    """The bucket is `strong`, so the operator must choose between a trash and --overwrite."""
 
 
 class Reach(NamedTuple):
@@ -63,11 +66,11 @@ def choose_keeping(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Keeping:
         return Keeping.TRASH
     if spec.overwrite or dr.meta.view.get_strong_config(bucket.name):
         return Keeping.NOWHERE if spec.overwrite else Keeping.UNDECIDED
-    if not supports_trash(dr):
+    if not supports_trash(dr) or enabled_frameworks(stored, bucket.name):
         return Keeping.SUSPENDED_VERSIONS
     if stored.setting(TRASH_PERIOD.key(bucket=bucket.name)):  # it was turned off for this very bucket
         return Keeping.NOWHERE
-    return Keeping.UNDECIDED if enabled_frameworks(stored, bucket.name) else Keeping.NEW_TRASH
+    return Keeping.NEW_TRASH
 
 
 async def read_reach(dr: DrContext, bucket: BucketRow) -> Reach:
@@ -87,14 +90,31 @@ async def read_reach(dr: DrContext, bucket: BucketRow) -> Reach:
     return Reach(max(shard.start for shard in shards), max(shard.last_loss for shard in shards))
 
 
-async def list_undo_periods(dr: DrContext, bucket: str) -> tuple[tuple[int, int], ...]:
-    """Returns when the recent undos of the bucket ran."""
-    periods = []
+async def _list_undos(dr: DrContext, bucket: str) -> list[tuple[JobRow, dict[str, str]]]:
+    """Returns the recent undos that have changed the bucket, with their arguments."""
+    undos = []
     for row in (await dr.jobs.page(kind=KIND, over=True, limit=JOBS_READ, deadline=dr.deadline())).jobs:
         arguments = {argument.name: argument.value for argument in row.arguments}
         if arguments.get("bucket") == bucket and arguments.get("check") != "true" and row.done:
-            periods.append((row.created, row.updated))
-    return tuple(periods)
+            undos.append((row, arguments))
+    return undos
+
+
+async def list_undo_periods(dr: DrContext, bucket: str) -> tuple[tuple[int, int], ...]:
+    """Returns when the recent undos of the bucket ran."""
+    return tuple((row.created, row.updated) for row, _ in await _list_undos(dr, bucket))
+
+
+async def _was_loss_suspected(dr: DrContext, spec: UndoSpec) -> bool:
+    """Returns whether an earlier undo of some of these changes could not rule out a loss."""
+    for row, arguments in await _list_undos(dr, spec.bucket):
+        prefix, key, user = (arguments.get(name, "") for name in ("prefix", "access_key", "user"))
+        filters = ((key, spec.access_key), (user.removeprefix("user/"), spec.user))
+        is_other_writer = any(earlier and present and earlier != present for earlier, present in filters)
+        overlaps = row.created >= spec.since and (prefix.startswith(spec.prefix) or spec.prefix.startswith(prefix))
+        if overlaps and not is_other_writer and _HIDDEN_LOSS in row.result + row.error:
+            return True
+    return False
 
 
 def list_former_buckets(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Iterator[str]:
@@ -105,21 +125,22 @@ def list_former_buckets(dr: DrContext, spec: UndoSpec, bucket: BucketRow) -> Ite
             yield f"an earlier bucket {spec.bucket}, deleted at {when}, can return only while its name is free"
 
 
-async def explain_unverifiable(dr: DrContext, selection: Selection, bucket: BucketRow) -> str:
-    """Returns why a check without a backup must fail, although no key shows damage, or an empty string."""
+async def explain_unverifiable(dr: DrContext, selection: Selection, bucket: BucketRow, *, may_hide_loss: bool) -> str:
+    """Returns why a check must fail, although no key shows damage, or an empty string."""
     since = selection.spec.since
     if selection.is_recorded(since):
         return ""
+    if may_hide_loss or await _was_loss_suspected(dr, selection.spec):
+        return _HIDDEN_LOSS
     last_loss = (await read_reach(dr, bucket)).last_loss
     if selection.is_versioned and last_loss >= since:
         return f"versions in this bucket were destroyed for good, the last at {format_instant(stamp_ms(last_loss))}"
     if bucket.versioning is Versioning.ENABLED:
         return ""
     if not supports_trash(dr):
-        return "without versioning or a backup, deletions cannot be found until the upgrade is finalized"
-    if stamp_ms(max(since, bucket.created)) < dr.clock.unix_ms() - TOMBSTONE_MS:
-        return "deletions from more than a day ago cannot be found"
-    return ""
+        return "without versioning or a continuous backup, deletions cannot be found until the upgrade is finalized"
+    is_too_old = stamp_ms(max(since, bucket.created)) < dr.clock.unix_ms() - TOMBSTONE_MS
+    return "deletions from more than a day ago cannot be found" if is_too_old else ""
 
 
 def describe_blind_spot(selection: Selection, *, has_backup: bool) -> str:

@@ -135,11 +135,15 @@ class KeyHistory:
         self.key, self._selection = key, selection
         self.has_matched = False
         """Whether any change of the key is selected."""
+        self.may_hide_loss = False
+        """Whether an undone change may have destroyed an object that is newer than any record."""
         self._writer = UNKNOWN
         self._is_in_trash = False
         self._latest: ObjectRow | None = None
         self._previous = NO_END
         """The timestamp of the version that was added last."""
+        self._is_previous_restored = False
+        """Whether an undo has brought that version back."""
         self._target: _Version | None = None
         """The version that the key returns to."""
         self._is_settled = False
@@ -215,10 +219,15 @@ class KeyHistory:
         if not is_selected:
             self._collect_missing(version)
         if not self._is_settled:
+            if is_selected and version.is_null:
+                self.may_hide_loss |= not self._selection.is_recorded(stamp)
+            if self._deletion and isinstance(version.record, SavedVersion):
+                self.may_hide_loss |= not self._selection.is_recorded(self._deletion)
             self._advance(version, writer)
         elif is_selected or (removal and self._selection.selects(removal.stamp, removal.by)):
             self._remark = self._remark or Outcome.CHANGED_LATER
         self._previous, self._deletion = stamp, None
+        self._is_previous_restored = writer.user == UNDO_USER and not version.content.marker
         if version.is_null:
             self._null_write = _Removal(stamp, writer, is_overwrite=True)
 
@@ -238,6 +247,8 @@ class KeyHistory:
             return
         if removal.is_overwrite or (isinstance(record, TrashEntry) and record.restored):
             return
+        if version.is_null and self._awaited and self._awaited.saved == version.content.modified:
+            return  # an undo that suspended versioning has brought it back under a new ID
         if self._selection.selects(removal.stamp, removal.by):
             if isinstance(record, SavedVersion) and record.lacks_data:
                 self._left_missing = Outcome.UNRECOVERABLE
@@ -328,7 +339,7 @@ class KeyHistory:
         if self._target or self._nulls is not _Nulls.OPEN:
             return self._nulls is _Nulls.LOST
         if deletion and not selection.is_recorded(deletion):
-            if self._null_write and self._null_write.by.user == UNDO_USER:  # it has brought that object back
+            if self._is_previous_restored:
                 return selection.spec.selects(UNKNOWN) and not has_backup
             return not any(first <= deletion <= last for first, last in selection.undo_periods)
         return self._undone_null is not None and not (has_backup or selection.is_recorded(self._undone_null))

@@ -56,6 +56,8 @@ from dwd.runtime.pacing import Pacer
 
 TICK_SECONDS = 0.01
 """A pause in which the shards' time passes the job's timestamp."""
+_DAMAGE_HINT = "--list names the keys; --unattributed undoes changes by unknown writers, and --repo adds a backup"
+_DOUBT_HINT = "compare the bucket with your own records, then pass --force to `dwctl undo` to accept it"
 
 
 @dataclass(slots=True)
@@ -65,6 +67,7 @@ class _Cursor:
     tally: Tally = field(default_factory=Tally)
     is_complete: bool = False
     has_matched: bool = False
+    may_hide_loss: bool = False
 
 
 def job_kinds(context: FeatureContext) -> tuple[JobKind, ...]:
@@ -171,6 +174,9 @@ class _Undo:
             async for page in pages:
                 if self._has_trash and source is None and await self._has_trash_shrunk(scanner, bucket):
                     return
+                if scanner.may_hide_loss and not cursor.may_hide_loss:  # the writes may remove the evidence
+                    cursor.may_hide_loss = True
+                    await job.report(cursor=to_json(cursor), flush=True)
                 decisions = page.decisions if self._spec.check else await self._write(page.decisions, source, cursor)
                 if decisions is None:
                     await job.wait(pacer.compute_pause(clock.monotonic() - began))
@@ -219,7 +225,7 @@ class _Undo:
         """Makes the bucket keep the objects that are about to be replaced, and returns it. Raises SafetyRefused."""
         bucket = await self._listing.require_same_bucket(self._details.created)
         keeping = coverage.choose_keeping(self._dr, self._spec, bucket)
-        if keeping is Keeping.SUSPENDED_VERSIONS:
+        if keeping is Keeping.SUSPENDED_VERSIONS and (replaces or not coverage.supports_trash(self._dr)):
             await self._store_setting(VERSIONING, b"", SUSPENDED)
         elif replaces and keeping is Keeping.NEW_TRASH:
             period = TRASH_PERIOD.kind.store(TRASH_PERIOD.default)
@@ -274,11 +280,14 @@ class _Undo:
                 f"to take this back: dwctl undo {spec.bucket} --since {since} --key {self._writer.key} --no-backup"
             )
         former = list(coverage.list_former_buckets(self._dr, spec, bucket))
-        if doubt := "" if has_backup else await coverage.explain_unverifiable(self._dr, selection, bucket):
+        if doubt := await coverage.explain_unverifiable(
+            self._dr, selection, bucket, may_hide_loss=cursor.may_hide_loss
+        ):
             parts.insert(0, doubt)
-        if tally.unresolved or former or (doubt and not has_written):
+        needs_proof = spec.check or not (has_written or has_backup or cursor.has_matched)
+        if tally.unresolved or former or (doubt and needs_proof and not self._details.is_forced):
             await _close_trackers(self._sources, self._job)
-            hint = "--list names the keys; --unattributed undoes changes by unknown writers, and --repo adds a backup"
+            hint = _DAMAGE_HINT if tally.unresolved or former else _DOUBT_HINT
             raise Conflict("undo.incomplete", f"the undo is incomplete: {'; '.join(former + parts)}", hint=hint)
         if not has_written and BUCKET not in self._job.plan.steps:
             parts.insert(0, "nothing is left that this undo would change")

@@ -64,6 +64,8 @@ class Details:
     settings: dict[str, bytes]
     """The digest of the present value of each setting to revert."""
     waits_for_regions: bool
+    is_forced: bool = False
+    """Whether a loss that can be neither found nor ruled out is only a warning."""
 
 
 async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan:
@@ -110,7 +112,9 @@ async def plan_undo(sources: Sources, spec: UndoSpec, *, force: bool) -> JobPlan
         estimates=tuple(sample.describe(names_keys=may_name_keys(dr, spec.bucket))),
         total=sample.tally.actions if sample.is_whole else 0,
         unit="keys",
-        details=to_json(Details(created=bucket.created, point=point, settings=settings, waits_for_regions=waits)),
+        details=to_json(
+            Details(created=bucket.created, point=point, settings=settings, waits_for_regions=waits, is_forced=force)
+        ),
     )
 
 
@@ -233,13 +237,12 @@ def _describe(spec: UndoSpec, keeping: Keeping, point: RecoveryPoint | None, *, 
     yield f"undo {spec.description}"
     if is_deleted:
         yield f"restore the deleted bucket {spec.bucket} from the trash, and undo the changes to its settings"
-    if point or keeping is not Keeping.SUSPENDED_VERSIONS:
-        yield f"{_ACTIONS[keeping]}; keys written after the job starts are left alone"
+    yield f"{_ACTIONS[keeping]}; keys written after the job starts are left alone"
     if point:
         when = format_instant(stamp_ms(point.stamp))
         yield f"take what has no version left from repository {point.repo}, as of {when} or its last archived state"
-        if keeping is Keeping.SUSPENDED_VERSIONS:
-            yield "change versioning from off to suspended, to keep the replaced objects; it cannot be turned off again"
+    if keeping is Keeping.SUSPENDED_VERSIONS:
+        yield "change versioning from off to suspended if objects must be kept; it cannot be turned off again"
 
 
 def _list_blind_spots(selection: Selection, bucket: BucketRow, point: RecoveryPoint | None) -> Iterator[str]:

@@ -42,6 +42,7 @@ class Scanner:
         self._dr, self.selection, self._backup, self._archive = dr, selection, backup, archive
         self.has_matched = False
         """Whether it has met a selected change, even one that is undone already."""
+        self.may_hide_loss = False
 
     async def iter_pages(self, after: str = "") -> AsyncGenerator[Page, None]:
         """Yields the decisions for the keys after `after`. A page may be empty."""
@@ -78,6 +79,7 @@ class Scanner:
 
     def _decide(self, history: KeyHistory) -> Decision | None:
         self.has_matched |= history.has_matched
+        self.may_hide_loss |= history.may_hide_loss
         return history.decide(has_backup=self._backup is not None)
 
     async def _merge(self, selection: Selection, after: str, limit: int) -> Stream:

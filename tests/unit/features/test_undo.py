@@ -96,8 +96,11 @@ async def now():
     return format_instant(CLOCK.unix_ms())
 
 
-async def undo(site, since, *, fails="", **arguments):
-    row = await site.node.run(KIND, bucket="photos", since=since, pace="0", **arguments)
+async def undo(site, since, *, fails="", force=False, **arguments):
+    plan = UndoKind.plan
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(UndoKind, "plan", lambda kind, given, **_: plan(kind, given, force=force))
+        row = await site.node.run(KIND, bucket="photos", since=since, pace="0", **arguments)
     assert row.error_code == fails, row.error
     return row
 
@@ -274,7 +277,7 @@ async def test_bucket_without_versions_is_undone_from_a_backup(plain, tmp_path, 
     assert await read_all(plain) == (wanted := {"big": LARGE * 200, "honest": b"2", "small": LARGE})
     await undo(plain, since, access_key="leaked", unattributed="true")
     assert await read_all(plain) == wanted | {"deleted": b"d", "zlast": b"z"}
-    await undo(plain, since, access_key="leaked", unattributed="true", check="true")
+    await undo(plain, since, access_key="leaked", unattributed="true", check="true", force=True)
     await undo(plain, since, user="dwd/undo", no_backup="true")
     assert await read_all(plain) == attacked
 
@@ -603,7 +606,7 @@ async def test_check_fails_until_a_destroyed_noncurrent_version_is_back(site, tm
     await undo(site, since, access_key="leaked", check="true", fails=INCOMPLETE)
     await undo(site, since, access_key="leaked", unattributed="true")
     assert await site.rows() == rows
-    await undo(site, since, access_key="leaked", check="true")
+    await undo(site, since, access_key="leaked", check="true", force=True)
 
 
 async def test_undo_fails_and_removes_nothing_if_the_trash_gives_way_meanwhile(plain, monkeypatch):
@@ -690,16 +693,13 @@ async def test_replaced_object_is_not_lost_where_no_trash_may_be_turned_on(plain
     await write(plain, THIEF, a=b"bad")
     if has_framework:
         monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
-        assert "--overwrite" in (await undo(plain, since, fails=INCOMPLETE)).error
-        assert await read_all(plain) == {"a": b"bad"}
-        await undo(plain, since, overwrite="true")
     else:
         monkeypatch.setattr("dwd.features.undo.coverage.supports_trash", lambda _: False)
-        await undo(plain, since)
-        assert len(await list_rows(plain)) == 2
+    assert "suspended" in (await undo(plain, since)).plan.lines[-1]
+    assert len(await list_rows(plain)) == 2
     assert await read_all(plain) == {"a": b"good"}
     assert not Trash(plain.meta, CLOCK).seconds("photos")
-    await undo(plain, since, check="true")
+    await undo(plain, since, check="true", force=True)
 
 
 async def test_new_keys_go_without_a_trash_if_nothing_was_destroyed(plain, monkeypatch):
@@ -710,3 +710,61 @@ async def test_new_keys_go_without_a_trash_if_nothing_was_destroyed(plain, monke
     assert "for good" in (await undo(plain, since)).plan.lines[1]
     assert not await read_all(plain)
     await undo(plain, since, check="true")
+
+
+async def back_up_once(site, path, **bodies):
+    await write(site, OWNER, **bodies)
+    await site.add_repository(path)
+    await site.back_up()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("off_for", ["", "photos"])
+@pytest.mark.parametrize("key", ["saved", "new"])
+async def test_check_fails_if_an_upload_since_the_backup_may_be_overwritten(plain, tmp_path, off_for, key):
+    await turn_trash_off(plain, off_for)
+    await back_up_once(plain, tmp_path / "vault", saved=b"old")
+    await write(plain, OWNER, **{key: b"lost"})
+    since = await now()
+    await write(plain, THIEF, **{key: b"bad"})
+    for _ in range(2):
+        await undo(plain, since, access_key="leaked")
+    for option in ("keep_settings", "unattributed", "no_backup"):
+        job = await undo(plain, since, access_key="leaked", check="true", fails=INCOMPLETE, **{option: "true"})
+        assert "may have replaced" in job.error
+    assert "may have replaced" in (await undo(plain, since, access_key="leaked", check="true", force=True)).result
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("off_for", ["", "photos"])
+async def test_check_beside_a_periodic_backup_passes_if_the_key_only_created(plain, tmp_path, off_for):
+    await turn_trash_off(plain, off_for)
+    await back_up_once(plain, tmp_path / "vault", a=b"old")
+    since = await now()
+    if not off_for:
+        await write(plain, OWNER, a=b"honest")
+        await later()
+    await write(plain, THIEF, note=b"pay")
+    await undo(plain, since, access_key="leaked", check="true", force=True, fails=INCOMPLETE)
+    await undo(plain, since, access_key="leaked")
+    await undo(plain, since, access_key="leaked", check="true")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("store", ["not finalized", "finalized", "under a framework"])
+async def test_steps_of_the_1_4_runbook_succeed_and_keep_what_they_replace(plain, tmp_path, monkeypatch, store):
+    await turn_trash_off(plain)
+    if store == "not finalized":
+        monkeypatch.setattr("dwd.features.undo.coverage.supports_trash", lambda _: False)
+    elif store == "under a framework":
+        monkeypatch.setattr("dwd.features.undo.coverage.enabled_frameworks", lambda *_: ("soc2",))
+    await write(plain, OWNER, a=b"good", b=b"good")
+    await back_up_continuously(plain, tmp_path / "vault")
+    since = await now()
+    await write(plain, THIEF, a=b"bad", b=None, note=b"pay")
+    for check in ("false", "true", "false"):
+        await undo(plain, since, access_key="leaked", unattributed="true", check=check)
+    assert await read_all(plain) == {"a": b"good", "b": b"good"}
+    assert bool(Trash(plain.meta, CLOCK).seconds("photos")) == (store == "finalized")
+    await undo(plain, since, user="dwd/undo", no_backup="true")
+    assert await read_all(plain) == {"a": b"bad", "note": b"pay"}

@@ -6,6 +6,7 @@ parameters:
   bucket: {required: true, description: Bucket name.}
   since: {required: true, description: "A time before the first bad change, such as 2026-11-30T21:40Z or 2h."}
   unattributed: {type: boolean, description: "Also undo changes by unknown writers, such as deletions without a trash."}
+  accept_unverified: {type: boolean, description: Succeed although no trash or continuous backup rules out a loss.}
   approvals: {type: integer, default: 1, description: Number of other operators who must approve; 0 for none.}
   notify: {description: "Webhook to notify, as REMOTE or REMOTE/PATH. Notifications are always logged."}
 steps:
@@ -42,13 +43,20 @@ steps:
       unattributed: *unattributed
   - id: verify
     title: Check that everything is back
+    if: "!params.accept_unverified"
     do: bucket.undo
-    with:
+    with: &check
       bucket: ${{ params.bucket }}
       since: ${{ steps.plan.since }}
       access_key: ${{ params.key }}
       unattributed: *unattributed
       check: "true"
+  - id: accept
+    title: Check that no known damage is left
+    if: params.accept_unverified
+    do: bucket.undo
+    force: true
+    with: *check
   - id: tell
     title: Notify the team
     notify: Key ${{ params.key }} is disabled, and the undo in ${{ params.bucket }} has ended. Review what it left alone.
