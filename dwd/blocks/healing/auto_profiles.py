@@ -28,7 +28,7 @@ from dwd.blocks.store import ErasureBlockStore
 from dwd.meta.core.control.rows import NodeStanding
 from dwd.meta.core.control.state import Part
 from dwd.meta.core.shard.rows import OwnedBlock
-from dwd.meta.trash.buckets import is_block_of_deleted_bucket
+from dwd.meta.trash.buckets import is_owned_by_deleted_bucket
 from dwd.meta.view import ControlView
 
 CONVERSION_VERSION = gates.AUTO_CONVERSION
@@ -128,7 +128,7 @@ class AutoProfiles:
 
     def _find_trash_policy(self, owned: OwnedBlock) -> Policy | None:
         """Returns `auto` for a deleted bucket's block that no longer fits the devices. It would hold up a drain."""
-        if not is_block_of_deleted_bucket(self._view, owned.bucket, owned.stored.block):
+        if not is_owned_by_deleted_bucket(self._view, owned):
             return None
         return Policy() if parse_scheme(owned.stored.profile).fragments > self._store.domains().devices else None
 

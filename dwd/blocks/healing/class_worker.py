@@ -29,7 +29,7 @@ from dwd.meta.core.shard.commands import DueBlocks, SettleBlocks
 from dwd.meta.core.shard.queries import FROM_THE_START
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.idle_groups import IdleGroups
-from dwd.meta.trash.buckets import is_block_of_deleted_bucket
+from dwd.meta.trash.buckets import is_owned_by_deleted_bucket
 from dwd.runtime.request_window import RequestWindow
 from dwd.runtime.worker import Progress
 
@@ -172,7 +172,7 @@ class ClassWorker:
 
         Returns None if the block's bucket is not known to this node yet, or has been deleted.
         """
-        if is_block_of_deleted_bucket(self._meta.view, owned.bucket, owned.stored.block):
+        if is_owned_by_deleted_bucket(self._meta.view, owned):
             return None
         bucket = self._meta.view.bucket(owned.bucket)
         topology = self._meta.view.topology()

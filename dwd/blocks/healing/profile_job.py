@@ -56,7 +56,7 @@ from dwd.meta.core.shard.commands import ReplaceBlock, UnsealBucket, UpdateBlock
 from dwd.meta.core.shard.queries import FROM_THE_START, BucketBlocks, GetCounts, GetHoldings, Holding
 from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.jobs.kinds import JobPlan, LeaseLost, RunningJob
-from dwd.meta.trash.buckets import is_block_of_deleted_bucket
+from dwd.meta.trash.buckets import is_owned_by_deleted_bucket
 from dwd.meta.usage import iter_bucket_usage, usage_in
 from dwd.runtime.pacing import TokenBucket
 
@@ -351,7 +351,7 @@ class ProfileKind:
         return False
 
     def _matches_policy(self, owned: OwnedBlock, policy: Policy) -> bool:
-        if is_block_of_deleted_bucket(self._meta.view, owned.bucket, owned.stored.block):
+        if is_owned_by_deleted_bucket(self._meta.view, owned):
             return True
         scheme, wanted = target_profile(self._store, owned, policy, self._meta.view.topology())
         return (owned.stored.profile, owned.stored.wanted) == (scheme.scheme, wanted)

@@ -13,6 +13,8 @@ from dwd.base.policy import Policy
 from dwd.meta.client import MetaClient
 from dwd.meta.core.control.commands import Quota
 from dwd.meta.core.control.rows import AtRest
+from dwd.meta.core.shard.bundles.members import is_member_name
+from dwd.meta.core.shard.rows import OwnedBlock
 from dwd.meta.records import Records
 from dwd.meta.view import ControlView
 from dwd.net.keys.keyring import Keyring
@@ -101,6 +103,14 @@ def is_block_of_deleted_bucket(view: ControlView, name: str, block: BlockId) -> 
         for former in list_records(view, name)
         if row is None or former.created != row.created
     )
+
+
+def is_owned_by_deleted_bucket(view: ControlView, owned: OwnedBlock) -> bool:
+    """Like `is_block_of_deleted_bucket`, but also recognizes a block that was encoded again after the deletion."""
+    first = owned.original
+    if not first or is_member_name(first):  # the ID of a bundle's member holds no time
+        first = owned.stored.block
+    return is_block_of_deleted_bucket(view, owned.bucket, first)
 
 
 def exists(view: ControlView, name: str, created: int) -> bool:

@@ -208,7 +208,12 @@ def _build_page(reader: Reader, rows: list[Row], limit: int) -> BlockPageAnswer:
 
 
 def _decode_owned_block(row: Row) -> OwnedBlock:
-    return OwnedBlock(stored=blocks.decode_stored_block(row), bucket=row[blocks.BUCKET], key=row[blocks.KEY].decode())
+    return OwnedBlock(
+        stored=blocks.decode_stored_block(row),
+        bucket=row[blocks.BUCKET],
+        key=row[blocks.KEY].decode(),
+        original=row[blocks.NAME],
+    )
 
 
 def read_bucket_usage(reader: Reader, query: GetUsage) -> UsageAnswer:

@@ -6,7 +6,7 @@ from dataclasses import field
 
 from dwd.base.blocks import BundleMember, StoredBlock
 from dwd.base.frozen import fast_dataclass, frozen
-from dwd.base.ids import LayoutEpoch, LogIndex, Stamp
+from dwd.base.ids import BlockId, LayoutEpoch, LogIndex, Stamp
 from dwd.base.versions import CURRENT, UNLOCKED, Lock
 
 
@@ -22,6 +22,8 @@ class OwnedBlock:
     key: str
     storage_class: str = ""
     """The block's storage class, if the query provides it. Empty means the standard class."""
+    original: BlockId | None = None
+    """The ID under which the data was first stored, if it has been encoded again and the query provides it."""
 
 
 @fast_dataclass

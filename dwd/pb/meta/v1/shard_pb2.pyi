@@ -119,9 +119,11 @@ class OwnedBlock(_message.Message):
     BUCKET_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     STORAGE_CLASS_FIELD_NUMBER: _builtins.int
+    ORIGINAL_FIELD_NUMBER: _builtins.int
     bucket: _builtins.str
     key: _builtins.str
     storage_class: _builtins.str
+    original: _builtins.bytes
     @_builtins.property
     def stored(self) -> Global___StoredBlock: ...
     def __init__(
@@ -131,12 +133,15 @@ class OwnedBlock(_message.Message):
         bucket: _builtins.str = ...,
         key: _builtins.str = ...,
         storage_class: _builtins.str = ...,
+        original: _builtins.bytes | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["stored", b"stored"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_original", b"_original", "original", b"original", "stored", b"stored"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["bucket", b"bucket", "key", b"key", "storage_class", b"storage_class", "stored", b"stored"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_original", b"_original", "bucket", b"bucket", "key", b"key", "original", b"original", "storage_class", b"storage_class", "stored", b"stored"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    def WhichOneof(self, oneof_group: _Never) -> None: ...
+    _WhichOneofReturnType__original: _TypeAlias = _typing.Literal["original"]  # noqa: Y015
+    _WhichOneofArgType__original: _TypeAlias = _typing.Literal["_original", b"_original"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__original) -> _WhichOneofReturnType__original | None: ...
 
 Global___OwnedBlock: _TypeAlias = OwnedBlock  # noqa: Y015
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -14,6 +15,7 @@ import pytest
 from dwd.base.blocks import Owner
 from dwd.base.errors import Conflict, Corrupt, Unavailable
 from dwd.base.ids import GroupId, NodeId
+from dwd.base.policy import Policy
 from dwd.base.units import DAY_MS
 from dwd.base.writers import Writer
 from dwd.blocks.healing.heal_queue import HealQueue
@@ -27,7 +29,7 @@ from dwd.blocks.remote_tiers import LOST
 from dwd.meta.catalogue import ClientCatalogue
 from dwd.meta.core.control.commands import CreateUser, SetSetting
 from dwd.meta.core.receipt import Receipt
-from dwd.meta.core.shard.commands import CopyInsideShard, DueRestores, ShardCommand
+from dwd.meta.core.shard.commands import CopyInsideShard, DueRestores, ReplaceBlock, ShardCommand
 from dwd.meta.core.shard.queries import BlockPage
 from dwd.meta.core.shard.trash.commands import ListTrash
 from dwd.meta.jobs.kinds import JobPlan
@@ -417,7 +419,20 @@ async def test_blocks_are_in_flight_together_to_a_tier_and_back(
     assert (writes.peak, reads.peak) == (expected, 8)
 
 
-async def test_block_in_the_trash_is_not_uploaded_with_the_key_of_a_later_bucket(tiered: TierNode) -> None:
+async def encode_again(at: TierNode) -> None:
+    """Gives the only block a new ID, as repair does for a block with too little redundancy."""
+    (owned,) = (await at.node.meta.read_group(SHARD, BlockPage(first=0, last=0xFFFF, limit=9), deadline=soon())).blocks
+    old, owner = owned.stored, Owner(bucket=owned.bucket, key=owned.key)
+    data = b"".join(await at.store.read(old, owner=owner, offset=0, length=old.length, deadline=soon()))
+    new = await at.store.write(data, policy=Policy(profile=old.profile), owner=owner, deadline=soon())
+    command = ReplaceBlock(old=old, new=replace(new, plain=old.plain, packing=old.packing))
+    await at.node.meta.shard(SHARD, command, deadline=soon())
+
+
+@pytest.mark.parametrize("is_encoded_again", [False, True])
+async def test_block_in_the_trash_is_not_uploaded_with_the_key_of_a_later_bucket(
+    tiered: TierNode, is_encoded_again: bool
+) -> None:
     service, meta, context = tiered.service, tiered.node.meta, tiered.node.context
 
     async def remove_bucket() -> None:
@@ -428,6 +443,8 @@ async def test_block_in_the_trash_is_not_uploaded_with_the_key_of_a_later_bucket
     await remove_bucket()
     (first,) = list_deleted_buckets(meta.view)
     await service.create_bucket(ADMIN, "bkt", deadline=soon())
+    if is_encoded_again:
+        await encode_again(tiered)
     await put(tiered, "k", DATA[1:])
     await tiered.settle()
     uploaded = await tiered.keys_there()
