@@ -72,9 +72,17 @@ ALGORITHMS = (
     ),
     Algorithm(
         name="PBKDF2 with SHA-256",
-        use="SCRAM authentication of PostgreSQL clients",
+        use="SCRAM authentication of PostgreSQL clients, bodies of `mc admin`",
         libraries=_OPENSSL,
         approved=True,
+        spelled=("pbkdf2_hmac",),
+    ),
+    Algorithm(
+        name="Argon2id, ChaCha20-Poly1305",
+        use="bodies of `mc admin`, as its protocol requires",
+        libraries=_CRYPTOGRAPHY,
+        approved=False,
+        spelled=("argon2id", "chacha20poly1305"),
     ),
     Algorithm(
         name="SHA-384, SHA-512",
