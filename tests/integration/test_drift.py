@@ -46,12 +46,13 @@ siem_sinks: {spare: {kind: syslog, endpoint: "tls://127.0.0.1:1", networks: [127
 FIXED = """
 named_keys: {payroll: {vault: {endpoint: "https://127.0.0.1:1", key: transit/a}, vault_secret: {from_env: SECRET}}}
 roles: {etl: {provider: spare}}
+groups: {staff: {enabled: false}}
 users: {ann: {admin: true}}
 keys: {BOBKEY: {user: ann}}
 buckets: {photos: {owner: bob}}
 backup_repositories: {main: {location: /elsewhere, lock_days: 1, read_only: true}}
 """
-"""The fields that differ only after their entry was replaced, or that need a Vault server."""
+"""The fields that differ only after their entry was replaced, or that need a Vault server or a MinIO stand-in."""
 NOT_STORED = {"identity", "take_over"}
 
 

@@ -38,6 +38,7 @@ def context(at: TierNode, clock: SystemClock) -> Any:
     return SimpleNamespace(meta=at.node.meta, clock=clock, depots=at.depots, components={dr_context: dr}, deadline=soon)
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_remote_is_kept_while_a_class_or_a_block_needs_it(tiered: TierNode) -> None:
     now, later = context(tiered, SystemClock()), context(tiered, Later())
     headers = ObjectHeaders(storage_class="GLACIER")

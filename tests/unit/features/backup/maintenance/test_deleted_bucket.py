@@ -88,6 +88,7 @@ async def test_former_leader_reports_no_loss_when_the_key_went_while_it_stalled(
     assert (await policy_cursors(keep.parts).find("p")).value.loss is None
 
 
+@pytest.mark.usefixtures("no_trash")
 async def test_archive_goes_on_when_a_rollback_has_dropped_the_key(keep: Keep) -> None:
     del keep.states[await come_and_go(keep)]
     await RollbackGuard(AsyncMock(), keep.parts).go_back(AsyncMock(), 18)
