@@ -115,7 +115,7 @@ def _find_mismatches(directories: Sequence[str]) -> Iterator[_Mismatch]:
         warning = ""
         if name in SLOWER_ABOVE_BOUND and failed_operators == ["<"]:
             warning = f"{name} {version} uses more processor time than {name}{bounds}"
-        elif version and override.exists():
+        elif version and override.is_file():
             warning = f"{name} {version} is unsupported, but {override} allows it"
         yield _Mismatch(name, version, bounds, override, warning)
 

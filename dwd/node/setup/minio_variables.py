@@ -21,6 +21,7 @@ from dwd.net.keys.access_keys import AccessKey
 from dwd.node.config.load import FILE_BYTES_MAX, validate_setting
 from dwd.node.config.quickstart_variables import FILE_SUFFIX, KEY_ID
 from dwd.node.setup.desired_state import DesiredState, read_desired_state, read_key
+from dwd.runtime import portable
 
 SECRETS = Path("/run/secrets")
 """The directory in which MinIO looks for a key's file, if its name is relative."""
@@ -115,7 +116,7 @@ def _take_root_key(unread: dict[str, str]) -> AccessKey:
         values = {}
         for name in names:
             if file := unread.pop(name + FILE_SUFFIX, ""):
-                values[name + FILE_SUFFIX] = file if Path(file).exists() else str(SECRETS / file)
+                values[name + FILE_SUFFIX] = file if portable.exists(Path(file)) else str(SECRETS / file)
             elif name in unread:
                 values[name] = unread.pop(name)
         if key := read_key(values, *names):
