@@ -134,10 +134,14 @@ class Client:
     def view(self) -> Any:
         control = self.groups[CONTROL_GROUP]
         rows = control.reader.run_in_transaction(list_deleting_buckets, index_min=control.machine.position().index)
-        return SimpleNamespace(deleting_buckets=lambda: rows, topology=lambda: SimpleNamespace(shard_map=ONE_SHARD))
+        topology = SimpleNamespace(shard_map=ONE_SHARD, settings=())
+        return SimpleNamespace(deleting_buckets=lambda: rows, topology=lambda: topology, has_records=lambda _: False)
 
     def leads(self, group: GroupId) -> bool:
         return self.leading[group]
+
+    def version(self, group: GroupId) -> int:
+        return self.groups[group].machine.version()
 
     def shards(self) -> tuple[GroupId, ...]:
         return (SHARD,)

@@ -14,6 +14,7 @@ from tests.support.fakes.meta_nodes import soon
 from tests.support.fakes.tier_node import ADMIN, DEPOT, tier_node
 from tests.support.objects.bodies import BytesBody
 
+pytestmark = pytest.mark.usefixtures("no_trash")
 DATA = random.Random(0).randbytes(50_000)
 EXPIRY = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>"
 
