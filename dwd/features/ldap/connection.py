@@ -79,12 +79,16 @@ class Connection:
         self.server, self._settings, self._is_abandoned = server, settings, is_abandoned
         self._tls_failure = ""
         with _translate_errors("connecting"):
-            try:
-                with open_socket(settings, server, CONNECT_SECONDS) as opened:
-                    self._ldap = ldap.initialize(server.replace("ldaps:", "ldap:", 1), fileno=opened.fileno())
-                    opened.detach()  # libldap closes it
-            except HandshakeFailed as error:
-                self._ldap, self._tls_failure = ldap.initialize(server), error.message
+            if settings.choose_transport(server) in {"TLS", "StartTLS"} and _has_stricter_tls_rules():
+                self._tls_failure = "the server is down, or its certificate fails the checks that ldap.conf demands"
+                self._ldap = ldap.initialize(server)
+            else:
+                try:
+                    with open_socket(settings, server, CONNECT_SECONDS) as opened:
+                        self._ldap = ldap.initialize(server.replace("ldaps:", "ldap:", 1), fileno=opened.fileno())
+                        opened.detach()  # libldap closes it
+                except HandshakeFailed as error:
+                    self._ldap, self._tls_failure = ldap.initialize(server), error.message
             self._ldap.set_option(ldap.OPT_REFERRALS, 0)
             self._ldap.set_option(ldap.OPT_DEREF, ldap.DEREF_NEVER)
             self._ldap.set_option(ldap.OPT_RESTART, 1)
@@ -184,6 +188,19 @@ class Connection:
             if self._tls_failure:
                 raise Unavailable("ldap.unavailable", self._tls_failure) from None
             raise
+
+
+def _has_stricter_tls_rules() -> bool:
+    """Returns whether ldap.conf sets TLS_REQSAN or TLS_CRLCHECK, which only libldap's own handshake obeys."""
+    lenient = {
+        "OPT_X_TLS_REQUIRE_SAN": (ldap.OPT_X_TLS_NEVER, ldap.OPT_X_TLS_ALLOW),
+        "OPT_X_TLS_CRLCHECK": (0,),
+    }
+    for name, values in lenient.items():
+        with suppress(AttributeError, ValueError):  # this libldap or its TLS library lacks the option
+            if ldap.get_option(getattr(ldap, name)) not in values:
+                return True
+    return False
 
 
 @contextmanager

@@ -178,3 +178,21 @@ async def test_certificate_that_only_libldap_accepts_still_works(tmp_path, optio
         server.restart()
         for url in (server.url, server.tls_url):
             assert await look_up(SERVER, url, authority=server.authority.read_text()) == url
+
+
+async def test_stricter_rule_in_ldap_conf_still_refuses_a_certificate(tmp_path) -> None:
+    ldap = pytest.importorskip("ldap")
+    request = "req -x509 -nodes -subj /CN=localhost -keyout server.key -out server.pem -newkey rsa:2048"
+    with run_slapd(tmp_path, person("ann")) as server:
+        await asyncio.to_thread(
+            subprocess.run, [find_program("openssl"), *request.split()], cwd=tmp_path, check=True, capture_output=True
+        )
+        server.restart()
+        url, authority = server.tls_url.replace("127.0.0.1", "localhost"), server.authority.read_text()
+        assert await look_up(SERVER, url, authority=authority) == url
+        ldap.set_option(ldap.OPT_X_TLS_REQUIRE_SAN, ldap.OPT_X_TLS_DEMAND)
+        try:
+            with pytest.raises(Unavailable, match=r"ldap\.conf"):
+                await look_up(SERVER, url, authority=authority)
+        finally:
+            ldap.set_option(ldap.OPT_X_TLS_REQUIRE_SAN, ldap.OPT_X_TLS_ALLOW)
