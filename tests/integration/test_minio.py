@@ -37,7 +37,7 @@ POLICIES = {
         *(("Allow", action, "docs/*") for action in ("DeleteObject", "GetObjectTagging", "GetObjectVersion"))
     ),
     "blind": policy(("Allow", "ListBucket", "docs"), ("Allow", "GetObject", "docs/*"), ("Deny", "ListBucket", "docs")),
-    "ldap": policy(("Deny", "GetObject", "docs/*"), Condition={"StringEquals": {"ldap:username": "x"}}),
+    "ldap": policy(("Deny", "GetObject", "docs/*"), Condition={"StringEquals": {"ldap:user": "x"}}),
 }
 COMMANDS = """
 mb --with-lock old/locked
