@@ -172,7 +172,7 @@ class _Undo:
         began = clock.monotonic()
         async with aclosing(scanner.iter_pages(cursor.after)) as pages:
             async for page in pages:
-                if self._has_trash and source is None and await self._has_trash_shrunk(scanner, bucket):
+                if self._has_trash and not scanner.is_archived and await self._has_trash_shrunk(scanner, bucket):
                     return
                 if scanner.may_hide_loss and not cursor.may_hide_loss:  # the writes may remove the evidence
                     cursor.may_hide_loss = True

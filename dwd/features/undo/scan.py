@@ -43,6 +43,8 @@ class Scanner:
         self.has_matched = False
         """Whether it has met a selected change, even one that is undone already."""
         self.may_hide_loss = False
+        self.is_archived = bool(archive and archive.is_complete)
+        """Whether a continuous backup has every change, so that the trash is not needed."""
 
     async def iter_pages(self, after: str = "") -> AsyncGenerator[Page, None]:
         """Yields the decisions for the keys after `after`. A page may be empty."""

@@ -768,3 +768,24 @@ async def test_steps_of_the_1_4_runbook_succeed_and_keep_what_they_replace(plain
     assert bool(Trash(plain.meta, CLOCK).seconds("photos")) == (store == "finalized")
     await undo(plain, since, user="dwd/undo", no_backup="true")
     assert await read_all(plain) == {"a": b"bad", "note": b"pay"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_continuous", [False, True])
+async def test_undo_with_a_backup_notices_that_the_trash_gives_way(plain, tmp_path, monkeypatch, is_continuous):
+    await write(plain, OWNER, a=b"old")
+    await (back_up_continuously if is_continuous else back_up_once)(plain, tmp_path / "vault")
+    await write(plain, OWNER, a=b"good")
+    since, propose = await now(), LeasedJob.shard
+    await write(plain, THIEF, a=b"bad")
+
+    async def evict_first(job, group, command):
+        if isinstance(command, RevertKeys):
+            await Trash(plain.meta, CLOCK).purge(DropTrash())
+        return await propose(job, group, command)
+
+    monkeypatch.setattr(LeasedJob, "shard", evict_first)
+    job = await undo(plain, since, access_key="leaked", repo="vault")
+    assert await read_all(plain) == {"a": b"good" if is_continuous else b"old"}
+    await undo(plain, since, access_key="leaked", check="true", fails="" if is_continuous else INCOMPLETE)
+    assert ("may have replaced" in job.result) != is_continuous
