@@ -135,7 +135,11 @@ class TrashSpaceWorker:
         """Frees the share of all blocks that the neediest file system must lose. Returns whether more must go."""
         on_devices = self._block_bytes.add(block_bytes, self._clock.monotonic())
         deficits = [(self._headrooms[key].compute_deficit(space), space) for key, space in devices.items()]
-        short = [(deficit / space.used, space) for deficit, space in deficits if deficit and space.used]
+        short = [
+            (deficit / space.used, space)
+            for deficit, space in deficits
+            if deficit and space.used and not space.is_filled_by_others
+        ]
         self._is_short = bool(short)
         if not short:
             return False

@@ -42,6 +42,11 @@ class DiskSpace:
         return min(self.dead, int(DEAD_SHARE_LEFT * (self.used + self.dead)))
 
     @property
+    def is_filled_by_others(self) -> bool:
+        """Whether clients would be refused even if the store kept nothing here."""
+        return self.room + self.used <= 0
+
+    @property
     def is_full(self) -> bool:
         """Whether clients would be refused even after compaction."""
         return self.room <= self.uncompactable
