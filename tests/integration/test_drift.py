@@ -49,10 +49,11 @@ roles: {etl: {provider: spare}}
 groups: {staff: {enabled: false}}
 users: {ann: {admin: true}}
 keys: {BOBKEY: {user: ann}}
-buckets: {photos: {owner: bob}}
 backup_repositories: {main: {location: /elsewhere, lock_days: 1, read_only: true}}
 """
 """The fields that differ only after their entry was replaced, or that need a Vault server or a MinIO stand-in."""
+OWNER = "buckets: {photos: {owner: bob}}"
+"""It is only compared, because a new owner also changes the ACL."""
 NOT_STORED = {"identity", "take_over"}
 
 
@@ -101,7 +102,7 @@ def make_key_set() -> str:
 def test_changes_cover_every_field_of_every_kind() -> None:
     models = {kind.name: lazy.load_now(kind.handler).model for kind in list_kinds() if kind.handler}
     fields = {(name, key) for name, model in models.items() for key in getattr(model, "model_fields", ["value"])}
-    covered = {(section, key) for text in (CHANGES, FIXED) for section, _, key in list_fields(load(text))}
+    covered = {(section, key) for text in (CHANGES, FIXED, OWNER) for section, _, key in list_fields(load(text))}
     assert {key for _, key in fields - covered} == NOT_STORED
 
 
@@ -147,6 +148,8 @@ def check_changed_fields(cluster: Cluster, document: Any, exported: Any, changes
     for section, name, key in list_fields(fixed):
         entry = exported[section][name] | {key: fixed[section][name][key]}
         assert f"{section}.{name}" in run(cluster, "diff", {section: {name: entry}}).err
+    planned = run(cluster, "diff", merge({"buckets": exported["buckets"]}, load(OWNER)))
+    assert [change["name"] for change in json.loads(planned.out)["changes"]] == ["photos"]
     run(cluster, "diff --prune", exported).good()
     assert run(cluster, "apply", merge(document, changes)).good().json["losses"] == ["the copies of photos in us"]
     run(cluster, "diff", merge(document, changes)).good()
