@@ -17,6 +17,7 @@ from dwd.features.context import FeatureContext
 from dwd.features.trash_space.core.headroom import RecentPeak
 from dwd.features.trash_space.signals import EVICTED
 from dwd.features.trash_space.survey import get_survey
+from dwd.meta.core.receipt import Receipt
 from dwd.meta.core.shard.trash.commands import DROPPED_MAX, DropTrash, TrashTotal
 from dwd.meta.trash.settings import trash_seconds
 
@@ -45,26 +46,33 @@ class Evictor:
     async def shrink(
         self, groups: Collection[GroupId], *, block_bytes: float = math.inf, meta_bytes: float = math.inf
     ) -> bool:
-        """Drops entries until these shards together keep at most the given bytes. Returns whether more must go."""
+        """Drops entries until these shards together keep at most the given bytes. Returns whether more must go.
+
+        Entries that arrive meanwhile take no new space, so they do not add to what must go.
+        """
         now = self._clock.monotonic()
         self._failed_at = {group: at for group, at in self._failed_at.items() if now < at + SKIP_SECONDS}
+        block_excess = meta_excess = math.inf
         for _ in range(COMMANDS_MAX):
             shards = self._survey.shards
             totals = [(group, total) for group in groups if group in shards for total in shards[group].trash]
-            block_excess = sum(total.block_bytes for _, total in totals) - block_bytes
-            meta_excess = sum(total.meta_bytes for _, total in totals) - meta_bytes
+            block_excess = min(block_excess, sum(total.block_bytes for _, total in totals) - block_bytes)
+            meta_excess = min(meta_excess, sum(total.meta_bytes for _, total in totals) - meta_bytes)
             candidates = [(group, total) for group, total in totals if group not in self._failed_at]
             if not candidates or max(block_excess, meta_excess) <= 0:
                 return False
             group, oldest = min(candidates, key=lambda candidate: candidate[1].oldest)
             try:
-                await self._drop(group, oldest, block_excess, meta_excess)
+                receipt = await self._drop(group, oldest, block_excess, meta_excess)
             except DwError as error:
                 _log.warning("the trash of a shard cannot give way", shard=group, error=str(error))
                 self._failed_at[group] = self._clock.monotonic()
+            else:
+                block_excess -= receipt.size
+                meta_excess -= receipt.count * oldest.meta_bytes / max(1, oldest.entries)
         return True
 
-    async def _drop(self, group: GroupId, oldest: TrashTotal, block_excess: float, meta_excess: float) -> None:
+    async def _drop(self, group: GroupId, oldest: TrashTotal, block_excess: float, meta_excess: float) -> Receipt:
         age_ms = max(0, self._clock.unix_ms() - stamp_ms(oldest.oldest))
         through = stamp_from_unix_ms(stamp_ms(oldest.oldest) + max(SPAN_MS_MIN, int(AGE_SHARE * age_ms)))
         if meta_excess > 0:
@@ -77,6 +85,7 @@ class Evictor:
             EVICTED.add(receipt.count)
             self._record_reach(age_ms / 1000, trash_seconds(self._meta.view.topology(), oldest.bucket))
         await self._survey.read_shard(group, linearizable=True)
+        return receipt
 
     def _record_reach(self, age_seconds: float, period_seconds: int) -> None:
         """Measures the reach as a share of the period. Before the trash first gives way, that share is 1."""

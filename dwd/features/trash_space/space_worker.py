@@ -81,8 +81,9 @@ class TrashSpaceWorker:
         metadata = self._measure_metadata(devices)
         spaces = [*devices.values(), *filter(None, [metadata])]
         self._is_tight = any(space.free < TIGHT_BYTES for space in spaces)
-        has_more = await self._relieve_devices(devices, block_bytes, stored_bytes)
-        if metadata is not None:
+        block_bytes = sum(total.block_bytes for total in self._survey.list_totals())  # deletions may have gone on
+        has_more = await self._relieve_devices(devices, block_bytes, max(stored_bytes, block_bytes))
+        if (metadata := self._measure_metadata(devices)) is not None:
             has_more |= await self._relieve_metadata(metadata)
         is_freeing = is_collecting or any(space.dead > space.uncompactable for space in spaces)
         self._is_reclaiming = now < self._held_at + (RECLAIM_SECONDS_MAX if is_freeing else ROOMY_SECONDS)
