@@ -87,6 +87,8 @@ class TrashSpaceWorker:
             has_more |= await self._relieve_metadata(metadata)
         is_freeing = is_collecting or any(space.dead > space.uncompactable for space in spaces)
         self._is_reclaiming = now < self._held_at + (RECLAIM_SECONDS_MAX if is_freeing else ROOMY_SECONDS)
+        if devices and all(space.is_filled_by_others for space in devices.values()):
+            self._is_reclaiming = False  # writers would wait in vain
         if now < self.evictor.evicted_at + SETTLE_SECONDS:
             for worker in (UpkeepWorker, GcWorker, CompactionWorker):
                 self._context.workers.wake(worker.name)

@@ -178,6 +178,11 @@ async def test_refused_write_waits_only_while_the_trash_has_space(site: Site, mo
     assert await waiter.retry(AsyncMock(side_effect=[refusal, "stored"]), refusal, soon()) == "stored"
     with pytest.raises(NoSpace):
         await waiter.retry(AsyncMock(), refusal, CLOCK.monotonic())
+    site.free = -100  # other programs have filled the disk
+    await settle(worker)
+    assert len(await site.list_trash()) == 20
+    with pytest.raises(NoSpace):
+        await waiter.retry(AsyncMock(), refusal, soon())
     site.free = -20
     await settle(worker)
     site.seconds_ahead = 100

@@ -44,7 +44,7 @@ class DiskSpace:
     @property
     def is_filled_by_others(self) -> bool:
         """Whether clients would be refused even if the store kept nothing here."""
-        return self.room + self.used <= 0
+        return self.room + self.used < 0
 
     @property
     def is_full(self) -> bool:
