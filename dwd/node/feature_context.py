@@ -24,6 +24,7 @@ from dwd.node.processes.supervisor import summarize_child_processes
 from dwd.node.serving.readiness import build_health_checks
 from dwd.node.serving.shutdown import GracefulShutdown
 from dwd.runtime.config.sections import Section
+from dwd.runtime.disks import find_file_system_id
 from dwd.runtime.loop_lag import LoopLag
 
 
@@ -95,7 +96,7 @@ def _list_components(background: Background) -> Iterator[object]:
     yield from (background.runner, background.failover, background.object_context)
     yield background.copy.status if background.copy else CopyStatus(node.clock)
     if (disk := background.metadata_disk) is not None:
-        file_system = node.paths.data.stat().st_dev
+        file_system = find_file_system_id(node.paths.data)
         yield LocalDisks(devices=background.storage.fragments, metadata=disk, metadata_file_system=file_system)
 
 

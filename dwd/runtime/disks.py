@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from dwd.base.disk_sets import DiskSet, list_disks
+from dwd.base.disk_sets import POOL, DiskSet, list_disks
 from dwd.runtime.mounts import Mount, find_mount
 from dwd.runtime.resources import ROOT, read_kernel_file
 
@@ -32,25 +32,38 @@ def read_machine_id(root: Path = ROOT) -> str:
     return read_kernel_file(root / "proc/sys/kernel/random/boot_id")[:MACHINE_ID_CHARS]
 
 
+def find_file_system_id(path: Path, root: Path = ROOT) -> int:
+    """Returns a device number that all directories of one file system share. Raises OSError.
+
+    That is `st_dev`, except on btrfs, which gives each subvolume its own.
+    """
+    device = path.stat().st_dev
+    mount = None if os.major(device) else _find_mount(path, root)
+    if mount is None or mount.file_system != "btrfs":
+        return device
+    major, minor = mount.number.split(":")
+    return os.makedev(int(major), int(minor))
+
+
 def find_disk_sets(path: Path, file_system_id: int, machine: str, root: Path = ROOT) -> tuple[DiskSet, ...]:
     """Returns the disks under the directory `path`, whose `st_dev` is `file_system_id`.
 
-    A file system whose disks cannot be seen, such as a ZFS pool or a file server, counts as one disk.
+    A ZFS pool or a file server counts as one disk. If the disks of any other file system cannot be seen, the result
+    has one disk for which `is_identified` is false.
     """
     number = f"{os.major(file_system_id)}:{os.minor(file_system_id)}"
     if (block := root / "sys/dev/block" / number).exists():
         return tuple(_follow_block_device(block.resolve(), machine, LAYERS_MAX))
-    mountinfo = read_kernel_file(root / "proc/self/mountinfo")
-    mount = find_mount(Path(os.path.realpath(path)), mountinfo)
+    mount = _find_mount(path, root)
     if mount is None:
         return (_make_single_disk(number, machine),)
     if mount.file_system == "zfs":
-        return (_make_single_disk(f"pool {mount.source.partition('/')[0]}", machine),)
+        return (_make_single_disk(f"{POOL}{mount.source.partition('/')[0]}", machine),)
     if server := _NETWORK_SOURCE.fullmatch(mount.source):
         return (DiskSet(disks=frozenset({f"server {(server[1] or server[2]).rpartition('@')[2]}"})),)
     if blocks := _list_source_devices(mount, root):
         return tuple(found for block in blocks for found in _follow_block_device(block, machine, LAYERS_MAX))
-    return (_make_single_disk(f"{mount.file_system} {number}", machine),)
+    return (_make_single_disk(f"{mount.file_system} {mount.number}", machine),)
 
 
 def is_rotating(path: Path, root: Path = ROOT) -> bool:
@@ -63,7 +76,7 @@ def is_rotating(path: Path, root: Path = ROOT) -> bool:
     except OSError:
         return False
     names = {disk.removesuffix("@") for disk in list_disks(disk_sets)}
-    if any(name.startswith("pool ") for name in names):
+    if any(name.startswith(POOL) for name in names):
         names = {block.name for block in root.glob("sys/block/sd*")}
     return any(
         read_kernel_file(root / "sys/block" / name / "queue/rotational") == "1"
@@ -73,16 +86,36 @@ def is_rotating(path: Path, root: Path = ROOT) -> bool:
     )
 
 
+def _find_mount(path: Path, root: Path) -> Mount | None:
+    return find_mount(Path(os.path.realpath(path)), read_kernel_file(root / "proc/self/mountinfo"))
+
+
 def _list_source_devices(mount: Mount, root: Path) -> list[Path]:
     """Returns the block devices of a file system that has no device number of its own, as btrfs and FUSE have none."""
-    if not mount.source.startswith("/dev/"):
-        return []
-    name = Path(os.path.realpath(root / mount.source.lstrip("/"))).name
-    for member in root.glob("sys/fs/btrfs/*/devices/*"):
-        if member.name == name:
-            return sorted(device.resolve() for device in member.parent.iterdir())
+    name = _find_kernel_name(mount.source, root)
+    if mount.file_system == "btrfs":
+        candidates = list(root.glob("sys/fs/btrfs/*/devices"))
+        for members in candidates:
+            if len(candidates) == 1 or (name and (members / name).exists()):
+                return sorted(device.resolve() for device in members.iterdir())
     block = root / "sys/class/block" / name
-    return [block.resolve()] if block.exists() else []
+    return [block.resolve()] if name and block.exists() else []
+
+
+def _find_kernel_name(source: str, root: Path) -> str:
+    """Returns the name in /sys of a mount's source, such as "dm-0", or an empty string if it is not in /dev.
+
+    The links in /dev are missing in a container, and under systemd's PrivateDevices.
+    """
+    if not source.startswith("/dev/"):
+        return ""
+    parts = Path(source).parts[2:]
+    # LVM's /dev/GROUP/VOLUME is mapped as GROUP-VOLUME, with the hyphens of both names doubled.
+    mapped = parts[-1] if source.startswith("/dev/mapper/") else "-".join(part.replace("-", "--") for part in parts)
+    for name_file in root.glob("sys/class/block/dm-*/dm/name") if len(parts) > 1 else ():
+        if read_kernel_file(name_file) == mapped:
+            return name_file.parents[1].name
+    return Path(os.path.realpath(root / source.lstrip("/"))).name
 
 
 def _follow_block_device(block: Path, machine: str, layers_left: int) -> Iterator[DiskSet]:

@@ -17,6 +17,8 @@ class Mount:
     file_system: str
     source: str = ""
     """What was mounted, such as a block device, a ZFS dataset or a server's export."""
+    number: str = ""
+    """The file system's device number, as MAJOR:MINOR. Unlike `st_dev`, it is the same for all btrfs subvolumes."""
 
 
 def find_mount(path: Path, mountinfo: str) -> Mount | None:
@@ -24,10 +26,12 @@ def find_mount(path: Path, mountinfo: str) -> Mount | None:
     innermost: Mount | None = None
     for line in mountinfo.splitlines():
         fields, _, source = line.partition(" - ")
-        root, point = map(_unescape, fields.split()[3:5])
+        number, *paths = fields.split()[2:5]
+        root, point = map(_unescape, paths)
         if path.is_relative_to(point) and (innermost is None or point.is_relative_to(innermost.point)):
             file_system, _, rest = source.partition(" ")
-            innermost = Mount(point=point, root=root, file_system=file_system, source=rest.partition(" ")[0])
+            source = rest.partition(" ")[0]
+            innermost = Mount(point=point, root=root, file_system=file_system, source=source, number=number)
     return innermost
 
 

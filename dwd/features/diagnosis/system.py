@@ -13,8 +13,10 @@ import re
 import resource
 from pathlib import Path
 
+from dwd.base.disk_sets import get_disk_name, list_disks
 from dwd.base.units import KIB
 from dwd.features.diagnosis.core.machine import Disk, Process
+from dwd.runtime.disks import find_disk_sets
 from dwd.runtime.mounts import find_mount
 from dwd.runtime.resources import ROOT, cores, memory_bytes, read_kernel_file
 from dwd.runtime.system_errors import count_open_descriptors
@@ -61,10 +63,11 @@ def describe_disk(path: Path, root: Path = ROOT) -> Disk:
     block = (root / "sys/dev/block" / number).resolve()
     if (block / "partition").exists():
         block = block.parent
+    names = sorted(map(get_disk_name, list_disks(find_disk_sets(path, device, "", root))))
     chosen = re.search(r"\[(.+)]", read_kernel_file(block / "queue/scheduler"))
     return Disk(
         path=str(path),
-        name=block.name,
+        name=block.name if block.exists() else "+".join(names),
         file_system=_find_file_system(path.resolve(), root),
         rotational={"0": False, "1": True}.get(read_kernel_file(block / "queue/rotational")),
         scheduler=chosen[1] if chosen else "",

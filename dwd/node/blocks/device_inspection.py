@@ -13,6 +13,7 @@ from dwd.base.system_entries import SYSTEM_ENTRIES
 from dwd.blocks.devices.marker import MARKER, Marker, read_marker
 from dwd.node.blocks.devices import KnownDevice
 from dwd.node.data_dir.starts import StartTokens
+from dwd.runtime.disks import find_file_system_id
 from dwd.runtime.files import Files
 from dwd.runtime.mounts import find_mount
 
@@ -96,7 +97,7 @@ def _find_file_system_id(path: Path) -> int:
     """Returns the id of the path's file system, or that of its nearest existing parent."""
     for directory in (path, *path.parents):
         with suppress(OSError):
-            return directory.stat().st_dev
+            return find_file_system_id(directory)
     return 0
 
 

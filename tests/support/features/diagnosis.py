@@ -226,6 +226,12 @@ FIRING = [
     ("file-system", "critical", "/a is on tmpfs", disk(file_system="tmpfs")),
     ("file-system", "warning", "nfs4", disk(file_system="nfs4")),
     ("file-system", "advice", "overlay", on_loopback(disk(file_system="overlay"))),
+    (
+        "unidentified-disk",
+        "advice",
+        "no disk under /b",
+        second("machines", disks=(DISK, replace(DISK, path="/b", name="overlay 0:45"))),
+    ),
     ("shared-disk", "warning", "sda contains /a, /b", second("machines", disks=(DISK, replace(DISK, path="/b")))),
     ("bulk-fallback", "warning", "n1: no bulk socket for 3 streams from n2: its bulk", without_bulk_socket("port")),
     ("bulk-fallback", "warning", "[rpc] bulk has another value", without_bulk_socket("mode")),

@@ -1,11 +1,12 @@
 """Tests finding the disks under a file system, in a tree that is laid out like /proc and /sys."""
 
 import os
+from pathlib import Path
 
 import pytest
 
-from dwd.base.disk_sets import is_lost_with, list_disks
-from dwd.runtime.disks import find_disk_sets, is_rotating
+from dwd.base.disk_sets import is_identified, is_lost_with, list_disks
+from dwd.runtime.disks import find_disk_sets, find_file_system_id, is_rotating
 
 NO_BLOCK_DEVICE = os.makedev(0, 77)
 
@@ -88,6 +89,37 @@ def test_btrfs_subvolume_is_on_all_disks_of_its_file_system(machine):
     assert list_disks(machine.find()) == {"sda@m", "sdb@m"}
 
 
+def add_btrfs(machine, name):
+    members = machine.root / f"sys/fs/btrfs/uuid-of-{name}/devices"
+    members.mkdir(parents=True)
+    (members / name).symlink_to(machine.paths[name])
+
+
+@pytest.mark.parametrize("source", ["/dev/mapper/my--group-vault", "/dev/my-group/vault", "/dev/dm-0"])
+def test_btrfs_on_a_mapped_device_is_identified_without_dev(machine, source):
+    machine.add("dm-0", on=["sdb1"])
+    (machine.paths["dm-0"] / "dm").mkdir()
+    (machine.paths["dm-0"] / "dm/name").write_text("my--group-vault\n")
+    add_btrfs(machine, "sda1")
+    add_btrfs(machine, "dm-0")
+    machine.mount("btrfs", source)
+    assert list_disks(machine.find()) == {"sdb@m"}
+
+
+def test_btrfs_of_an_unknown_source_is_identified_only_if_it_is_the_only_one(machine):
+    add_btrfs(machine, "sda1")
+    machine.mount("btrfs", "/dev/root")
+    assert list_disks(machine.find()) == {"sda@m"}
+    add_btrfs(machine, "sdb1")
+    (disk,) = list_disks([*machine.find(os.makedev(0, 78)), *machine.find(os.makedev(0, 79))])
+    assert not is_identified(disk)
+
+
+def test_subvolumes_have_the_id_of_their_file_system(machine):
+    (machine.root / "proc/self/mountinfo").write_text("36 35 0:7777 / /proc rw - btrfs /dev/sda1 rw\n")
+    assert find_file_system_id(Path("/proc/sys"), machine.root) == os.makedev(0, 7777)
+
+
 @pytest.mark.parametrize(
     ("file_system", "source", "disk"),
     [
@@ -101,6 +133,13 @@ def test_btrfs_subvolume_is_on_all_disks_of_its_file_system(machine):
 def test_file_system_without_a_block_device_is_named_by_its_source(machine, file_system, source, disk):
     machine.mount(file_system, source)
     assert list_disks(machine.find()) == {disk}
+    assert is_identified(disk)
+
+
+@pytest.mark.parametrize("file_system", ["overlay", "fuse.mergerfs", "virtiofs", "btrfs"])
+def test_file_system_whose_disks_are_hidden_is_not_identified(machine, file_system):
+    machine.mount(file_system, "none")
+    assert not any(map(is_identified, list_disks(machine.find())))
 
 
 @pytest.mark.parametrize(

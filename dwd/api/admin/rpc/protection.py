@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
 from dwd.api.admin.context import AdminContext
+from dwd.base.disk_sets import POOL
 from dwd.base.errors import Unavailable
 from dwd.base.ids import DeviceId, hex_id
 from dwd.base.policy import Policy
@@ -106,8 +107,17 @@ def add_capacity(context: AdminContext, reply: pb.ClusterStatusReply) -> None:
 
 
 def _divide_free_space(infos: Mapping[DeviceId, pb.DeviceInfo]) -> dict[DeviceId, int]:
-    """Splits each file system's free space equally among the devices that share it."""
-    file_systems = {device: (info.node, info.file_system_id or info.id) for device, info in infos.items()}
+    """Splits each file system's free space equally among the devices that share it.
+
+    The datasets of a ZFS pool are separate file systems, but each reports the free space of the whole pool.
+    """
+
+    def find_pool(info: pb.DeviceInfo) -> str:
+        return next((disk for disk_set in info.disks for disk in disk_set.disks if disk.startswith(POOL)), "")
+
+    file_systems = {
+        device: (info.node, find_pool(info) or info.file_system_id or info.id) for device, info in infos.items()
+    }
     sharers = Counter(file_systems.values())
     return {device: info.free_bytes // sharers[file_systems[device]] for device, info in infos.items()}
 

@@ -25,6 +25,7 @@ from dwd.blocks.placement.core.profiles import Profile
 from dwd.blocks.placement.policies import choose_for_layout
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.fragment_check import FragmentCheck
+from dwd.cluster.survival.core.loss import Doubt, Loss
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import BlockCounts, SurvivalSnapshot
 from dwd.cluster.survival.core.verdict import Outcome
@@ -125,13 +126,16 @@ class GoalChecker:
 
     def _describe_shared_disk_risk(self, aim: BucketGoal) -> str:
         """Returns why the bucket's blocks would not survive the loss of a disk that has several devices, or ""."""
-        if not self._shared_disks:
+        if not self._shared_disks and not self._doubts:
             return ""
         fragments = FragmentCheck(replace(self._snapshot, stock=aim.stock), self._model.readable)
         for devices in self._shared_disks:
             if any(finding.outcome is Outcome.LOST for finding in fragments.check(devices)):
                 disk = self._model.hardware.format_disks(devices, ())
                 return f"{len(devices)} devices share {disk}, without which blocks would be unreadable"
+        for doubt in self._doubts:
+            if any(finding.outcome is Outcome.LOST for finding in fragments.check(doubt.worst.devices)):
+                return f"the disk under {doubt.file_systems} cannot be identified, so devices may share it"
         return ""
 
     @cached_property
@@ -143,6 +147,13 @@ class GoalChecker:
         """The sets of several devices that are lost together."""
         together = (self._model.hardware.select_disks([device]).devices for device in sorted(self._model.readable))
         return [devices for devices in dict.fromkeys(together) if len(devices) > 1]
+
+    @cached_property
+    def _doubts(self) -> list[Doubt]:
+        """The losses of one device that can take other devices with them, because a disk is not identified."""
+        losses = (Loss(devices=frozenset({device})) for device in sorted(self._model.readable))
+        doubts = dict.fromkeys(map(self._model.hardware.find_doubt, losses))
+        return [doubt for doubt in doubts if doubt is not None and len(doubt.worst.devices) > 1]
 
     def _describe_quorum_risk(self, analysis: LossAnalysis, aim: BucketGoal) -> str:
         goal = aim.policy.goal

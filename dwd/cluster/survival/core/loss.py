@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Set
 from functools import cached_property
 
-from dwd.base.disk_sets import DiskSet, get_disk_name, is_lost_with, list_disks
+from dwd.base.disk_sets import DiskSet, get_disk_name, get_machine, is_identified, is_lost_with, list_disks
 from dwd.base.frozen import frozen
 from dwd.base.ids import DeviceId, NodeId, hex_id
 from dwd.base.policy import Goal
@@ -37,6 +37,14 @@ class Loss:
             data_dirs=self.data_dirs | other.data_dirs,
             identity_dirs=self.identity_dirs | other.identity_dirs,
         )
+
+
+@frozen
+class Doubt:
+    """`worst` is what would be lost if the `file_systems`, whose disks are not identified, shared the lost disks."""
+
+    file_systems: str
+    worst: Loss
 
 
 class Hardware:
@@ -71,15 +79,32 @@ class Hardware:
 
     def select_disks(self, devices: Collection[DeviceId] = (), data_dirs: Collection[NodeId] = ()) -> Loss:
         """Returns these devices and data directories, and everything else that is lost with their disks."""
-        lost, reports = self.list_disks_under(devices, data_dirs), self._snapshot.nodes or {}
-        on_disks = Loss()
+        asked = Loss(devices=frozenset(devices), data_dirs=frozenset(data_dirs))
+        return asked.merge(self._select_users(self.list_disks_under(devices, data_dirs)))
+
+    def find_doubt(self, loss: Loss) -> Doubt | None:
+        """Returns what else can be lost with the disks of `loss`, if their machine has an unidentified disk."""
+        if not self._unidentified:
+            return None
+        devices = loss.devices - self.list_devices(loss.nodes)
+        lost = self.list_disks_under(devices, loss.data_dirs - loss.nodes)
+        machines = {get_machine(disk) for disk in lost}
+        unidentified = {disk for disk in self._unidentified if get_machine(disk) in machines}
+        anywhere = {get_machine(disk) for disk in unidentified & lost}
+        suspects = unidentified.union(disk for disk in self._users if get_machine(disk) in anywhere)
+        if suspects <= lost:
+            return None
+        names = join_first_few(sorted(map(get_disk_name, unidentified)))
+        return Doubt(file_systems=names, worst=loss.merge(self._select_users(lost | suspects)))
+
+    def _select_users(self, lost: Set[str]) -> Loss:
+        """Returns everything that is lost with these disks."""
+        on_disks, reports = Loss(), self._snapshot.nodes or {}
         for disk in lost:
             on_disks = on_disks.merge(self._users.get(disk, Loss()))
         return Loss(
-            devices=frozenset(devices).union(d for d in on_disks.devices if is_lost_with(self._get_disks(d), lost)),
-            data_dirs=frozenset(data_dirs).union(
-                node for node in on_disks.data_dirs if is_lost_with(reports[node].data_disks, lost)
-            ),
+            devices=frozenset(d for d in on_disks.devices if is_lost_with(self._get_disks(d), lost)),
+            data_dirs=frozenset(node for node in on_disks.data_dirs if is_lost_with(reports[node].data_disks, lost)),
             identity_dirs=frozenset(n for n in on_disks.identity_dirs if is_lost_with(reports[n].identity_disks, lost)),
         )
 
@@ -126,6 +151,10 @@ class Hardware:
     def _get_disks(self, device: DeviceId) -> tuple[DiskSet, ...]:
         space = self._snapshot.spaces.get(device)
         return () if space is None else space.disks
+
+    @cached_property
+    def _unidentified(self) -> list[str]:
+        return [disk for disk in self._users if not is_identified(disk)]
 
     @cached_property
     def _users(self) -> dict[str, Loss]:

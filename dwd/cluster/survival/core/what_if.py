@@ -58,7 +58,20 @@ class WhatIf:
         return Verdict(findings=self.judge(domains.merge(on_disks)).findings, notes=notes)
 
     def judge(self, loss: Loss) -> Verdict:
-        """Judges the loss of exactly these nodes, devices and directories."""
+        """Judges the loss of these nodes, devices and directories.
+
+        The outcome is UNKNOWN if it depends on whether they share a disk that is not identified.
+        """
+        verdict = self._judge_exactly(loss)
+        if verdict.outcome is Outcome.LOST or (doubt := self.hardware.find_doubt(loss)) is None:
+            return verdict
+        worst = self._judge_exactly(doubt.worst)
+        if _summarize(worst) == _summarize(verdict):
+            return verdict
+        text = f"the disk under {doubt.file_systems} cannot be identified; if it is shared, {worst.reason}"
+        return Verdict(findings=(*verdict.findings, Finding(outcome=Outcome.UNKNOWN, need=Need.NODES, text=text)))
+
+    def _judge_exactly(self, loss: Loss) -> Verdict:
         verdict = Verdict(findings=tuple(self._check_without(loss, loss.stopped)))
         if (damaged := loss.stopped - loss.nodes) and verdict.outcome in {Outcome.UNKNOWN, Outcome.LOST}:
             remedies = (self._check_after_restoring(loss, damaged), self._check_after_reinstalling(loss, damaged))
@@ -127,3 +140,8 @@ class WhatIf:
                 text="every remaining node is failed over, and serves no clients",
                 commands=tuple(f"dwctl failover node {quote_for_shell(name)} --return" for name in names),
             )
+
+
+def _summarize(verdict: Verdict) -> tuple[Outcome, bool, tuple[str, ...]]:
+    """Returns what a verdict promises, without its reasons."""
+    return verdict.outcome, verdict.reads_continue, verdict.commands

@@ -22,7 +22,7 @@ class Disk:
     holds_log: bool = False
     """True for the node's data directory, which holds the Raft log. False for a device that stores object data."""
     name: str = ""
-    """The name of the whole disk, such as "sda", or else the file system's device number."""
+    """The name of the whole disk, such as "sda", or of the pool or server. See also `disk_sets.is_identified`."""
     file_system: str = ""
     rotational: bool | None = None
     scheduler: str = ""

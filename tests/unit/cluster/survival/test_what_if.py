@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from dwd.api.admin.rpc.status import add_uncounted_losses
+from dwd.base.disk_sets import DiskSet
 from dwd.base.ids import CONTROL_GROUP
 from dwd.base.policy import Goal, Policy
 from dwd.cluster.decommission.core.departure import plan_departure
@@ -109,6 +110,36 @@ async def test_disk_of_a_node_that_does_not_report_its_disks_is_unknown():
     snapshot = replace(snapshot, spaces={**snapshot.spaces, 100: replace(snapshot.spaces[100], disks=())})
     assert WhatIf(snapshot).ask(Loss(), devices=[100]).outcome is Outcome.UNKNOWN
     assert judge(snapshot, 1).outcome is Outcome.SERVES
+
+
+def put_on_disks(snapshot, disks):
+    """Returns the snapshot with each of these devices on the named disk."""
+    moved = {d: replace(snapshot.spaces[d], disks=(DiskSet(disks=frozenset({disk})),)) for d, disk in disks.items()}
+    return replace(snapshot, spaces={**snapshot.spaces, **moved})
+
+
+@pytest.mark.parametrize("device", [100, 101])
+async def test_outcome_is_unknown_when_both_copies_may_be_on_an_unidentified_disk(device):
+    snapshot = (await build_world(1, disks=(1, 2))).take_snapshot()
+    snapshot = put_on_disks(snapshot, {100: "sda@m", 101: "fuse.mergerfs 0:45@m"})
+    verdict = WhatIf(snapshot).ask(Loss(), devices=[device])
+    assert verdict.outcome is Outcome.UNKNOWN
+    assert "fuse.mergerfs 0:45 cannot be identified" in verdict.reason
+    goal = BucketGoal(bucket="b", policy=Policy(goal=Goal.DEVICE), shards=(SHARD,), stock=snapshot.stock)
+    assert "cannot be identified" in GoalChecker(snapshot).check_goal(goal).reason
+
+
+async def test_devices_on_one_unidentified_file_system_are_lost_together():
+    snapshot = (await build_world(1, disks=(1, 2))).take_snapshot()
+    snapshot = put_on_disks(snapshot, {100: "overlay 0:45@m", 101: "overlay 0:45@m"})
+    assert WhatIf(snapshot).ask(Loss(), devices=[100]).outcome is Outcome.LOST
+
+
+async def test_unidentified_disks_change_nothing_when_the_whole_machine_may_be_lost():
+    snapshot = (await build_world(3, disks=(1, 2))).take_snapshot()
+    disks = {view.device: f"virtiofs 0:{view.device}@{view.node}" for view in snapshot.devices}
+    losses = judge_single_losses(WhatIf(put_on_disks(snapshot, disks)))
+    assert {worst.verdict.outcome for worst in losses} == {Outcome.SERVES}
 
 
 async def test_metadata_disk_of_one_node_is_recoverable_only_with_a_current_copy_and_the_key():

@@ -87,6 +87,7 @@ QUIET = [
     ("disk-full", disk(holds_log=True, free=GIB // 4, total=GIB)),
     ("file-system", disk(file_system="zfs")),
     ("shared-disk", disk(name=LOG.name)),
+    ("unidentified-disk", disk(name="overlay 0:45")),
     ("bulk-fallback", second("machines", bulk_sockets_max=128)),
     ("fast-path", disk(fallbacks=("reflink",))),
     ("silent-device", second("devices", state="rebuilding")),

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
+from dwd.base.disk_sets import is_identified
 from dwd.base.limits import disk_reserve_bytes
 from dwd.base.units import counted, format_bytes, format_duration, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
@@ -118,6 +119,21 @@ def shared_disk(facts: Facts) -> Iterator[DoctorFinding]:
 
 
 @check(
+    "unidentified-disk",
+    "The disk under a device cannot be identified",
+    "The device may fail together with the node's other devices, so the outcome of losing one of them can be unknown.",
+    Source.MACHINES,
+)
+def unidentified_disk(facts: Facts) -> Iterator[DoctorFinding]:
+    for machine in facts.machines:
+        devices = [disk for disk in machine.disks if disk.name and not disk.holds_log]
+        paths = [disk.path for disk in devices if not is_identified(disk.name)]
+        if paths and len({disk.name for disk in devices}) > 1:
+            command = "dwctl device drain DEVICE # after adding a device that is directly on a disk, with /sys visible"
+            yield advice(machine.node, f"Linux shows no disk under {join_first_few(paths)}", command)
+
+
+@check(
     "silent-device",
     "A device or disk is unavailable",
     "Reads must reconstruct its data, and writes hand its fragments off to other devices.",
@@ -178,4 +194,14 @@ def _list_distinct_disks(facts: Facts) -> Iterator[tuple[str, Disk]]:
                 yield machine.node, disk
 
 
-CHECKS = (slow_sync, scheduler, disk_full, file_system, shared_disk, silent_device, device_errors, scrub_late)
+CHECKS = (
+    slow_sync,
+    scheduler,
+    disk_full,
+    file_system,
+    shared_disk,
+    unidentified_disk,
+    silent_device,
+    device_errors,
+    scrub_late,
+)
