@@ -5,15 +5,15 @@ grpc takes a quarter of a second to import, so this module is imported only by c
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import Any, TypeVar
 
 import grpc
 
 from dwctl.context import ClusterContext
-from dwctl.credentials import load_credentials, read_authority, read_token
-from dwctl.dial import Dial
+from dwctl.credentials import load_credentials, now_unix_ms, read_authority, read_token
+from dwctl.dial import Answering, Dial
 from dwctl.dry_run import stop_if_dry_run
 from dwctl.invocation import current_invocation
 from dwctl.output import chosen_output
@@ -113,8 +113,8 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
     addresses = [n.grpc for n in context.nodes]
     fenced: list[str] = []
     too_old: list[str] = []
-    with closing(Dial(addresses, credentials, channel_options())) as dial:
-        for node in dial.find_responsive_nodes():
+    with closing(_dial_nodes(context, credentials)) as nodes:
+        for node in nodes:
             # A node that holds nothing yet says 0 and is passed over too: another one knows more.
             if context.recovery_epoch and node.epoch < context.recovery_epoch:
                 fenced.append(node.address)
@@ -148,6 +148,15 @@ def connect(context: ClusterContext, since: str = "", *, warned: set[str] | None
     from dwctl.probe import diagnose_unreachable
 
     raise diagnose_unreachable(addresses, identity)
+
+
+def _dial_nodes(context: ClusterContext, credentials: grpc.ChannelCredentials) -> Generator[Answering, None, None]:
+    """Yields the nodes that respond. The context's first node gets its full timeout before any other is tried."""
+    first = context.find_first_node(now_unix_ms())
+    others = [node.grpc for node in context.nodes if node.grpc != first]
+    for addresses in ([first], others) if first else (others,):
+        with closing(Dial(addresses, credentials, channel_options())) as dial:
+            yield from dial.find_responsive_nodes()
 
 
 def channel_options() -> list[tuple[str, Any]]:

@@ -21,6 +21,7 @@ from dwctl.files import write_atomically
 from dwd.base.client_variables import CONTEXT_VARIABLE
 from dwd.base.errors import DwError, InvalidArgument, NotFound
 from dwd.base.frozen import frozen
+from dwd.base.rescue_hint import ISSUE_COMMAND
 from dwd.base.user_files import read_text
 
 
@@ -58,6 +59,17 @@ class ClusterContext:
         """
         return int(self.document.get("recovery_epoch", 0))
 
+    def find_first_node(self, now_ms: int) -> str:
+        """Returns the address of the node to try before all others, or an empty string.
+
+        `dwd operator-issue` names its own node while there is no quorum, because no other accepts the certificate yet.
+        """
+        match self.document.get("first_node"):
+            case {"grpc": str(address), "until_unix_ms": int(until_ms)} if now_ms < until_ms:
+                return address
+            case _:
+                return ""
+
     def with_addresses_first(self, addresses: Iterable[str]) -> ClusterContext:
         """Returns a copy of this context that tries `addresses` first."""
         entries = [NodeEntry(id="", name=address, grpc=address, s3="", admin="", data_dir="") for address in addresses]
@@ -82,7 +94,8 @@ def find_cluster(chosen: str | None) -> ClusterContext:
             "no cluster is selected",
             hint=(
                 "run `dwctl context use DIR` with the operator directory from `dwd init`, `dwctl dev up` to "
-                "create a test cluster, or `dwctl context list` to see the known contexts"
+                "create a test cluster, or `dwctl context list` to see the known contexts; if that directory is "
+                f"lost, run `{ISSUE_COMMAND}` as root on a node"
             ),
         )
     return read_cluster(resolve_cluster_file(wanted))

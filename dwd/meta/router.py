@@ -21,6 +21,7 @@ from dwd.base.errors import (
     WrongShard,
 )
 from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId
+from dwd.base.rescue_hint import WITHOUT_KEY
 from dwd.meta.core.control.rows import Liveness
 from dwd.meta.core.outcome import Outcome
 from dwd.meta.core.query import Query
@@ -237,6 +238,7 @@ class Router:
                 group=group,
                 hint=(
                     "start the unreachable nodes; if most voters are permanently lost, run `dwctl cluster recover plan`"
+                    f"; {WITHOUT_KEY}"
                 ),
             ) from attempts.error
         attempts.hinted.clear()

@@ -265,8 +265,10 @@ def operator_issue(
 ) -> None:
     """Replace an operator's expired or lost certificate, using the local daemon.
 
-    Run it on a node as root or as the daemon's user. It authenticates with the node's key.
+    Run it on a node as root or as the daemon's user. It authenticates with the node's key. It needs no quorum, so
+    the certificate can be used for `dwctl cluster recover`.
     """
+    from dwd.base.units import format_time
     from dwd.node.config.load import load
     from dwd.node.identity.operator_issue import issue_operator_certificate
     from dwd.runtime.clock import SystemClock
@@ -278,15 +280,18 @@ def operator_issue(
         "role": issued.role,
         "ends_unix_ms": issued.expires_unix_ms,
         "directory": str(out),
+        "local_until_unix_ms": issued.local_until_unix_ms,
     }
-    print_line(
-        json.dumps(facts)
-        if as_json
-        else (
-            f"issued a certificate for operator {issued.name} with role {issued.role}\nnext: dwctl context use "
-            f"{quote_for_shell(out)}"
+    lines = [f"issued a certificate for operator {issued.name} with role {issued.role}"]
+    if issued.local_until_unix_ms:
+        lines += (
+            f"the cluster has no quorum, so only this node accepts it, until {format_time(issued.local_until_unix_ms)}",
+            "once the quorum is back, it becomes an ordinary operator; the audit log records both",
         )
-    )
+    lines.append(f"next: dwctl context use {quote_for_shell(out)}")
+    if issued.local_until_unix_ms:
+        lines.append("then, if the other nodes are permanently lost: dwctl cluster recover plan")
+    print_line(json.dumps(facts) if as_json else "\n".join(lines))
 
 
 @app.command("check-config")

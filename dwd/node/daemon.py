@@ -23,8 +23,10 @@ from functools import partial
 import structlog
 
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.base.errors import DwError
 from dwd.base.ids import hex_id
+from dwd.features.context import FeatureContext
 from dwd.node.background import Background
 from dwd.node.collector import MetricsPush, export_traces
 from dwd.node.config.settings import Settings
@@ -232,12 +234,13 @@ class Daemon:
             await asyncio.sleep(self._notifier.ping_seconds)
 
 
-def _finish_recoveries(tasks: Tasks, context: AdminContext, epochs: Epochs, *, mirror_is_newer: bool) -> None:
+def _finish_recoveries(tasks: Tasks, context: FeatureContext, epochs: Epochs, *, mirror_is_newer: bool) -> None:
     async def finish() -> None:
         await finish_restore(context, epochs.last_executed_order, mirror_is_newer=mirror_is_newer)
         await finish_abandoned_recoveries(context, epochs)
 
     _ = tasks.spawn(finish(), name="recovery")
+    _ = tasks.spawn(context.get(EmergencyOperators).register_all(context), name="emergency operators")
 
 
 async def _require_current_metadata(context: NodeContext, network: Network, storage: Storage) -> None:

@@ -8,6 +8,7 @@ from functools import partial
 
 import structlog
 
+from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.base.errors import Conflict
 from dwd.base.frozen import frozen
 from dwd.base.ids import NodeId, hex_id
@@ -77,7 +78,9 @@ class Network:
     async def open(cls, node_context: NodeContext) -> AsyncIterator[Network]:
         node_id = node_context.identity.node_id
         address_table = AddressTable(node_id, node_context.files, node_context.paths.addresses, node_context.clock)
-        membership = Membership(node_id, load_peers(node_context.files, node_context.paths), address_table.hints)
+        files, paths = node_context.files, node_context.paths
+        emergency = EmergencyOperators(files, paths.emergency_operators, node_context.clock)
+        membership = Membership(node_id, load_peers(files, paths), address_table.hints, emergency)
         async with node_context.ports.ways(node_id, membership) as directory:
             network = cls._assemble(directory, node_context, membership, address_table)
             unwatch = OPERATORS_LEFT.watch(lambda: _measure_operator_expiry(membership, node_context.clock.unix_ms()))

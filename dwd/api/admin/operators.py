@@ -13,12 +13,22 @@ import structlog
 
 from dwd.api.admin import scopes
 from dwd.api.admin.context import AdminContext
+from dwd.api.admin.emergency_operators import EmergencyOperator, EmergencyOperators
 from dwd.api.admin.joins import open_cluster_authority
 from dwd.api.admin.version_wait import propose
 from dwd.api.plugins.access import role_name
-from dwd.base.errors import DeadlineExceeded, InvalidArgument, NotFound, OutcomeUnknown, PermissionDenied, Unavailable
+from dwd.base.errors import (
+    Conflict,
+    DeadlineExceeded,
+    InvalidArgument,
+    NotFound,
+    OutcomeUnknown,
+    PermissionDenied,
+    SafetyRefused,
+    Unavailable,
+)
 from dwd.base.frozen import frozen
-from dwd.base.ids import hex_id, stamp_ms
+from dwd.base.ids import hex_id, stamp_from_unix_ms, stamp_ms
 from dwd.base.units import format_time_left
 from dwd.meta.core.control.commands import AddOperator, RenewOperator, RevokeOperator
 from dwd.meta.core.control.queries import ListOperators, OperatorsAnswer, Topology
@@ -28,7 +38,7 @@ from dwd.net.pki.renewal import WARN, Alarm, Life, get_expiry_alarm
 from dwd.net.pki.trust import build_ca_bundle
 
 EMERGENCY = timedelta(days=1)
-"""The lifetime of a certificate issued while the control group has no quorum."""
+"""How long a certificate that was issued without a quorum works, unless the quorum returns."""
 ISSUE_SECONDS = 10.0
 ROLES = {role_name(role): role for role in Role}
 _log = structlog.get_logger("dwd.admin")
@@ -42,6 +52,8 @@ class Issued:
     certificate: bytes = field(repr=False)
     authority: bytes = field(repr=False)
     topology: Topology
+    local_until_unix_ms: int = 0
+    """If not 0, only this node admits the operator, until this time or until the quorum is back."""
 
 
 def parse_role(name: str) -> Role:
@@ -107,14 +119,23 @@ async def revoke_operator(context: AdminContext, name: str, *, by: str) -> Opera
     return await find_operator(context, name)
 
 
-async def issue_operator(context: AdminContext, peer: Peer, name: str, role_wanted: str, request: bytes) -> Issued:
+async def issue_operator(
+    context: AdminContext,
+    peer: Peer,
+    name: str,
+    role_wanted: str,
+    request: bytes,
+    emergency: EmergencyOperators | None = None,
+) -> Issued:
     """Issues a new certificate to an operator whose certificate has expired or was lost.
 
     The caller must authenticate with this node's key. A new operator key invalidates the old one. An operator who is
     restricted to certain buckets stays restricted, even after a revocation, unless they become an admin.
 
-    While the control group has no quorum, the change cannot be committed. An operator whose key is unchanged then gets
-    a one-day certificate, with which to recover the cluster. Raises PermissionDenied, InvalidArgument or SafetyRefused.
+    While the control group has no quorum, the change cannot be committed. An operator whose key and role are unchanged
+    then gets a one-day certificate, with which to recover the cluster. Any other is admitted by `emergency`.
+
+    Raises PermissionDenied, InvalidArgument, Conflict or SafetyRefused.
     """
     if peer.node_id != context.node:
         raise PermissionDenied(
@@ -135,8 +156,10 @@ async def issue_operator(context: AdminContext, peer: Peer, name: str, role_want
             await scopes.store_scope(context, name, signed.peer.key, role, scope)
         await propose(context, _build_add_command(signed, role, added_by, replace=True), deadline=deadline)
     except (Unavailable, DeadlineExceeded, OutcomeUnknown):
-        if old is None or old.key not in {b"", signed.peer.key} or old.standing is not Standing.ENABLED:
-            raise
+        if old is None or old.key not in {b"", signed.peer.key} or (old.standing, old.role) != (Standing.ENABLED, role):
+            if emergency is None:
+                raise
+            return await _admit_without_quorum(context, emergency, signed, role, old, added_by)
         _log.warning(
             "operator certificate issued for one day: control group is unavailable", operator=name, by=added_by
         )
@@ -208,6 +231,64 @@ def _sign_certificate(context: AdminContext, name: str, request: bytes, lasting:
         authority=build_ca_bundle(topology.authorities()),
         topology=topology,
     )
+
+
+async def _admit_without_quorum(
+    context: AdminContext,
+    emergency: EmergencyOperators,
+    signed: _SignedCertificate,
+    role: Role,
+    old: OperatorRow | None,
+    added_by: str,
+) -> Issued:
+    """The certificate has the usual lifetime, because it is of no use without the entry or a row in the cluster."""
+    now, peer = context.clock.unix_ms(), signed.peer
+    if old is not None:
+        _require_replaceable(context, old, peer.key, role)
+    entry = EmergencyOperator(
+        name=peer.name,
+        role=role,
+        key=peer.key,
+        added_by=f"{added_by}, without a quorum",
+        issued_unix_ms=max(now, stamp_ms(old.changed)) if old is not None else now,
+        until_unix_ms=min(now + int(EMERGENCY.total_seconds() * 1000), peer.expires_unix_ms),
+        certificate_ends_unix_ms=peer.expires_unix_ms,
+    )
+    await emergency.admit(context, entry)
+    row = OperatorRow(
+        name=peer.name,
+        role=role,
+        key=peer.key,
+        expires_unix_ms=peer.expires_unix_ms,
+        standing=Standing.ENABLED,
+        created=stamp_from_unix_ms(now),
+        changed=stamp_from_unix_ms(now),
+        added_by=entry.added_by,
+    )
+    return Issued(
+        row=row,
+        certificate=signed.certificate,
+        authority=signed.authority,
+        topology=signed.topology,
+        local_until_unix_ms=entry.until_unix_ms,
+    )
+
+
+def _require_replaceable(context: AdminContext, old: OperatorRow, key: bytes, role: Role) -> None:
+    """Refuses what the control group would refuse later, and what only the control group can restrict."""
+    if old.standing is not Standing.ENABLED and old.key == key:
+        message = f"operator {old.name} was revoked with this very key"
+        raise Conflict("meta.operator_key_revoked", message, hint="make a new key: give another --out directory")
+    if role is Role.ADMIN:
+        return
+    hint = "to recover the cluster, use a new name with --role admin"
+    if scopes.scope_of(context.meta.view, old.name, old.key):
+        message = f"operator {old.name} is restricted to buckets, and cannot be changed without a quorum"
+        raise Conflict("operator.scope", message, hint=hint)
+    now, rows = context.clock.unix_ms(), context.meta.view.operators().operators
+    admins = {row.name for row in rows if row.role is Role.ADMIN and get_operator_state(row, now) == "active"}
+    if old.role is Role.ADMIN and old.standing is Standing.ENABLED and not admins - {old.name}:
+        raise SafetyRefused("meta.last_admin", f"operator {old.name} is the last admin", hint=hint)
 
 
 def _build_add_command(signed: _SignedCertificate, role: Role, added_by: str, *, replace: bool) -> AddOperator:

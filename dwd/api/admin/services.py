@@ -302,7 +302,7 @@ BUILT_IN_SERVICES = (
     Service(
         name="Operators",
         proto="operators",
-        build="dwd.api.admin.rpc.operators:OperatorsServicer",
+        build="dwd.node.serving.operators:build_operators_servicer",
         access={
             "AddOperator": ADMIN,
             "ListOperators": STATUS,

@@ -38,8 +38,8 @@ async def issue_operator_certificate(
 ) -> IssuedDirectory:
     """Obtains a certificate for an operator, and writes the files that dwctl needs to connect into `out`.
 
-    An empty `role` keeps the operator's current one. Raises NotFound (no node here), Unavailable (the daemon is stopped
-    or has no quorum), InvalidArgument, or SafetyRefused (the last admin would be demoted).
+    An empty `role` keeps the operator's current one. Raises NotFound (no node here), Unavailable (the daemon is
+    stopped), InvalidArgument, Conflict, or SafetyRefused (the last admin would be demoted).
     """
     identity = identities.load(paths_of(settings).identity, clock=clock)
     key_file = out / "operator.key"
@@ -57,7 +57,10 @@ async def issue_operator_certificate(
         raise Unavailable(
             error.code,
             error.message,
-            hint=f"start this node's daemon first; it must be reachable at {settings.advertise}",
+            hint=(
+                "start this node's daemon first, for example with `systemctl start --no-block dwd`; it needs no "
+                f"quorum, but must be reachable at {settings.advertise}"
+            ),
         ) from error
     here = {hex_id(identity.node_id): _list_own_addresses(settings)}
     document: dict[str, Any] = {
@@ -69,7 +72,14 @@ async def issue_operator_certificate(
     write_private(key_file, key)
     write_private(out / "authority.pem", admitted.authority)
     write_private(out / "operator.pem", admitted.certificate)
-    if not _is_dwctl_context_file(out / "cluster.json"):
+    existing = _read_dwctl_context(out / "cluster.json")
+    document = existing or document
+    if admitted.local_until_unix_ms:
+        document = {
+            **document,
+            "first_node": {"grpc": str(settings.advertise), "until_unix_ms": admitted.local_until_unix_ms},
+        }
+    if document != existing:
         write_private(out / "cluster.json", json.dumps(document, indent=2).encode() + b"\n")
     return IssuedDirectory(directory=out, admitted=admitted)
 
@@ -80,12 +90,13 @@ def _list_own_addresses(settings: Settings) -> dict[str, str]:
     return {name: str(address) for name, address in addresses.items() if address.port}
 
 
-def _is_dwctl_context_file(path: Path) -> bool:
-    """Returns whether the file already holds dwctl's connection settings.
+def _read_dwctl_context(path: Path) -> dict[str, Any] | None:
+    """Returns dwctl's connection settings, if the file already holds some.
 
     Such a file is kept, since it may have more details than a new one would.
     """
     try:
-        return "operator" in json.loads(read_text(path))
-    except (OSError, ValueError, TypeError, DwError):
-        return False
+        document = json.loads(read_text(path))
+    except (OSError, ValueError, DwError):
+        return None
+    return document if isinstance(document, dict) and "operator" in document else None

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import assert_never
 
+from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.api.plugins.access import NODE_SERVICES, Access
 from dwd.api.plugins.registry import METHODS, require_may_call
 from dwd.base.errors import NotFound, PermissionDenied
@@ -31,8 +32,15 @@ class Membership:
     Call `update` whenever the control state changes.
     """
 
-    def __init__(self, own: NodeId, peers: Mapping[NodeId, str], hints: Hints | None = None) -> None:
+    def __init__(
+        self,
+        own: NodeId,
+        peers: Mapping[NodeId, str],
+        hints: Hints | None = None,
+        emergency: EmergencyOperators | None = None,
+    ) -> None:
         self._own = own
+        self.emergency = emergency
         self._addresses = dict(peers)
         self._hints = Hints(own) if hints is None else hints
         self._hints.set_committed(self._addresses)
@@ -106,6 +114,8 @@ class Membership:
         if self._operators is None:
             return Role.ADMIN
         row = self._operators.get(peer.name)
+        if self.emergency is not None and (role := self.emergency.find_role(peer, row)) is not None:
+            return role
         if row is None:
             raise PermissionDenied("operator.unknown", f"{peer} is not an operator of this cluster", hint=ADMITTED_BY)
         if row.standing is not Standing.ENABLED:

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
+from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.api.admin.rpc.handlers import AdminHandlers
 from dwd.api.admin.rpc.middleware.interceptor import GrpcInterceptor
 from dwd.api.admin.scopes import require_scope
@@ -73,6 +74,7 @@ class Listeners:
             background.healing.pacing.lag = lag.sustained_seconds
             worker_pool = WorkerPool(node_context, metadata)
             context = build_feature_context(background, worker_pool, lag, shutdown, feature_stack)
+            context.components[EmergencyOperators] = background.network.membership.emergency
             for name, check in (start_checks or {}).items():
                 context.health.add_startup_check(name, check)
             register_setting_fields()

@@ -617,7 +617,7 @@ class AdminMethods(ABC):
         return self._call('regions', 'Regions', 'InviteRegion', {'name': name, 'witness': witness, 'priority': priority, 'minutes': minutes}, changing=True)
 
     def issue_operator(self, *, name: str | None = None, role: str | None = None, certificate_request: bytes | None = None, buckets: Iterable[str] | None = None) -> operators_pb2.IssuedOperator:
-        'Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this method, so the caller needs read access to the node\'s key.\n\ncertificate_request: A certificate signing request, in PEM format.\n\nbuckets: Restricts the operator to these buckets. A pattern such as "team-*" matches all names with that prefix.'
+        'Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this method, so the caller needs read access to the node\'s key. It also works without a quorum.\n\ncertificate_request: A certificate signing request, in PEM format.\n\nbuckets: Restricts the operator to these buckets. A pattern such as "team-*" matches all names with that prefix.'
         return self._call('operators', 'Operators', 'IssueOperator', {'name': name, 'role': role, 'certificate_request': certificate_request, 'buckets': buckets}, changing=True)
 
     def join(self, *, name: str | None = None, node_id: str | None = None, certificate_request: bytes | None = None, sealing_key: bytes | None = None, grpc: str | None = None, s3: str | None = None, admin: str | None = None, region: str | None = None, zone: str | None = None, rack: str | None = None, version_newest: int | None = None) -> admin_pb2.JoinReply:

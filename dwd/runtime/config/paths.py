@@ -25,6 +25,9 @@ data_dir/      node.json           the cluster and node that own this data, and 
                downtimes.json      when the node seemed to be down before each start with disks missing; used to detect
                                    a rolled-back data_dir later (dwd.node.metadata_copy.downtimes)
                recovery.json       counts the cluster's recoveries from quorum loss (dwd.raft.quorum_loss.epochs)
+               emergency-operators.json
+                                   the operators that were issued here without a quorum, until it is back
+                                   (dwd.api.admin.emergency_operators)
                set-aside/          the replicas that `dwd rejoin` took out of use (dwd.node.set_aside)
                outage.json         records a sent alert that the control group has no quorum (dwd.features.alerting)
                migrations/         the offline migrations that were applied here (dwd.features.upgrade.offline.history)
@@ -144,6 +147,10 @@ class Paths:
     @property
     def recovery(self) -> Path:
         return self.data / "recovery.json"
+
+    @property
+    def emergency_operators(self) -> Path:
+        return self.data / "emergency-operators.json"
 
     @property
     def set_aside(self) -> Path:

@@ -29,6 +29,8 @@ class OperatorGrant:
     nodes: tuple[dict[str, str], ...]
     certificate: bytes = field(repr=False)
     authority: bytes = field(repr=False)
+    local_until_unix_ms: int = 0
+    """If not 0, the cluster has no quorum. Only this node admits the operator, until then or until it is back."""
 
 
 class _FixedDirectory:
@@ -60,4 +62,5 @@ async def ask_for_operator(
         nodes=tuple({"id": n.id, "name": n.name, "grpc": n.grpc, "s3": n.s3, "admin": n.admin} for n in reply.nodes),
         certificate=reply.certificate,
         authority=reply.authority,
+        local_until_unix_ms=reply.local_until_unix_ms,
     )

@@ -9,6 +9,7 @@ from dwd.api.admin.context import OPERATION_SECONDS, AdminContext
 from dwd.api.admin.rpc.raft_status import fetch_raft_status
 from dwd.base.errors import Unavailable
 from dwd.base.ids import GroupId, NodeId, parse_hex_id
+from dwd.base.rescue_hint import WITHOUT_KEY
 from dwd.net.pki.peers import PeerKind
 from dwd.net.rpc.guard import peer_of
 from dwd.pb.admin.v1 import consensus_pb2_grpc
@@ -47,7 +48,7 @@ async def run_on_leader(
             f"group {group} currently has no leader",
             hint=(
                 f"check `dwctl raft status {group}` and retry; if a majority of its voters is permanently lost, "
-                "run `dwctl cluster recover plan`"
+                f"run `dwctl cluster recover plan`; {WITHOUT_KEY}"
             ),
         )
     return await there(stub_of(context, leader), OPERATION_SECONDS)

@@ -6,6 +6,8 @@ It converts gRPC messages, and delegates the work to `dwd.api.admin.operators`.
 from __future__ import annotations
 
 from dwd.api.admin import operators
+from dwd.api.admin.context import AdminContext
+from dwd.api.admin.emergency_operators import EmergencyOperators
 from dwd.api.admin.rpc.base import Context, Servicer
 from dwd.api.admin.scopes import scope_of
 from dwd.api.plugins.access import role_name
@@ -18,6 +20,10 @@ from dwd.pb.admin.v1 import operators_pb2_grpc
 
 
 class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
+    def __init__(self, context: AdminContext, emergency: EmergencyOperators | None = None) -> None:
+        super().__init__(context)
+        self._emergency = emergency
+
     async def AddOperator(self, request: pb.AddOperatorRequest, context: Context) -> pb.IssuedOperator:
         issued = await operators.add_operator(
             self._context,
@@ -57,7 +63,7 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
         """Issues a new certificate to an operator whose certificate has expired or was lost."""
         peer, csr = peer_of(context), request.certificate_request
         return self._describe_issued(
-            await operators.issue_operator(self._context, peer, request.name, request.role, csr)
+            await operators.issue_operator(self._context, peer, request.name, request.role, csr, self._emergency)
         )
 
     def _describe_operator(self, row: OperatorRow, now_ms: int) -> pb.OperatorInfo:
@@ -71,6 +77,7 @@ class OperatorsServicer(Servicer, operators_pb2_grpc.OperatorsServicer):
             operator=self._describe_operator(issued.row, self._context.clock.unix_ms()),
             certificate=issued.certificate,
             authority=issued.authority,
+            local_until_unix_ms=issued.local_until_unix_ms,
             cluster_name=cluster.name if cluster is not None else "",
             nodes=[
                 pb.Place(

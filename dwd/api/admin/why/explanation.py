@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from dwd.base.frozen import frozen
+from dwd.base.rescue_hint import WITHOUT_KEY
 from dwd.meta.core.control.events.commands import EventRow
 
-RECOVER = "if a majority of a group's voters is permanently lost: dwctl cluster recover plan"
+RECOVER = f"if a majority of a group's voters is permanently lost: dwctl cluster recover plan # {WITHOUT_KEY}"
 
 
 @frozen

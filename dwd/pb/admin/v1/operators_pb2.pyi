@@ -115,11 +115,16 @@ class IssuedOperator(_message.Message):
     AUTHORITY_FIELD_NUMBER: _builtins.int
     CLUSTER_NAME_FIELD_NUMBER: _builtins.int
     NODES_FIELD_NUMBER: _builtins.int
+    LOCAL_UNTIL_UNIX_MS_FIELD_NUMBER: _builtins.int
     certificate: _builtins.bytes
     """The operator certificate, in PEM format."""
     authority: _builtins.bytes
     """All trusted CA certificates, in PEM format."""
     cluster_name: _builtins.str
+    local_until_unix_ms: _builtins.int
+    """Set if the certificate was issued without a quorum. Only the issuing node accepts it, and only until this time. If
+    the quorum returns before then, it becomes an ordinary operator's certificate.
+    """
     @_builtins.property
     def operator(self) -> Global___OperatorInfo: ...
     @_builtins.property
@@ -132,10 +137,11 @@ class IssuedOperator(_message.Message):
         authority: _builtins.bytes = ...,
         cluster_name: _builtins.str = ...,
         nodes: _abc.Iterable[Global___Place] | None = ...,
+        local_until_unix_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["operator", b"operator"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "cluster_name", b"cluster_name", "nodes", b"nodes", "operator", b"operator"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["authority", b"authority", "certificate", b"certificate", "cluster_name", b"cluster_name", "local_until_unix_ms", b"local_until_unix_ms", "nodes", b"nodes", "operator", b"operator"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

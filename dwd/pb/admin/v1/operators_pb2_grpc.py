@@ -107,7 +107,7 @@ class OperatorsServicer:
 
     def IssueOperator(self, request, context):
         """Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this
-        method, so the caller needs read access to the node's key.
+        method, so the caller needs read access to the node's key. It also works without a quorum.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

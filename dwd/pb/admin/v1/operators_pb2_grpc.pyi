@@ -47,7 +47,7 @@ class OperatorsStub:
     WhoAmI: _grpc.UnaryUnaryMultiCallable[_operators_pb2.WhoAmIRequest, _operators_pb2.WhoAmIReply]
     IssueOperator: _grpc.UnaryUnaryMultiCallable[_operators_pb2.AddOperatorRequest, _operators_pb2.IssuedOperator]
     """Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this
-    method, so the caller needs read access to the node's key.
+    method, so the caller needs read access to the node's key. It also works without a quorum.
     """
 
 @_typing.type_check_only
@@ -67,7 +67,7 @@ class OperatorsAsyncStub(OperatorsStub):
     WhoAmI: _aio.UnaryUnaryMultiCallable[_operators_pb2.WhoAmIRequest, _operators_pb2.WhoAmIReply]  # type: ignore[assignment]
     IssueOperator: _aio.UnaryUnaryMultiCallable[_operators_pb2.AddOperatorRequest, _operators_pb2.IssuedOperator]  # type: ignore[assignment]
     """Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this
-    method, so the caller needs read access to the node's key.
+    method, so the caller needs read access to the node's key. It also works without a quorum.
     """
 
 class OperatorsServicer(metaclass=_abc_1.ABCMeta):
@@ -120,7 +120,7 @@ class OperatorsServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_operators_pb2.IssuedOperator, _abc.Awaitable[_operators_pb2.IssuedOperator]]:
         """Issues a certificate to an operator whose certificate has expired or was lost. Only the node itself can call this
-        method, so the caller needs read access to the node's key.
+        method, so the caller needs read access to the node's key. It also works without a quorum.
         """
 
 def add_OperatorsServicer_to_server(servicer: OperatorsServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 
+from dwd.base.rescue_hint import WITHOUT_KEY
 from dwd.base.units import counted, join_first_few
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
 from dwd.features.diagnosis.core.facts import Facts, Source
@@ -27,7 +28,7 @@ def no_leader(facts: Facts) -> Iterator[DoctorFinding]:
                 yield critical(
                     f"group {group.group}",
                     evidence,
-                    "dwctl cluster recover plan # only if the other voters are permanently lost",
+                    f"dwctl cluster recover plan # only if the other voters are permanently lost; {WITHOUT_KEY}",
                 )
 
 
