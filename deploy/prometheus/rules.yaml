@@ -423,6 +423,17 @@ groups:
       description: Some blocks are missing fragments and cannot tolerate another failure. Repair has not caught up. If one more node or device fails, the affected objects become unreadable.
       command: dwctl heal status
       runbook: docs/how-to/nodes.md#replace-a-dead-node
+  - alert: SecondCopyMissing
+    expr: sum by (cluster) (dwd_blocks_without_second_copy) > 0
+    for: 30s
+    keep_firing_for: 1m
+    labels:
+      severity: warning
+    annotations:
+      summary: Some objects are stored on only one node or device
+      description: Objects were written while the other node or device was off, or they have lost their other copies. If the remaining node or device is lost before repair has added a copy, these objects are lost.
+      command: dwctl status
+      runbook: docs/how-to/buckets.md#keep-writing-on-one-node
   - alert: BlocksDegraded
     expr: sum by (cluster) (dwd_blocks_short{state="degraded"}) > 0
     for: 1h

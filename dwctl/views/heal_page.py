@@ -77,6 +77,8 @@ def summary_lines(found: heal_pb2.HealStatusReply, now_ms: int) -> Iterator[str]
             f"waiting for a node or space: {counted(found.waiting_for_space, 'block')}; rebuilding them now would "
             "survive no further node failure, so clients keep the space. Bring the node back, or add capacity"
         )
+    if found.stored.blocks_without_second_copy:
+        yield f"on one node or device only: {counted(found.stored.blocks_without_second_copy, 'block')}"
     if found.stored.underprotected_blocks:
         yield f"awaiting a stronger profile: {counted(found.stored.underprotected_blocks, 'block')}"
     if found.moves_held:

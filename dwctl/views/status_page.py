@@ -152,6 +152,8 @@ def render_protection(status: admin_pb2.ClusterStatusReply) -> str:
             if stored.device_failures_tolerated
             else "some survive no failure"
         )
+    if stored.blocks_without_second_copy:
+        parts.append(f"{stored.blocks_without_second_copy:,} on one node or device only, until repair adds a copy")
     if stored.underprotected_blocks:
         parts.append(f"{stored.underprotected_blocks:,} awaiting a stronger profile")
     return f"stored blocks: {'; '.join(parts)}" if parts else ""

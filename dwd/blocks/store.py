@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import TYPE_CHECKING
 
 import structlog
@@ -29,6 +29,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey, checksum_block, enc
 from dwd.blocks.expected_fragments import locate_fragments
 from dwd.blocks.latency import Latencies, UnhedgedLatencies
 from dwd.blocks.leftovers import Leftovers
+from dwd.blocks.placement import one_node_writes
 from dwd.blocks.placement.core.choice import (
     TIER_DEFAULT,
     Choice,
@@ -43,6 +44,7 @@ from dwd.blocks.placement.core.domains import Domains, meets_goal
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Kind, Profile, parse_scheme, scheme_for
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
+from dwd.blocks.placement.one_node_writes import Permission
 from dwd.blocks.placement.policies import device_domains, layout_domains
 from dwd.blocks.placement.topology import Topology
 from dwd.blocks.reader import BlockReader
@@ -74,6 +76,8 @@ class StoreOptions:
     read_balance: Strategy = Strategy.ADAPTIVE
     space_waiter: SpaceWaiter | None = None
     """Repeats a write that found the devices full, while the trash gives way."""
+    judge_one_node_writes: Callable[[str], Permission] = lambda _: Permission.FORBIDDEN
+    """A callback that returns whether a bucket may be written on one node. It is called only after a write failed."""
 
 
 class ErasureBlockStore:
@@ -177,18 +181,22 @@ class ErasureBlockStore:
             for target_goal in goals
             for scheme, rules in self._plan_attempts(wanted, refusers, fall_back=fall_back, exactly=exactly)
         )
-        for scheme, rules in attempts:
+        last_attempts = () if exactly else self._plan_one_node_attempts(wanted, owner.bucket, refusers)
+        for scheme, rules in chain(attempts, last_attempts):
             encoded = encode_block(self.new_block_id(), scheme, data, layout, owner)
             try:
                 stored = await self._writer.write(encoded, layout, deadline, rules)
             except NoPlacement as error:
                 refusers.update(error.refusers)
                 continue
-            if scheme is wanted:
+            if scheme.scheme == wanted.scheme:
                 return stored
             telemetry.STOOD_IN.add(1, wanted=wanted.scheme, scheme=scheme.scheme)
             return replace(stored, wanted=wanted.scheme)
-        raise self._build_write_error(wanted, goal, refusers)
+        can_enable = (
+            not exactly and self._judge_one_node_write(wanted, owner.bucket, refusers) is Permission.NOT_ENABLED
+        )
+        raise self._build_write_error(wanted, goal, refusers, can_enable=can_enable)
 
     def _plan_attempts(
         self, wanted: Profile, refusers: Mapping[DeviceId, WriteFault], *, fall_back: bool, exactly: bool
@@ -198,11 +206,8 @@ class ErasureBlockStore:
         Fully durable schemes come first, then under-replicated writes that omit unreachable devices, then weaker
         schemes if allowed. Recently failed devices are used only when necessary.
         """
-
-        def skip_refusers(takes: Callable[[DeviceId], bool]) -> Callable[[DeviceId], bool]:
-            return lambda device: device not in refusers and takes(device)
-
-        healthy, writable = skip_refusers(self._writer.is_preferred), skip_refusers(self._writer.is_writable)
+        healthy = _skip_refusers(self._writer.is_preferred, refusers)
+        writable = _skip_refusers(self._writer.is_writable, refusers)
         layout = self.domains()
         fits = not describe_shortfall(wanted, layout) if fall_back else layout.devices >= wanted.fragments
         durable = [*([wanted] if fits else []), *(() if exactly else list_equivalent_profiles(wanted))]
@@ -221,8 +226,36 @@ class ErasureBlockStore:
             if not describe_shortfall(scheme, self._find_writable_domains(healthy)):
                 yield scheme, WriteRules(willing=healthy)
 
-    def _build_write_error(self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault]) -> DwError:
-        """Builds the error for a failed write, listing the devices that cannot accept it and why."""
+    def _plan_one_node_attempts(
+        self, wanted: Profile, bucket: str, refusers: Mapping[DeviceId, WriteFault]
+    ) -> Iterator[tuple[Profile, WriteRules]]:
+        """Yields the last attempts, whose blocks may not survive one more loss, if the bucket allows them."""
+        if self._judge_one_node_write(wanted, bucket, refusers) is not Permission.ALLOWED:
+            return
+        for takes in (self._writer.is_preferred, self._writer.is_writable):
+            rules = WriteRules(willing=_skip_refusers(takes, refusers), short=True, one_node=True)
+            yield one_node_writes.SCHEME, rules
+
+    def _judge_one_node_write(
+        self, wanted: Profile, bucket: str, refusers: Mapping[DeviceId, WriteFault]
+    ) -> Permission:
+        """Returns the bucket's permission, or FORBIDDEN if a write on one node is not what the cluster lacks."""
+        devices = [placed.device for placed in self._topology.layout().devices]
+        is_possible = (
+            wanted.parity > 0
+            and self.domains().nodes <= one_node_writes.NODES_MAX
+            and any(map(self._writer.is_unreachable, devices))
+            and any(map(_skip_refusers(self._writer.is_writable, refusers), devices))
+        )
+        return self._options.judge_one_node_writes(bucket) if is_possible else Permission.FORBIDDEN
+
+    def _build_write_error(
+        self, wanted: Profile, goal: Goal, refusers: Mapping[DeviceId, WriteFault], *, can_enable: bool
+    ) -> DwError:
+        """Builds the error for a failed write, listing the devices that cannot accept it and why.
+
+        `can_enable` is whether the write would succeed if the operator allowed writes on one node.
+        """
         views, faults = self._topology.devices(), {}
         for device in self._topology.layout().devices:
             refused = refusers.get(device.device)
@@ -243,9 +276,12 @@ class ErasureBlockStore:
         )
         if WriteFault.FULL.value in faults.values():
             return NoSpace("blocks.no_space", message, hint="delete data or add capacity; see `dwctl device list`")
-        return Busy(
-            NO_PLACEMENT, message, hint="bring the devices back online, or use a profile that needs fewer devices"
+        remedy = (
+            f"run `{one_node_writes.ENABLE_COMMAND}` to store new objects on what is left until they return"
+            if can_enable
+            else "use a profile that needs fewer devices"
         )
+        return Busy(NO_PLACEMENT, message, hint=f"bring the devices back online, or {remedy}")
 
     def resolve_policy(self, policy: Policy) -> Choice:
         """Returns the redundancy profile that the storage policy selects for the cluster's current devices."""
@@ -299,6 +335,12 @@ class ErasureBlockStore:
         if self.domains().devices >= present.fragments:
             return None
         return next((scheme for scheme in list_equivalent_profiles(wanted) if self.can_write(scheme, goal)), None)
+
+    def count_nodes(self, block: StoredBlock) -> int:
+        """Returns how many nodes store fragments of the block. Raises Unavailable if this node lacks its layout."""
+        views = self._topology.devices()
+        devices = locate_fragments(self._topology, block).values()
+        return len({views[device].node for device in devices if device in views})
 
     def domains(self) -> Domains:
         """Returns the failure domains of the current layout (placement table). Raises Unavailable blocks.no_layout."""
@@ -436,6 +478,12 @@ def encode_block(block: BlockId, profile: Profile, data: Buffer, layout: Layout,
         for index, content in enumerate(contents)
     ]
     return Encoded(block=block, profile=profile, length=len(data), crc32c=crc, heads=heads, contents=contents)
+
+
+def _skip_refusers(
+    takes: Callable[[DeviceId], bool], refusers: Mapping[DeviceId, WriteFault]
+) -> Callable[[DeviceId], bool]:
+    return lambda device: device not in refusers and takes(device)
 
 
 def _log_task_failure(task: str, error: BaseException) -> None:

@@ -11,8 +11,9 @@ the device is merely slow, this happens only after it has taken several times as
 omitted, and the row marks them as missing. A full device counts as reachable, so it allows no such omission. While a
 node is down, a copy is also omitted if it would add no protection and take the clients' space.
 
-Invariants: no device has two fragments of one block. Every acknowledged block survives one more loss. Fragments that a
-failed or hedged write may have left behind are recorded in `Leftovers`.
+Invariants: no device has two fragments of one block. Every acknowledged block survives one more loss, unless
+`WriteRules.one_node` waives that. Fragments that a failed or hedged write may have left behind are recorded in
+`Leftovers`.
 """
 
 from __future__ import annotations
@@ -68,12 +69,14 @@ class WriteRules:
     """The constraints on writing one block.
 
     `willing` returns whether a device may be used. If `short` is true, fragments for unreachable devices may be
-    omitted. The block must survive the loss of one more failure domain of the kind that `goal` names.
+    omitted. The block must survive the loss of one more failure domain of the kind that `goal` names. With `one_node`,
+    a single stored copy is enough if one of the block's assigned devices is unreachable.
     """
 
     willing: Callable[[DeviceId], bool]
     short: bool = False
     goal: Goal = Goal.NONE
+    one_node: bool = False
 
 
 @frozen
@@ -364,13 +367,14 @@ class _BlockWrite:
             raise self._no_placement_error()
 
     def _count_unreachable_devices(self) -> int:
-        writer, refusers = self.writer, self._refusers
-        return sum(
-            refusers.get(d.device, WriteFault.FULL) is not WriteFault.FULL or writer.is_unreachable(d.device)
-            for d in self.layout.devices
-        )
+        return sum(self._is_unreachable(placed.device) for placed in self.layout.devices)
+
+    def _is_unreachable(self, device: DeviceId) -> bool:
+        return self._refusers.get(device, WriteFault.FULL) is not WriteFault.FULL or self.writer.is_unreachable(device)
 
     def _survives_another_loss(self, places: Sequence[DeviceId | None], second: Sequence[DeviceId]) -> bool:
+        if self.terms.one_node and any(map(self._is_unreachable, self._intended)):
+            return any(device is not None for device in places)
         nodes = {device: view.node for device, view in self.writer.topology.devices().items()}
         every = [*places, *second]
         parity = self.encoded.profile.parity

@@ -9,8 +9,11 @@ import structlog
 
 from dwd.api.s3.document_buffers import DOCUMENTS
 from dwd.base.errors import DwError
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.settings.declaration import TIER
 from dwd.blocks.devices.fragments import FragmentRouter
+from dwd.blocks.placement.goals import policy_of
+from dwd.blocks.placement.one_node_writes import Permission, judge_one_node_writes
 from dwd.blocks.store import ErasureBlockStore, StoreOptions
 from dwd.features.compliance.classification.write_screen import WriteScreen
 from dwd.meta.client import MetaClient
@@ -39,6 +42,13 @@ def make_block_store(
     process: ProcessContext, meta: MetaClient, topology: ControlTopology, router: FragmentRouter, tiers: RemoteTiers
 ) -> ErasureBlockStore:
     """Creates the block store from the settings."""
+
+    def judge_bucket(name: str) -> Permission:
+        row, stored = meta.view.bucket(name), meta.view.topology()
+        if row is None:
+            return Permission.FORBIDDEN
+        return judge_one_node_writes(name, policy_of(row, stored), stored, meta.version(CONTROL_GROUP))
+
     return ErasureBlockStore(
         topology=topology,
         fragments=router,
@@ -49,6 +59,7 @@ def make_block_store(
             read_balance=process.settings.blocks.read_balance,
             tier=lambda: TIER.effective_value(meta.view.topology()),
             space_waiter=meta.space_waiter,
+            judge_one_node_writes=judge_bucket,
         ),
         depots=tiers,
     )

@@ -1910,6 +1910,7 @@ COMMENTS = {
     'dwd.admin.v1.StoredBlocks': "How a shard's blocks are stored, according to its counters.",
     'dwd.admin.v1.StoredBlocks.layout_epochs': 'The layouts that its blocks use.',
     'dwd.admin.v1.StoredProtection': 'What the stored blocks survive, whatever the profiles of their buckets promise for new objects.',
+    'dwd.admin.v1.StoredProtection.blocks_without_second_copy': 'The degraded blocks that are stored on only one node or device, until repair adds their second copy.',
     'dwd.admin.v1.StoredProtection.device_failures_tolerated': 'How many more devices can fail before a block is unreadable. -1 if one is. Absent if unknown, or without blocks.',
     'dwd.admin.v1.StoredProtection.devices_changed_ms': "In one node's report: the time of the last change of a device or node that it knows of, in Unix milliseconds.",
     'dwd.admin.v1.StoredProtection.down_devices': "In one node's report: the devices that the tolerances count as failed.",

@@ -198,7 +198,7 @@ class BundleRewriter:
         except DwError:
             self.unwritable.add(bucket.name)
             raise
-        if new.lacks_target_redundancy and _count_tolerated_losses(new) < _count_tolerated_losses(source.owned.stored):
+        if new.lacks_target_redundancy and self._is_weaker(new, source.owned.stored):
             self._store.discard((new,))
             self.unwritable.add(bucket.name)
             raise Busy(
@@ -219,6 +219,11 @@ class BundleRewriter:
             self._store.discard((new,))
             if not isinstance(error, (NotFound, Conflict)):
                 raise
+
+    def _is_weaker(self, new: StoredBlock, old: StoredBlock) -> bool:
+        if _count_tolerated_losses(new) < _count_tolerated_losses(old):
+            return True
+        return self._store.count_nodes(new) == 1 and self._store.count_nodes(old) > 1
 
     def _new_deadline(self) -> float:
         return self._clock.monotonic() + STEP_SECONDS

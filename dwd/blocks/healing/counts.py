@@ -84,6 +84,8 @@ class WalkCounts:
     waiting_for_space: int = 0
     """The blocks among `waiting` whose repair would add no protection, and would take the space that clients need."""
     stranded: int = 0
+    without_second_copy: int = 0
+    """The degraded blocks that have no copy to return to if one node or device is lost for good."""
     degraded_unmarked: int = 0
     """The degraded blocks whose rows are not marked for repair. They lack only fragments on devices that are down."""
     todo: dict[Urgency, Amount] = field(default_factory=dict)
@@ -121,6 +123,7 @@ class WalkCounts:
             self.degraded_unmarked += 1
         self.at_risk += verdict.at_risk
         self.unreadable += verdict.survives < 0
+        self.without_second_copy += verdict.lacks_second_copy
         if verdict.exposed and len(self.exposed) < EXPOSED_MAX:
             self.exposed[row.block] = since_ms
         self.stranded += verdict.stranded
@@ -139,6 +142,7 @@ class WalkCounts:
             self.degraded_unmarked = max(0, self.degraded_unmarked - 1)
         self.degraded = max(self.degraded_unmarked, self.degraded - verdict.degraded)
         self.at_risk = max(0, self.at_risk - verdict.at_risk)
+        self.without_second_copy = max(0, self.without_second_copy - verdict.lacks_second_copy)
         self.exposed.pop(row.block, None)
         self._adjust_pending(row, verdict, -1)
 
@@ -150,6 +154,7 @@ class WalkCounts:
         self.waiting += other.waiting
         self.waiting_for_space += other.waiting_for_space
         self.stranded += other.stranded
+        self.without_second_copy += other.without_second_copy
         for totals, additions in (
             (self.outgoing, other.outgoing),
             (self.incoming, other.incoming),
@@ -171,6 +176,7 @@ class WalkCounts:
         self.waiting = max(self.waiting, other.waiting)
         self.waiting_for_space = max(self.waiting_for_space, other.waiting_for_space)
         self.stranded = max(self.stranded, other.stranded)
+        self.without_second_copy = max(self.without_second_copy, other.without_second_copy)
         _raise_amounts(self.todo, other.todo)
         _raise_amounts(self.outgoing, other.outgoing)
         _raise_amounts(self.incoming, other.incoming)

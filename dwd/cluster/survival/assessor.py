@@ -84,6 +84,7 @@ class Assessor:
             scanned=reports.scanned,
             suspect_devices=reports.list_suspects(devices.values()),
             lacks_layouts=max(reports.epochs, default=0) > (layout.epoch if layout else 0),
+            active_version=self._meta.version(CONTROL_GROUP),
         )
 
     async def check_goals(self, buckets: Sequence[BucketRow]) -> list[tuple[BucketGoal, GoalStatus]]:

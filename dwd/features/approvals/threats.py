@@ -63,6 +63,7 @@ _CHECKING_WORKERS = (
 _RECOVERY_RULES = ("Backup", "BucketEmptied", "MetadataCopy", "Trash")
 """How the names of the alert rules begin which report that data may not be recoverable."""
 _SILENT_ANSWERS = ("off", "note")
+_ONE_NODE_MODES = ("off", "fallback", "on")
 _GOALS = ("none", "device", "node", "rack", "zone")
 
 Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | None]
@@ -82,6 +83,7 @@ OPERATING_SETTINGS: Mapping[str, Callable[[Any, Any], bool]] = {
         ("security.mass_delete.answer", "security.ransomware.answer"),
         lambda before, after: after in _SILENT_ANSWERS and before not in _SILENT_ANSWERS,
     ),
+    "blocks.one_node_writes": lambda before, after: _ONE_NODE_MODES.index(after) > _ONE_NODE_MODES.index(before),
     "geo.bandwidth": lambda _, after: after != "unlimited",
     "survival.goal": lambda before, after: _GOALS.index(after) < _GOALS.index(before),
 }

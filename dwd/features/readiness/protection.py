@@ -18,6 +18,7 @@ FAILED_ATTEMPTS_MIN = 6
 _CHECKS_BY_RULE = {
     "BlocksUnreadable": "redundancy",
     "BlocksUnderprotected": "redundancy",
+    "SecondCopyMissing": "redundancy",
     "RepairsFailing": "redundancy",
     "WritesWeakened": "redundancy",
     "MetadataCopyLate": "backups",

@@ -22,7 +22,7 @@ from dwd.blocks.devices.volumes.fragment import FragmentKey
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.placement import plan_layout
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView, layout_devices
-from dwd.blocks.store import ErasureBlockStore
+from dwd.blocks.store import ErasureBlockStore, StoreOptions
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.os_files import OsFiles
 
@@ -171,6 +171,7 @@ class MemoryCluster:
         self.failures: list[tuple[DeviceId, DwError]] = []
         self.node_ids = [NodeId(n + 1) for n in range(nodes)]
         self._per_node = devices
+        self.options = StoreOptions()
         self.stores: dict[NodeId, ErasureBlockStore] = {}
 
     async def __aenter__(self) -> MemoryCluster:
@@ -181,7 +182,11 @@ class MemoryCluster:
         self.topology.relayout()
         for node in self.node_ids:
             self.stores[node] = ErasureBlockStore(
-                topology=NodeTopology(self.topology, node), fragments=self.router(node), clock=self.clock, rng=self.rng
+                topology=NodeTopology(self.topology, node),
+                fragments=self.router(node),
+                clock=self.clock,
+                rng=self.rng,
+                options=self.options,
             )
         return self
 

@@ -27,6 +27,7 @@ def report_local_protection(context: AdminContext) -> pb.StoredProtection:
     report = pb.StoredProtection(
         single_copy_blocks=protection.single_copy_blocks,
         underprotected_blocks=protection.underprotected_blocks,
+        blocks_without_second_copy=context.healing.walker.sum_counts().without_second_copy,
         unconverted_buckets=sorted(protection.unconverted_buckets)[:BUCKETS_NAMED_MAX],
         recounting=protection.is_recounting or (layout is not None and _is_layout_change_pending(context, layout)),
         layout_epoch=0 if layout is None else layout.epoch,
@@ -51,6 +52,7 @@ def sum_protection(reports: Sequence[pb.StoredProtection]) -> pb.StoredProtectio
     total = pb.StoredProtection(
         single_copy_blocks=sum(report.single_copy_blocks for report in reports),
         underprotected_blocks=sum(report.underprotected_blocks for report in reports),
+        blocks_without_second_copy=sum(report.blocks_without_second_copy for report in reports),
         unconverted_buckets=sorted(buckets)[:BUCKETS_NAMED_MAX],
         recounting=len(epochs) > 1 or any(report.recounting for report in reports),
         layout_epoch=max(epochs, default=0),

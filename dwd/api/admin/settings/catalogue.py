@@ -6,6 +6,7 @@ from dwd.base.settings.declaration import TIER, AnySetting
 from dwd.blocks.devices.core.scrub_schedule import PERIOD_DAYS, WINDOW, YEARLY_BUDGET
 from dwd.blocks.healing.core.heal_settings import DEADLINE, EXPOSURE_MINUTES, FULLY_REDUNDANT, PACE
 from dwd.blocks.placement.goals import GOAL
+from dwd.blocks.placement.one_node_writes import ONE_NODE_WRITES
 from dwd.blocks.placement.settings import AUTO_CONVERT, AUTOMATIC_LAYOUT, CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.sharding.core.rules import SETTINGS as SHARD_SETTINGS
 from dwd.cluster.survival.core.dead import AUTOPILOT, GRACE
@@ -39,6 +40,7 @@ BUILT_IN_SETTINGS: tuple[AnySetting, ...] = (
     GOAL,
     GRACE,
     MINIO_COMPATIBLE,
+    ONE_NODE_WRITES,
     OUTBOX_BYTES_MAX,
     PACE,
     PERIOD_DAYS,

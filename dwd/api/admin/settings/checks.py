@@ -20,6 +20,7 @@ from dwd.blocks.healing.core.heal_settings import PACE
 from dwd.blocks.placement.core.choice import validate
 from dwd.blocks.placement.core.remote_tiers import is_remote_tier
 from dwd.blocks.placement.goals import GOAL, policy_of
+from dwd.blocks.placement.one_node_writes import ONE_NODE_WRITES, Mode, explain_demand
 from dwd.blocks.placement.settings import CLASS_PLACES, DEFAULT_PROFILE
 from dwd.cluster.survival.core.goal_check import require_achievable
 from dwd.cluster.survival.core.goals import BucketGoal
@@ -66,6 +67,16 @@ def _require_achievable_goal(context: AdminContext, values: Values) -> None:
     require_achievable(aims, meta.view.topology(), context.topology.devices().values(), context.topology.layout())
 
 
+def _require_no_demand_for_two_copies(context: AdminContext, values: Values) -> None:
+    row = context.meta.view.bucket(values.scope.bucket) if values.scope.bucket else None
+    if row is None or values[ONE_NODE_WRITES] is not Mode.ON:
+        return
+    if demand := explain_demand(row.name, policy_of(row, values.stored), values.stored):
+        raise no_effect_error(
+            ONE_NODE_WRITES, f"bucket {row.name} {demand}", hint=f"see `dwctl bucket show {row.name}`"
+        )
+
+
 def _require_devices(setting: AnySetting, context: AdminContext, values: Values) -> None:
     node, topology = values.scope.node, context.meta.view.topology()
     if node is not None and not any(row.node == node for row in topology.devices):
@@ -101,6 +112,7 @@ CHECKS: Mapping[AnySetting, Check] = {
     BANDWIDTH: _require_peer_region,
     DEFAULT_PROFILE: partial(_require_usable_profile, DEFAULT_PROFILE),
     GOAL: _require_achievable_goal,
+    ONE_NODE_WRITES: _require_no_demand_for_two_copies,
     **{setting: partial(_require_devices, setting) for setting in (PACE, PERIOD_DAYS, WINDOW, YEARLY_BUDGET)},
     VERSION_MAX: _require_no_downgrade,
 }

@@ -103,6 +103,8 @@ class BlockNeeds:
     """The size of the new fragments, if the block is to be re-encoded."""
     waits_for_space: bool = False
     """True if nothing is done because the lacking fragments add no protection, and clients need the space."""
+    lacks_second_copy: bool = False
+    """True if the row has only one copy, or has all copies on one node although its layout uses more."""
 
     @property
     def exposed(self) -> bool:
@@ -195,6 +197,7 @@ def assess_block(
         stranded=cause is None and not degraded and not world.leaving.isdisjoint(available.values()),
         survives_nodes=margin if domain is nodes else _count_tolerated_losses(available.values(), nodes, scheme.data),
         waits_for_space=is_withheld and cause is None,
+        lacks_second_copy=row.needs_repair and scheme.data == 1 and _lacks_second_copy(where, intended, nodes),
     )
 
 
@@ -264,6 +267,15 @@ class _Fragments:
         if any(handoff.index == index for handoff in self.row.handoffs):
             return Cause.LOAN
         return Cause.MOVE
+
+
+def _lacks_second_copy(
+    where: Mapping[int, DeviceId], intended: Sequence[DeviceId], nodes: Mapping[DeviceId, NodeId]
+) -> bool:
+    if len(where) == 1:
+        return len(intended) > 1
+    is_on_one_node = len({nodes.get(device) for device in where.values()}) == 1
+    return is_on_one_node and count_on_fullest_node(intended, nodes) < len(intended)
 
 
 def _map_failure_domains(

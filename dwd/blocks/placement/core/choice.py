@@ -40,7 +40,7 @@ there are any. A bucket's survival goal likewise limits the choice to the entrie
 
 If too few devices accept data for a profile, equivalent profiles are tried in order. They survive as many losses with
 fewer fragments, so they are just as durable but use more space. Weaker profiles with plain replicas are tried last, and
-only if the bucket allows that. A fallback is never a single copy.
+only if the bucket allows that. A fallback is never a single copy, but see `dwd.blocks.placement.one_node_writes`.
 """
 
 from __future__ import annotations

@@ -21,13 +21,14 @@ from dwd.base.ids import GroupId, NodeId
 from dwd.base.policy import Policy
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import counted, format_bytes, join_first_few
+from dwd.blocks.placement.one_node_writes import ENABLE_COMMAND, Permission
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.core.successors import eligible_nodes, list_leader_candidates
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.what_if import WhatIf
-from dwd.cluster.survival.core.write_check import predict_write
+from dwd.cluster.survival.core.write_check import Capacity, predict_write
 from dwd.meta.core.absences import AbsenceKind, list_absences
 from dwd.meta.core.control.lookup import node_name
 
@@ -110,12 +111,23 @@ def _predict_writes(
     for policy, bucket in sorted(policies.items(), key=lambda item: item[1]):
         write = predict_write(policy, TIER.effective_value(snapshot.topology), capacity)
         if write is None:
-            yield f"bucket {bucket} would be unwritable; free space is left only on: {capacity.writable}", False
+            for name in snapshot.policies.get(policy, (bucket,)):
+                permission = model.writes.judge_one_node_write(name, policy, capacity)
+                yield _describe_one_node_write(name, permission, capacity)
+                if permission is not Permission.ALLOWED:
+                    break
         elif write.omitted:
             yield f"{write.wanted.scheme} is temporarily written with fewer copies", True
         else:
             how = "normally" if write.scheme == write.wanted else f"temporarily as {write.scheme.scheme}"
             yield f"{write.wanted.scheme} is written {how}", True
+
+
+def _describe_one_node_write(bucket: str, permission: Permission, capacity: Capacity) -> tuple[str, bool]:
+    if permission is Permission.ALLOWED:
+        return "new objects are stored on one node, and repair adds their second copy later", True
+    remedy = f"; to accept one copy meanwhile, run `{ENABLE_COMMAND}`" if permission is Permission.NOT_ENABLED else ""
+    return f"bucket {bucket} would be unwritable; free space is left only on: {capacity.writable}{remedy}", False
 
 
 def _list_estimates(cost: Cost, serving: int, left: int, room: int) -> Iterator[str]:

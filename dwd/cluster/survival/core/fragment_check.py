@@ -18,6 +18,7 @@ from functools import lru_cache
 from dwd.base.ids import DeviceId
 from dwd.base.policy import Goal
 from dwd.base.units import counted
+from dwd.blocks.placement import one_node_writes
 from dwd.blocks.placement.core.domains import compute_tolerance
 from dwd.blocks.placement.core.layout import Layout
 from dwd.blocks.placement.core.profiles import Profile, parse_scheme
@@ -82,7 +83,7 @@ class FragmentCheck:
         """Returns whether the last scan shows that the blocks survive.
 
         The scan misses the blocks that were written since. Those have their fragments on distinct devices that were up,
-        and survive the loss of one node if the layout does (`dwd.blocks.writer`).
+        and survive the loss of one node if the layout does (`dwd.blocks.writer`), unless they were written on one node.
         """
         scanned = self._snapshot.scanned
         if scanned is None:
@@ -92,7 +93,14 @@ class FragmentCheck:
         if len(further) <= min(spare, scanned.devices):
             return True
         is_one_node = len({self._nodes[device] for device in further}) == 1
-        return is_one_node and min(spare, scanned.nodes) > 0 and self._layout_tolerates_node(scheme)
+        if not is_one_node or self._may_be_on_one_node(scheme):
+            return False
+        return min(spare, scanned.nodes) > 0 and self._layout_tolerates_node(scheme)
+
+    def _may_be_on_one_node(self, scheme: Profile) -> bool:
+        layout = self._snapshot.layout
+        is_small = layout is not None and layout_domains(layout).nodes <= one_node_writes.NODES_MAX
+        return is_small and scheme == one_node_writes.SCHEME and scheme in self._marked
 
     def _layout_tolerates_node(self, scheme: Profile) -> bool:
         if scheme not in self._tolerates_node:

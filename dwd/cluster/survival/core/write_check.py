@@ -17,6 +17,7 @@ from dwd.base.ids import DeviceId, hex_id
 from dwd.base.policy import Goal, Policy, Tier
 from dwd.base.settings.declaration import TIER
 from dwd.base.units import join_first_few
+from dwd.blocks.placement import one_node_writes
 from dwd.blocks.placement.core.choice import (
     choose_profile,
     describe_shortfall,
@@ -25,6 +26,7 @@ from dwd.blocks.placement.core.choice import (
 )
 from dwd.blocks.placement.core.domains import Domains
 from dwd.blocks.placement.core.profiles import Kind, Profile, scheme_for
+from dwd.blocks.placement.one_node_writes import Permission, judge_one_node_writes
 from dwd.blocks.placement.policies import device_domains, layout_domains
 from dwd.blocks.placement.settings import AUTOMATIC_LAYOUT
 from dwd.blocks.placement.topology import DeviceHealth, DeviceView
@@ -34,6 +36,7 @@ from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.verdict import Finding, Need, Outcome
 
 ADD_NODES = "dwctl node join-token # add nodes in place of what is lost or full"
+ENABLE_ONE_NODE_WRITES = f"{one_node_writes.ENABLE_COMMAND} # repair adds the second copy later"
 
 
 @frozen
@@ -155,14 +158,26 @@ class WriteCheck:
         return [] if capacity is None else self._list_unwritable(capacity)
 
     def check(self, loss: Loss, gone: Set[DeviceId]) -> Iterator[Finding]:
-        """Yields a finding if some bucket would reject new objects. `gone` are all devices that `loss` takes away."""
+        """Yields findings about buckets that would reject new objects, or store them on one node.
+
+        `gone` are all devices that `loss` takes away.
+        """
         capacity = self.find_capacity(gone)
         if capacity is None:
             yield Finding(outcome=Outcome.UNKNOWN, need=Need.WRITES, text="the cluster has no layout yet")
-        elif buckets := self._list_unwritable(capacity):
+            return
+        permissions = self.judge_stranded_buckets(capacity)
+        if allowed := [bucket for bucket, permission in permissions.items() if permission is Permission.ALLOWED]:
+            text = f"new objects in {join_first_few(allowed, 3)} would lack their second copy until repair can add it"
+            yield Finding(outcome=Outcome.SERVES, need=Need.WRITES, text=text)
+        if buckets := [bucket for bucket, permission in permissions.items() if permission is not Permission.ALLOWED]:
             left = f"only {capacity.writable}" if capacity.writable.devices else "no device"
             text = f"writes to {join_first_few(buckets, 3)} would fail: {left} would accept data"
-            commands = tuple(self._list_commands(loss, gone, capacity))
+            commands: tuple[str, ...] = (
+                (ENABLE_ONE_NODE_WRITES,) if Permission.NOT_ENABLED in permissions.values() else ()
+            )
+            if Permission.FORBIDDEN in permissions.values():
+                commands += tuple(self._list_commands(loss, gone, capacity))
             yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=commands)
         elif filled := self._rebuild.find_filled_nodes(gone):
             later = replace(capacity, writable=self._find_writable(gone | self._hardware.list_devices(filled)))
@@ -171,11 +186,27 @@ class WriteCheck:
                 text = f"writes to {join_first_few(buckets, 3)} would fail once the rebuild has filled {names}"
                 yield Finding(outcome=Outcome.RECOVERABLE, need=Need.WRITES, text=text, commands=(ADD_NODES,))
 
-    def _list_unwritable(self, capacity: Capacity) -> list[str]:
-        policies = self._snapshot.policies.items()
-        return sorted(
-            b for policy, buckets in policies if not predict_write(policy, self._tier, capacity) for b in buckets
+    def judge_stranded_buckets(self, capacity: Capacity) -> dict[str, Permission]:
+        """Returns the buckets whose new blocks would not survive one more loss, and whether they may be written."""
+        return dict(
+            sorted(
+                (bucket, self.judge_one_node_write(bucket, policy, capacity))
+                for policy, buckets in self._snapshot.policies.items()
+                if not predict_write(policy, self._tier, capacity)
+                for bucket in buckets
+            )
         )
+
+    def judge_one_node_write(self, bucket: str, policy: Policy, capacity: Capacity) -> Permission:
+        """Returns whether a block that `predict_write` rejects would be stored on one node."""
+        is_small = capacity.layout.devices > 1 and capacity.layout.nodes <= one_node_writes.NODES_MAX
+        if not (is_small and capacity.unreachable and capacity.writable.devices):
+            return Permission.FORBIDDEN
+        return judge_one_node_writes(bucket, policy, self._snapshot.topology, self._snapshot.active_version)
+
+    def _list_unwritable(self, capacity: Capacity) -> list[str]:
+        permissions = self.judge_stranded_buckets(capacity)
+        return [bucket for bucket, permission in permissions.items() if permission is not Permission.ALLOWED]
 
     def _find_writable(self, gone: Set[DeviceId]) -> Domains:
         """Returns the shape of the remaining writable devices. Equal losses on nodes of equal size share the work."""

@@ -64,6 +64,23 @@ RULES = (
         inhibits=(Inhibition(rule="BlocksDegraded"),),
     ),
     Rule(
+        name="SecondCopyMissing",
+        condition=_make_count_condition(
+            build_gauge_signal("dwd.blocks.without_second_copy", combine=Combine.SUM),
+            "Blocks without a second copy: {value}",
+        ),
+        severity=Severity.WARNING,
+        for_seconds=30,
+        clear_seconds=MINUTE,
+        summary="Some objects are stored on only one node or device",
+        meaning="Objects were written while the other node or device was off, or they have lost their other copies.",
+        impact="If the remaining node or device is lost before repair has added a copy, these objects are lost.",
+        diagnosis="Check which node or device is off, and whether repair is progressing.",
+        command="dwctl status",
+        mitigation="Bring it back online, or replace it. Repair then adds the copies by itself.",
+        runbook="docs/how-to/buckets.md#keep-writing-on-one-node",
+    ),
+    Rule(
         name="BlocksDegraded",
         condition=_make_count_condition(_make_block_count_signal("degraded"), "Degraded blocks: {value}"),
         severity=Severity.WARNING,

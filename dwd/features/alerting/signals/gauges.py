@@ -114,6 +114,12 @@ BLOCKS_UNDERPROTECTED = gauge(
     "{block}",
     needed_by=Audience.ON_CALL,
 )
+BLOCKS_WITHOUT_SECOND_COPY = gauge(
+    "dwd.blocks.without_second_copy",
+    "Blocks that are stored on only one node or device until repair adds a copy, in shards led by this node",
+    "{block}",
+    needed_by=Audience.ON_CALL,
+)
 BLOCKS_SHORT = gauge(
     "dwd.blocks.short",
     "Blocks that are degraded, exposed or unreadable, in shards led by this node",
@@ -150,6 +156,7 @@ OF_EACH_NODE = (
     DEVICE_STATE,
     BLOCKS_SHORT,
     BLOCKS_UNDERPROTECTED,
+    BLOCKS_WITHOUT_SECOND_COPY,
     UNCOUNTED,
     WORKER_FAILURES,
     WORKER_PAUSED,

@@ -65,6 +65,7 @@ def block_gauges(walker: Walker) -> Values:
     yield gauges.BLOCKS_SHORT, counts.degraded, {"state": "degraded"}
     yield gauges.BLOCKS_SHORT, len(counts.exposed), {"state": "exposed"}
     yield gauges.BLOCKS_SHORT, counts.unreadable, {"state": "unreadable"}
+    yield gauges.BLOCKS_WITHOUT_SECOND_COPY, counts.without_second_copy, {}
     yield gauges.BLOCKS_UNDERPROTECTED, walker.summarize_protection().underprotected_blocks, {}
 
 

@@ -1281,6 +1281,7 @@ class StoredProtection(_message.Message):
     DOWN_DEVICES_FIELD_NUMBER: _builtins.int
     SUSPECT_DEVICES_FIELD_NUMBER: _builtins.int
     DEVICES_CHANGED_MS_FIELD_NUMBER: _builtins.int
+    BLOCKS_WITHOUT_SECOND_COPY_FIELD_NUMBER: _builtins.int
     single_copy_blocks: _builtins.int
     """The number of blocks that were stored with only one copy."""
     underprotected_blocks: _builtins.int
@@ -1295,6 +1296,8 @@ class StoredProtection(_message.Message):
     """The layout with which the blocks were compared."""
     devices_changed_ms: _builtins.int
     """In one node's report: the time of the last change of a device or node that it knows of, in Unix milliseconds."""
+    blocks_without_second_copy: _builtins.int
+    """The degraded blocks that are stored on only one node or device, until repair adds their second copy."""
     @_builtins.property
     def unconverted_buckets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
         """Up to 20 buckets that store single copies, although their profile has redundancy."""
@@ -1320,10 +1323,11 @@ class StoredProtection(_message.Message):
         down_devices: _abc.Iterable[_builtins.str] | None = ...,
         suspect_devices: _abc.Iterable[_builtins.str] | None = ...,
         devices_changed_ms: _builtins.int | None = ...,
+        blocks_without_second_copy: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "node_failures_tolerated", b"node_failures_tolerated"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "suspect_devices", b"suspect_devices", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated", "_devices_changed_ms", b"_devices_changed_ms", "_node_failures_tolerated", b"_node_failures_tolerated", "blocks_without_second_copy", b"blocks_without_second_copy", "device_failures_tolerated", b"device_failures_tolerated", "devices_changed_ms", b"devices_changed_ms", "down_devices", b"down_devices", "layout_epoch", b"layout_epoch", "node_failures_tolerated", b"node_failures_tolerated", "recounting", b"recounting", "single_copy_blocks", b"single_copy_blocks", "suspect_devices", b"suspect_devices", "unconverted_buckets", b"unconverted_buckets", "underprotected_blocks", b"underprotected_blocks"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__device_failures_tolerated: _TypeAlias = _typing.Literal["device_failures_tolerated"]  # noqa: Y015
     _WhichOneofArgType__device_failures_tolerated: _TypeAlias = _typing.Literal["_device_failures_tolerated", b"_device_failures_tolerated"]  # noqa: Y015

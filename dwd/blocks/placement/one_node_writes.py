@@ -1,0 +1,77 @@
+"""Decides whether a bucket of a small store may be written while a new block would not survive one more loss.
+
+This is the case while one of two nodes is off, or one of the only node's two devices. Such a block is stored on what
+is left, and marked so that repair adds the second copy.
+
+Invariant: a bucket that demands two copies is never written this way, whatever the setting says.
+"""
+
+from __future__ import annotations
+
+from enum import Enum, StrEnum
+
+from dwd.base import gates
+from dwd.base.policy import AUTO, Goal, Policy
+from dwd.base.settings.declaration import Level, Setting, Stored
+from dwd.base.settings.frameworks import enabled_frameworks
+from dwd.base.settings.keys import Scope
+from dwd.base.settings.kinds import OneOf
+from dwd.blocks.placement.core.profiles import parse_profile
+
+NODES_MAX = 2
+"""The most nodes that a layout may have. In a larger one, a node that reaches no other is more likely cut off."""
+SCHEME = parse_profile("replica-2")
+
+
+class Mode(StrEnum):
+    OFF = "off"
+    FALLBACK = "fallback"
+    ON = "on"
+
+
+class Permission(Enum):
+    ALLOWED = "allowed"
+    NOT_ENABLED = "not enabled"
+    """`ENABLE_COMMAND` would allow it."""
+    FORBIDDEN = "forbidden"
+
+
+ONE_NODE_WRITES = Setting(
+    name="blocks.one_node_writes",
+    kind=OneOf({mode.value: mode for mode in Mode}),
+    default=Mode.FALLBACK,
+    per=Level.BUCKET,
+    since=gates.ONE_NODE_WRITES,
+    former_default=(gates.ONE_NODE_WRITES, Mode.OFF),
+    earlier_behavior=(Mode.OFF,),
+    affects=(
+        "Which buckets accept writes while one of two nodes with devices is off, or one of the only node's two "
+        "devices. New objects are lost if what is left fails before repair has added their second copy. With "
+        "fallback, these are the buckets that allow a fallback. With on, they are also all buckets with the profile "
+        "auto. Buckets with a survival goal or a compliance framework never do. It is off in stores from before "
+        "release 1.5."
+    ),
+    portable=False,
+)
+ENABLE_COMMAND = f"dwctl settings set {ONE_NODE_WRITES.name}={Mode.ON}"
+
+
+def judge_one_node_writes(bucket: str, policy: Policy, stored: Stored, active_version: int) -> Permission:
+    """Returns whether the bucket may be written on one node. `policy` must include its survival goal."""
+    if active_version < gates.ONE_NODE_WRITES or explain_demand(bucket, policy, stored):
+        return Permission.FORBIDDEN
+    layer = ONE_NODE_WRITES.resolve(stored, Scope(bucket=bucket))
+    if layer.value is Mode.ON or (layer.value is Mode.FALLBACK and policy.allow_fallback):
+        return Permission.ALLOWED
+    return Permission.FORBIDDEN if layer.level is Level.BUCKET else Permission.NOT_ENABLED
+
+
+def explain_demand(bucket: str, policy: Policy, stored: Stored) -> str:
+    """Returns why the bucket demands two copies, as a phrase like "has a survival goal", or an empty string."""
+    if enabled_frameworks(stored, bucket):
+        return "is under a compliance framework"
+    if policy.goal is not Goal.NONE:
+        return "has a survival goal"
+    if policy.profile not in {"", AUTO} and not policy.allow_fallback:
+        return f"has the profile {policy.profile} without a fallback"
+    return ""
