@@ -165,6 +165,8 @@ async def run_commands(world, commands, *, has_quorums):
         match shlex.split(command, comments=True)[1:]:
             case ["cluster", "recover", "plan"]:
                 has_quorums = True
+            case ["operator-issue", *_] | ["context", "use", _]:
+                pass  # the world has no credentials
             case ["help", "reinstall-one-of-several-nodes"]:
                 pass  # the node is back already
             case ["node", "join-token"]:

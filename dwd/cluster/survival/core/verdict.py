@@ -47,11 +47,13 @@ class Finding:
 class Verdict:
     """All findings about one loss, in the order in which their commands must run.
 
-    `notes` add facts that do not change the outcome, such as what else fails with a disk.
+    `notes` add facts that do not change the outcome, such as what else fails with a disk. `access` are the commands
+    that replace a lost operator directory.
     """
 
     findings: tuple[Finding, ...] = ()
     notes: tuple[str, ...] = ()
+    access: tuple[str, ...] = ()
 
     @property
     def outcome(self) -> Outcome:
@@ -65,8 +67,12 @@ class Verdict:
 
     @property
     def commands(self) -> tuple[str, ...]:
-        """The commands of all findings, each once."""
-        return tuple(dict.fromkeys(command for finding in self.findings for command in finding.commands))
+        """The commands of all findings, each once. `access` comes before the first one that needs an operator."""
+        commands = tuple(dict.fromkeys(command for finding in self.findings for command in finding.commands))
+        for position, command in enumerate(commands):
+            if command.startswith("dwctl "):
+                return (*commands[:position], *self.access, *commands[position:])
+        return commands
 
     @property
     def reads_continue(self) -> bool:

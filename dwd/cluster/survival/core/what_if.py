@@ -12,6 +12,7 @@ from collections.abc import Collection, Iterator, Set
 
 from dwd.base.escaping import quote_for_shell
 from dwd.base.ids import DeviceId, NodeId
+from dwd.base.rescue_hint import CONFIG_OPTION, ISSUE_COMMAND, USE_COMMAND
 from dwd.base.units import join_first_few
 from dwd.blocks.placement.topology import DeviceHealth
 from dwd.cluster.survival.core.fragment_check import FragmentCheck
@@ -55,7 +56,8 @@ class WhatIf:
             *self.hardware.describe_shared_disks(asked, on_disks),
             *self.hardware.describe_shared_machines(domains.nodes),
         )
-        return Verdict(findings=self.judge(domains.merge(on_disks)).findings, notes=notes)
+        loss = domains.merge(on_disks)
+        return Verdict(findings=self.judge(loss).findings, notes=notes, access=self._list_access_commands(loss))
 
     def judge(self, loss: Loss) -> Verdict:
         """Judges the loss of these nodes, devices and directories.
@@ -70,6 +72,15 @@ class WhatIf:
             return verdict
         text = f"the disk under {doubt.file_systems} cannot be identified; if it is shared, {worst.reason}"
         return Verdict(findings=(*verdict.findings, Finding(outcome=Outcome.UNKNOWN, need=Need.NODES, text=text)))
+
+    def _list_access_commands(self, loss: Loss) -> tuple[str, ...]:
+        """Returns the commands that give root on a survivor an operator directory, if a machine's own may be gone."""
+        is_any_down = len(self.running) < len(self.snapshot.topology.nodes)
+        hosts = self.running - loss.stopped or self.running - loss.nodes
+        if not hosts or not (loss.stopped or is_any_down):
+            return ()
+        comment = f"# on {self.hardware.list_names(hosts)[0]}, if your operator directory is lost"
+        return f"{ISSUE_COMMAND} {comment}", f"{USE_COMMAND} {comment}"
 
     def _judge_exactly(self, loss: Loss) -> Verdict:
         verdict = Verdict(findings=tuple(self._check_without(loss, loss.stopped)))
@@ -114,14 +125,15 @@ class WhatIf:
             return
         (name,) = self.hardware.list_names(damaged)
         has_all_devices = self.hardware.list_devices(damaged) <= self.readable - loss.devices
-        restore = "dwd restore-metadata" if has_all_devices else "dwd restore-metadata --force"
+        restore = f"dwd restore-metadata {CONFIG_OPTION}" + ("" if has_all_devices else " --force")
         if node in loss.identity_dirs:
             text = f"{name} can be restored from the copy on its devices only with a sealing.key that you have saved"
             outcome, command = Outcome.UNKNOWN, f"{restore} --key sealing.key # on {name}"
         else:
             text = f"{name} would stop until it is restored from the copy on its devices, without its last 5 seconds"
             outcome, command = Outcome.RECOVERABLE, f"{restore} # on {name}"
-        yield Finding(outcome=outcome, need=Need.METADATA, text=text, commands=(command,))
+        commands = (command, f"systemctl start dwd # on {name}")
+        yield Finding(outcome=outcome, need=Need.METADATA, text=text, commands=commands)
         yield from self._check_without(loss, loss.nodes)
 
     def _check_keys(self, stopped: Set[NodeId]) -> Iterator[Finding]:

@@ -44,6 +44,15 @@ async def test_settled_cluster_claims_what_the_sizing_table_promises(nodes, prof
     assert judge(snapshot, *voters[:fragments_survive]).outcome in {Outcome.SERVES, Outcome.RECOVERABLE}
 
 
+async def test_recovery_starts_with_a_credential_from_a_survivor():
+    model = WhatIf((await build_world(2)).take_snapshot())
+    issue, use, recover, *_ = model.ask(Loss(nodes=frozenset({1}))).commands
+    assert issue.startswith("dwd operator-issue rescue --role admin --out rescue --config /etc/dwd/dwd.toml # on n2")
+    assert use.startswith("dwctl context use rescue # on n2")
+    assert recover.startswith("dwctl cluster recover plan")
+    assert not WhatIf((await build_world(3)).take_snapshot()).ask(Loss(nodes=frozenset({1}))).commands
+
+
 async def test_second_node_protects_the_metadata_only_while_it_is_caught_up():
     world = await build_world(2)
     assert judge(world.take_snapshot(), 1).commands[0].startswith("dwctl cluster recover plan")
@@ -151,7 +160,11 @@ async def test_metadata_disk_of_one_node_is_recoverable_only_with_a_current_copy
     assert ask().outcome is Outcome.LOST
     assert ask(copy_devices=frozenset({100})).outcome is Outcome.UNKNOWN
     verdict = ask(copy_devices=frozenset({100}), identity_disks=())
-    assert (verdict.outcome, verdict.commands) == (Outcome.RECOVERABLE, ("dwd restore-metadata # on n1",))
+    assert verdict.outcome is Outcome.RECOVERABLE
+    assert verdict.commands == (
+        "dwd restore-metadata --config /etc/dwd/dwd.toml # on n1",
+        "systemctl start dwd # on n1",
+    )
 
 
 @pytest.mark.parametrize("is_dead_already", [True, False])
@@ -161,12 +174,12 @@ async def test_restore_needs_force_when_a_data_disk_is_dead_too(is_dead_already)
         world.set_device_state(101, DeviceState.FAILED)
     snapshot = change_node(world.take_snapshot(), 1, copy_devices=frozenset({100}), identity_disks=())
     verdict = WhatIf(snapshot).ask(Loss(), devices=[] if is_dead_already else [101], data_dirs=[1])
-    assert verdict.commands[0] == "dwd restore-metadata --force # on n1"
+    assert verdict.commands[0] == "dwd restore-metadata --config /etc/dwd/dwd.toml --force # on n1"
 
 
 async def test_devices_outlive_the_metadata_disk_of_their_node():
     model = WhatIf((await build_world(3, profile="none")).take_snapshot())
-    assert model.ask(Loss(), data_dirs=[1]).commands == ("dwctl help reinstall-one-of-several-nodes # for n1",)
+    assert model.ask(Loss(), data_dirs=[1]).commands[2:] == ("dwctl help reinstall-one-of-several-nodes # for n1",)
     assert model.ask(Loss(), devices=[100], data_dirs=[1]).outcome is Outcome.LOST
 
 
