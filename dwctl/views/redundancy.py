@@ -24,10 +24,14 @@ def fetch_redundancy(client: AdminClient, bucket: str) -> heal_pb2.BucketHolding
 def redundancy_lines(found: heal_pb2.BucketHoldingReply) -> Iterator[str]:
     """Renders a bucket's redundancy as text, one fact on each line."""
     promise = f"tolerates the loss of {_format_device_count(found.promised)}"
+    if not found.promised:
+        promise = "tolerates no loss"
     if not found.known:
         yield f"{promise}; the number of blocks that meet this is unknown: {found.unknown}"
     elif not found.blocks:
         yield f"{promise}; it has no blocks"
+    elif not found.promised and not found.less:
+        yield f"{promise}; it has {found.blocks:,} {'block' if found.blocks == 1 else 'blocks'}"
     else:
         ago = f" (counted {format_duration(found.age_seconds)} ago)" if found.age_seconds else ""
         yield f"{promise}; {found.holding:,} of {found.blocks:,} blocks meet this now{ago}"

@@ -101,6 +101,16 @@ def tier_(
     sink.print_result(as_document(reply), f"tier {reply.tier}" + (" is now in effect" if reply.changed else ""))
 
 
+def _describe_survival(found: profiles_pb2.ProfileExplanation) -> str:
+    if not found.survives_devices:
+        return "no loss: there is only one copy of the data"
+    devices = f"the loss of {counted(found.survives_devices, 'device')}"
+    if not found.survives_nodes:
+        return f"{devices}, but not of a node"
+    zones = f", or {found.survives_zones} of {counted(found.zones, 'zone')}" if found.zones > 1 else ""
+    return f"{devices}, or {counted(found.survives_nodes, 'node')}{zones}"
+
+
 def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:
     """Yields a human-readable explanation of the profile."""
     stored = found.stored_as
@@ -110,12 +120,12 @@ def explanation_lines(found: profiles_pb2.ProfileExplanation) -> Iterator[str]:
     if stored.missing:
         until = f"; until then, data is written as {found.meanwhile} and upgraded later" if found.meanwhile else ""
         yield f"  {stored.name} {stored.missing}{until}"
-    small = f"blocks smaller than {format_bytes(found.small_bytes)} use {found.small_as}"
+    small = f"; blocks smaller than {format_bytes(found.small_bytes)} use {found.small_as}"
+    if found.small_as == stored.scheme:
+        small = ""
     then = f" as {stored.scheme}" if found.meanwhile else ""
-    yield f"overhead  {stored.overhead:.2f} raw bytes per byte stored{then}; {small}"
-    zones = f", or {found.survives_zones} of {counted(found.zones, 'zone')}" if found.zones > 1 else ""
-    nodes = counted(found.survives_nodes, "node")
-    yield f"survives  the loss of {counted(found.survives_devices, 'device')}, or {nodes}{zones}"
+    yield f"overhead  {stored.overhead:.2f} raw bytes per byte stored{then}{small}"
+    yield f"survives  {_describe_survival(found)}"
     yield f"needs     {counted(stored.devices_min, 'device')}"
     if found.stand_ins:
         yield f"alternate {', '.join(found.stand_ins)} while too few devices are up, with the same fault tolerance"

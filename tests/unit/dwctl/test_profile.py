@@ -168,3 +168,14 @@ def test_profile_tier_shows_the_tier_and_sets_it_without_a_question(dwctl: Dwctl
     node.answers["SetTier"] = profiles_pb2.SetTierReply(tier="enterprise", changed=True)
     assert dwctl("profile", "tier", "enterprise").out == "tier enterprise is now in effect\n"
     assert (node.changed, node.asked[-1][1].tier) == (["SetTier"], "enterprise")
+
+
+@pytest.mark.parametrize(
+    ("devices", "expected"),
+    [(0, "no loss: there is only one copy of the data"), (1, "the loss of 1 device, but not of a node")],
+)
+def test_explanation_on_one_node_says_in_words_what_is_not_survived(
+    dwctl: Dwctl, node: Node, devices: int, expected: str
+) -> None:
+    node.answers["ExplainProfile"] = profiles_pb2.ProfileExplanation(stored_as=FITS, survives_devices=devices)
+    assert f"survives  {expected}\n" in dwctl("profile", "explain").out

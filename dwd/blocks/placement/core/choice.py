@@ -230,7 +230,6 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
     available = domains.devices if one_node else domains.nodes
     tier_label = f"{tier_name(tier)}{'' if policy.tier else ' (cluster default)'}"
     reasons = [
-        f"tier {tier_label} and criticality {policy.criticality.name.lower()}: must survive {_format_losses(wanted)}",
         f"{domains}: {counted(available, 'failure domain')}{', the devices of the only node' if one_node else ''}",
     ]
     rows = [
@@ -257,11 +256,13 @@ def _choose_auto(tier: Tier, policy: Policy, domains: Domains) -> tuple[Profile,
             reasons.append(f"one of the {len(domains.zones)} zones can be lost with all its nodes")
         else:
             reasons.append("no auto profile survives the loss of a zone on this cluster")
+    aim = f"must survive {_format_losses(wanted)}"
     if chosen.parity < wanted:
+        aim = f"would survive {_format_losses(wanted)} on a larger cluster"
         reasons.append(
             f"a stronger profile than {chosen.scheme} needs more failure domains: {_explain_minimum(wanted, available)}"
         )
-    return chosen, tuple(reasons)
+    return chosen, (f"tier {tier_label} and criticality {policy.criticality.name.lower()}: {aim}", *reasons)
 
 
 def _choose_cheapest(

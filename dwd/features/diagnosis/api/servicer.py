@@ -219,7 +219,9 @@ async def _read_source(
 
 def _to_message(result: Result, *, skipped: bool) -> pb.CheckResult:
     check = result.check
-    message = pb.CheckResult(name=check.name, fault=check.fault, consequence=check.consequence, state="skipped")
+    message = pb.CheckResult(
+        name=check.name, fault=check.fault if skipped else result.fault, consequence=check.consequence, state="skipped"
+    )
     if not skipped:
         message.state, message.more = result.state, result.more
         message.missing.extend(result.missing)

@@ -24,13 +24,15 @@ class Severity(IntEnum):
 class DoctorFinding:
     """A problem found by a check. `evidence` gives the observed figures.
 
-    `command` is a suggested command, optionally followed by " # " and a remark.
+    `command` is a suggested command, optionally followed by " # " and a remark. A finding with a `headline` comes
+    before all others that are not critical, and the headline replaces its check's `fault`.
     """
 
     severity: Severity
     subject: str
     evidence: str
     command: str
+    headline: str = ""
 
 
 @frozen

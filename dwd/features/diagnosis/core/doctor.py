@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from dwd.base.frozen import frozen
-from dwd.features.diagnosis.core.check import Check, DoctorFinding, FeatureChecks
+from dwd.features.diagnosis.core.check import Check, DoctorFinding, FeatureChecks, Severity
 from dwd.features.diagnosis.core.checks import data, disks, fast_paths, nodes, quorums, resources, security
 from dwd.features.diagnosis.core.facts import Facts
 
@@ -32,6 +32,10 @@ class Result:
     missing: tuple[str, ...]
 
     @property
+    def fault(self) -> str:
+        return next((finding.headline for finding in self.findings if finding.headline), self.check.fault)
+
+    @property
     def state(self) -> str:
         if self.findings:
             return self.findings[0].severity.name.lower()
@@ -50,7 +54,11 @@ def all_checks(added: Iterable[FeatureChecks]) -> list[Check]:
 def evaluate_checks(facts: Facts, checks: Iterable[Check]) -> list[Result]:
     """Returns a result for each check, the most severe first."""
     results = [_run(check, facts) for check in checks]
-    return sorted(results, key=lambda result: -result.findings[0].severity if result.findings else 0)
+    return sorted(results, key=lambda result: max(map(_rank, result.findings), default=()), reverse=True)
+
+
+def _rank(finding: DoctorFinding) -> tuple[bool, bool, Severity]:
+    return finding.severity is Severity.CRITICAL, bool(finding.headline), finding.severity
 
 
 def _run(check: Check, facts: Facts) -> Result:

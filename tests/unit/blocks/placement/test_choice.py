@@ -105,7 +105,7 @@ def test_reasons_name_tier_domains_and_what_more_would_take() -> None:
     found = choose_profile(policy, build_even_domains(nodes=3), Tier.HIGH_STAKES)
     assert found.profile.name == "replica-3"
     text = "; ".join(found.reasons)
-    assert "tier high-stakes (cluster default) and criticality critical: must survive 4 losses" in text
+    assert "tier high-stakes (cluster default) and criticality critical: would survive 4 losses on a larger" in text
     assert "3 devices on 3 nodes: 3 failure domains" in text
     assert "surviving 4 losses requires at least 5" in text
     assert choose_profile(Policy(profile="standard"), build_even_domains(nodes=9)).reasons == (
@@ -190,3 +190,9 @@ def test_an_imagined_cluster_is_refused_when_it_cannot_be() -> None:
     for shape in ({"nodes": 3, "devices": 2}, {"nodes": 1, "zones": 2, "devices": 3}, {}, {"devices": 1 << 20}):
         with pytest.raises(InvalidArgument):
             build_even_domains(**shape)
+
+
+@pytest.mark.parametrize("nodes", [1, 2, 3])
+def test_reasons_say_must_survive_only_if_the_profile_does(nodes: int) -> None:
+    chosen = choose_profile(Policy(), build_even_domains(nodes=nodes))
+    assert ("must survive 2 losses" in chosen.reasons[0]) is (chosen.survives.devices == 2)

@@ -172,3 +172,12 @@ def test_checks_of_features_are_listed_where_they_ask_to_be() -> None:
     for feature in DOCTOR_CHECKS.load_all():
         at = names.index(feature.after) + 1 if feature.after else len(names) - len(feature.checks)
         assert tuple(CHECKS[at : at + len(feature.checks)]) == feature.checks
+
+
+def test_loss_of_all_data_comes_before_warnings_but_after_what_is_critical_now() -> None:
+    loss = replace(LOSS, level="zone", reason="the control group, group 1 would have no replica left")
+    paused = Worker(node="n1", name="blocks.gc", paused=True)
+    first, then, *_ = examine(sound(single_losses=(loss,), workers=(paused,)))
+    assert (first.fault, first.state, then.state) == ("One failure loses all data", "advice", "warning")
+    first, then, *_ = examine(sound(single_losses=(loss,), workers=(replace(paused, name="blocks.repair"),)))
+    assert (first.state, then.fault) == ("critical", "One failure loses all data")

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
+from dwd.base.ids import CONTROL_GROUP
 from dwd.base.units import counted, format_duration
+from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.survival.core.single_losses import DISK, NODE
 from dwd.cluster.survival.core.verdict import Outcome
 from dwd.features.diagnosis.core.check import DoctorFinding, advice, check, critical, warning
@@ -67,7 +70,9 @@ def check_single_failures(facts: Facts) -> Iterator[DoctorFinding]:
             is_unexpected = len(facts.nodes) > 1 and not is_development and loss.level in {DISK, NODE}
             make_finding = warning if is_unexpected and loss.outcome is Outcome.LOST else advice
             lead = "the outcome of its loss is unknown: " if loss.outcome is Outcome.UNKNOWN else "without it, "
-            yield make_finding(f"{loss.level} {loss.domain}", f"{lead}{loss.reason}", loss.command)
+            finding = make_finding(f"{loss.level} {loss.domain}", f"{lead}{loss.reason}", loss.command)
+            loses_all = loss.outcome is Outcome.LOST and loss.reason.startswith(group_name(CONTROL_GROUP))
+            yield replace(finding, headline="One failure loses all data") if loses_all else finding
 
 
 @check(
