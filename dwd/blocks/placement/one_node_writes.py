@@ -17,6 +17,8 @@ from dwd.base.settings.frameworks import enabled_frameworks
 from dwd.base.settings.keys import Scope
 from dwd.base.settings.kinds import OneOf
 from dwd.blocks.placement.core.profiles import parse_profile
+from dwd.meta.core.control.queries import Topology
+from dwd.meta.core.control.rows import DeviceState, NodeStanding
 
 NODES_MAX = 2
 """The most nodes that a layout may have. In a larger one, a node that reaches no other is more likely cut off."""
@@ -25,7 +27,7 @@ SCHEME = parse_profile("replica-2")
 
 class Mode(StrEnum):
     OFF = "off"
-    FALLBACK = "fallback"
+    AUTO = "auto"
     ON = "on"
 
 
@@ -39,31 +41,38 @@ class Permission(Enum):
 ONE_NODE_WRITES = Setting(
     name="blocks.one_node_writes",
     kind=OneOf({mode.value: mode for mode in Mode}),
-    default=Mode.FALLBACK,
+    default=Mode.AUTO,
     per=Level.BUCKET,
     since=gates.ONE_NODE_WRITES,
     former_default=(gates.ONE_NODE_WRITES, Mode.OFF),
     earlier_behavior=(Mode.OFF,),
     affects=(
         "Which buckets accept writes while one of two nodes with devices is off, or one of the only node's two "
-        "devices. New objects are lost if what is left fails before repair has added their second copy. With "
-        "fallback, these are the buckets that allow a fallback. With on, they are also all buckets with the profile "
-        "auto. Buckets with a survival goal or a compliance framework never do. It is off in stores from before "
-        "release 1.5."
+        "devices. New objects are lost if what is left fails before repair has added their second copy. With on, "
+        "these are the buckets that allow a fallback or have the profile auto. With auto, the same holds if two nodes "
+        "have an arbiter; otherwise only those that allow a fallback do. Buckets with a survival goal or a compliance "
+        "framework never do. It is off in stores from before release 1.5."
     ),
     portable=False,
 )
 ENABLE_COMMAND = f"dwctl settings set {ONE_NODE_WRITES.name}={Mode.ON}"
 
 
-def judge_one_node_writes(bucket: str, policy: Policy, stored: Stored, active_version: int) -> Permission:
+def judge_one_node_writes(bucket: str, policy: Policy, stored: Topology, active_version: int) -> Permission:
     """Returns whether the bucket may be written on one node. `policy` must include its survival goal."""
     if active_version < gates.ONE_NODE_WRITES or explain_demand(bucket, policy, stored):
         return Permission.FORBIDDEN
     layer = ONE_NODE_WRITES.resolve(stored, Scope(bucket=bucket))
-    if layer.value is Mode.ON or (layer.value is Mode.FALLBACK and policy.allow_fallback):
+    if layer.value is Mode.ON or (layer.value is Mode.AUTO and (policy.allow_fallback or has_arbiter(stored))):
         return Permission.ALLOWED
     return Permission.FORBIDDEN if layer.level is Level.BUCKET else Permission.NOT_ENABLED
+
+
+def has_arbiter(topology: Topology) -> bool:
+    """Returns whether two nodes with devices have a further node without any, whose purpose is automatic failover."""
+    with_devices = {row.node for row in topology.devices if row.state is not DeviceState.RETIRED}
+    active = {row.node for row in topology.nodes if row.standing is NodeStanding.ACTIVE}
+    return len(with_devices) == NODES_MAX and bool(active - with_devices)
 
 
 def explain_demand(bucket: str, policy: Policy, stored: Stored) -> str:

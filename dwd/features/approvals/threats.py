@@ -63,7 +63,7 @@ _CHECKING_WORKERS = (
 _RECOVERY_RULES = ("Backup", "BucketEmptied", "MetadataCopy", "Trash")
 """How the names of the alert rules begin which report that data may not be recoverable."""
 _SILENT_ANSWERS = ("off", "note")
-_ONE_NODE_MODES = ("off", "fallback", "on")
+_ONE_NODE_MODES = ("off", "auto", "on")
 _GOALS = ("none", "device", "node", "rack", "zone")
 
 Assessor = Callable[[FeatureContext, Any], Awaitable[Threat | None] | Threat | None]

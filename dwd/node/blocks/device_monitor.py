@@ -62,7 +62,7 @@ class DeviceMonitor:
                 return
         errors = [task.result() for task in self._under_way.values()]
         mistakes = [error for error in errors if isinstance(error, Conflict | VersionRefused)]
-        if all_are_new and len(mistakes) == len(errors):
+        if mistakes and all_are_new and len(mistakes) == len(errors):
             raise mistakes[0]
 
     async def work(self) -> Progress:

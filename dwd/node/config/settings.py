@@ -89,6 +89,18 @@ class Rpc(Section):
     )
 
 
+class Arbiter(Section):
+    """A node without devices. It is the third vote for two nodes that store data, so that either of them can fail."""
+
+    enabled: bool = Field(
+        default=False,
+        description=(
+            "Use no device, not even the one in data_dir. The node still has all metadata, which includes objects of "
+            "up to 16 KiB, and the cluster's keys."
+        ),
+    )
+
+
 class Settings(Section):
     """Field names are the names of the sections in dwd.toml."""
 
@@ -101,6 +113,7 @@ class Settings(Section):
     crypto: Crypto = Field(default_factory=Crypto)
     identity: Identity = Field(default_factory=Identity)
     device: tuple[Device, ...] = Field(default=(), max_length=DEVICES_MAX)
+    arbiter: Arbiter = Field(default_factory=Arbiter)
     s3: S3 = Field(default_factory=S3)
     gateway: Gateway = Field(default_factory=Gateway)
     rest: Rest = Field(default_factory=Rest)
@@ -119,7 +132,9 @@ class Settings(Section):
 
     @property
     def devices(self) -> tuple[Device, ...]:
-        """The devices to use: those of the file, or the one inside data_dir."""
+        """The devices to use: those of the file, or the one inside data_dir. An arbiter has none."""
+        if self.arbiter.enabled:
+            return ()
         return self.device or (Device(path=self.default_device_path),)
 
     @property
@@ -146,6 +161,7 @@ def find_setting_conflicts(settings: Settings) -> Iterator[tuple[Fault, tuple[st
     """Yields each conflict between settings, with the paths of all settings involved."""
     yield from _check_addresses(settings)
     yield from _check_directories(settings)
+    yield from _check_arbiter(settings)
     yield from _check_certificates(settings)
     yield from _check_numeric_limits(settings)
     yield from _check_advisories(settings.advisories)
@@ -239,6 +255,13 @@ def _check_directories(settings: Settings) -> Iterator[tuple[Fault, tuple[str, .
         seen.setdefault(device.path, index)
     if settings.device and not any(device.weight > 0 for device in settings.device):
         yield _build_fault(("device[0].weight",), "at least one device must have a weight above 0")
+
+
+def _check_arbiter(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:
+    if settings.arbiter.enabled and settings.device:
+        yield _build_fault(
+            ("arbiter.enabled", "device[0].path"), "an arbiter has no devices", hint="remove one of the two settings"
+        )
 
 
 def _check_certificates(settings: Settings) -> Iterator[tuple[Fault, tuple[str, ...]]]:

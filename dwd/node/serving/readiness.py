@@ -118,7 +118,8 @@ def build_health_checks(node: NodeId, network: Network, metadata: Metadata, back
     health.add_startup_check(
         "layout", lambda: check_layout() or (background.disks.explain_not_ready() if background.disks else "")
     )
-    health.add_readiness_check("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
+    if background.node_context.settings.devices:
+        health.add_readiness_check("devices", lambda: why_no_devices(metadata.client.view.topology_or_none(), node))
     health.add_readiness_check("draining", lambda: why_draining(metadata.client.view.topology_or_none(), node))
     health.add_readiness_check("space", lambda: why_no_space(metadata.host, metadata.client.disk_shortages, node))
     health.add_readiness_check("failover", background.survival.door.why_not_ready)

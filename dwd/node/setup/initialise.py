@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from dwd.base.clock import Clock, Rng
-from dwd.base.errors import AlreadyExists, Corrupt
+from dwd.base.errors import AlreadyExists, Corrupt, InvalidArgument
 from dwd.base.frozen import frozen
 from dwd.base.ids import ID_BITS, ClusterId, NodeId, hex_id
 from dwd.features.backup.restore.core.spec import RESTORE_CONTEXT
@@ -98,6 +98,12 @@ def initialise(
     """
     paths = paths_of(settings)
     initial_shards(shards)
+    if settings.arbiter.enabled:
+        raise InvalidArgument(
+            "node.arbiter_first",
+            "an arbiter cannot create a cluster, because it has no devices",
+            hint="run `dwd init` on a machine that stores data, and `dwd join` here",
+        )
     _require_new_node(settings, paths)
     cluster = ClusterId(secrets.token_hex(16))
     node = NodeId(rng.bits(ID_BITS))

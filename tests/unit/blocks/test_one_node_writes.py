@@ -37,6 +37,8 @@ OWN = ONE_NODE_WRITES.key(bucket="b")
 
 
 class Stored(dict):
+    nodes = devices = ()
+
     def setting(self, name):
         return self.get(name, "")
 
@@ -161,3 +163,12 @@ async def test_what_if_and_failover_predict_what_happens_to_writes(disks, policy
     assert ("second copy" in verdict.reason) is (outcome is Outcome.SERVES)
     refusals = run_preflight_checks(snapshot, [2], {policy: "b"}).refusals
     assert [ENABLE_COMMAND in text for text in refusals] == [command == ENABLE_COMMAND for command in commands]
+
+
+@pytest.mark.parametrize("lost", [1, 2, 3])
+async def test_two_nodes_and_an_arbiter_keep_serving_at_their_defaults(lost):
+    world = await build_world(2)
+    world.add_node("a", [])
+    world.choose_members()
+    snapshot = replace(world.take_snapshot(), active_version=gates.ONE_NODE_WRITES)
+    assert WhatIf(snapshot).judge(Loss(nodes=frozenset({lost}))).outcome is Outcome.SERVES
