@@ -63,7 +63,12 @@ def propose_configuration(
 
 def leave_joint(state: State) -> None:
     """Appends the final configuration after the joint one is committed."""
-    _append(state, finalize_joint(state.configuration), state.log.last_stamp + 1)
+    append_configuration(state, finalize_joint(state.configuration))
+
+
+def append_configuration(state: State, configuration: Configuration) -> None:
+    """Appends a configuration that no caller proposed. The previous one must be committed."""
+    _append(state, configuration, state.log.last_stamp + 1)
 
 
 def _append(state: State, configuration: Configuration, stamp: int) -> Entry:

@@ -121,6 +121,7 @@ def record_persisted(state: State, write: WriteId) -> None:
         outbox.durable_term = Term(max(outbox.durable_term, pending.term))
         state.log.stable = LogIndex(max(state.log.stable, pending.last))
         held += pending.held
+        state.feed = state.feed or state.has_given_up_vote  # it sends only what is durable
     _release_held_votes(state, held)
     advance_commit(state)
 

@@ -24,6 +24,7 @@ from dwd.raft.core import (
     step,
     tick,
     transfer,
+    vote_handover,
 )
 from dwd.raft.core import read as reading
 from dwd.raft.core.describe import build_status, compute_follower_lag
@@ -146,6 +147,27 @@ class Node:
         """
         transfer.begin(self._state, target)
         check(self._state)
+
+    def hand_over_vote(self, target: ReplicaId) -> None:
+        """Makes the learner `target` the only voter and the leader, in place of this replica.
+
+        It runs as a leadership transfer. Once the joint configuration is appended, aborting the transfer no longer
+        stops it. Raises NotLeader, Conflict or SafetyRefused (the learner is unreachable, unwilling or behind).
+        """
+        vote_handover.begin(self._state, target)
+        check(self._state)
+
+    @property
+    def has_one_voter(self) -> bool:
+        """Whether the group has one voter. In a joint configuration, only the new voters count."""
+        return len(self._state.configurations.halves[0]) == 1
+
+    @property
+    def is_mirror(self) -> bool:
+        """Whether another replica is the only voter, by a configuration that is known to be committed."""
+        configurations = self._state.configurations
+        is_settled = configurations.index <= self._state.commit
+        return is_settled and len(configurations.voters) == 1 and configurations.voters[0] != self._state.replica
 
     @property
     def transfer_target(self) -> ReplicaId:

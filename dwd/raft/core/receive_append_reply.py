@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dwd.base.errors import InvariantViolation
-from dwd.raft.core import mirror, transfer, witness
+from dwd.raft.core import mirror, transfer, vote_handover, witness
 from dwd.raft.core.commit import advance_commit
 from dwd.raft.core.messages import AppendReply
 from dwd.raft.core.progress import Progress
@@ -37,6 +37,7 @@ def receive_append_reply(state: State, reply: AppendReply) -> None:
     if state.role is Role.LEADER and witness.is_interim_leader(state):
         witness.hand_over(state)
     transfer.send_timeout_now_if_ready(state)
+    vote_handover.swap_roles_if_ready(state)
 
 
 def _handle_rejection(state: State, progress: Progress, reply: AppendReply) -> None:

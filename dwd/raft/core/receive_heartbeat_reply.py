@@ -6,6 +6,7 @@ Source: Ongaro's thesis, 6.2 (check-quorum) and 6.4 (heartbeat rounds for ReadIn
 from __future__ import annotations
 
 from dwd.base.ids import ReplicaId
+from dwd.raft.core import vote_handover
 from dwd.raft.core.messages import HeartbeatReply
 from dwd.raft.core.progress import STALLED_ROUNDS_MAX, Progress
 from dwd.raft.core.read import finish_round_if_confirmed
@@ -40,6 +41,7 @@ def receive_heartbeat_reply(state: State, reply: HeartbeatReply) -> None:
     if state.role is Role.LEADER and reply.round > progress.acked_round:
         progress.acked_round = reply.round
         finish_round_if_confirmed(state)
+    vote_handover.record_heartbeat_reply(state, reply.source)
 
 
 def _retry_lost_messages(state: State, peer: ReplicaId, progress: Progress) -> None:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from enum import Enum, auto
 from typing import TYPE_CHECKING
 
 from dwd.base.clock import Clock, Rng
@@ -47,6 +48,17 @@ class UnverifiedTail:
     """The index that the current leader confirmed. The tail is verified once the log matches up to it."""
 
 
+class VoteStage(Enum):
+    """How far the handover of a sole voter's vote has come (`vote_handover.py`)."""
+
+    ASKED = auto()
+    """The leader waits for the mirror's reply to a heartbeat."""
+    CONFIRMED = auto()
+    """The leader waits until the mirror has the whole log."""
+    SWAPPING = auto()
+    """The joint configuration is in the log."""
+
+
 @dataclass(slots=True)
 class Transfer:
     """A leadership transfer to `target` (`transfer.py`)."""
@@ -55,6 +67,8 @@ class Transfer:
     ticks: int = 0
     asked: bool = False
     """TimeoutNow was sent to the target."""
+    vote: VoteStage | None = None
+    """Set if the target is a learner, which gets this leader's vote too."""
 
 
 @dataclass(slots=True)
@@ -167,8 +181,19 @@ class State:
 
     @property
     def last_sendable_index(self) -> LogIndex:
-        """The last index that may be sent to peers. A relay forwards only committed entries."""
-        return self.log.last_index if self.role is Role.LEADER else self.commit
+        """The last index that may be sent to peers.
+
+        A relay forwards only committed entries. A leader that gives up its vote sends only what is on its own disk.
+        """
+        if self.role is not Role.LEADER:
+            return self.commit
+        return self.log.stable if self.has_given_up_vote else self.log.last_index
+
+    @property
+    def has_given_up_vote(self) -> bool:
+        """Whether this replica leads, although another one is the only voter (`vote_handover.py`)."""
+        voters = self.configurations.voters
+        return len(voters) == 1 and voters[0] != self.replica and self.role is Role.LEADER
 
     @property
     def relayed_leader(self) -> ReplicaId:

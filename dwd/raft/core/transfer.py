@@ -71,7 +71,7 @@ def _validate_target(state: State, target: ReplicaId) -> None:
 def send_timeout_now_if_ready(state: State) -> None:
     """Sends TimeoutNow once the target has the leader's whole log."""
     transfer = state.transfer
-    if transfer is None or transfer.asked:
+    if transfer is None or transfer.asked or transfer.vote is not None:
         return
     progress = state.progress.get(transfer.target)
     if progress is None or progress.match < state.log.last_index:

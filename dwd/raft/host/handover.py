@@ -34,6 +34,7 @@ class _PendingTransfer:
     to: NodeId | None
     deadline: float
     future: asyncio.Future[NodeId]
+    with_vote: bool = False
     ticks_left: int = PATIENCE_TICKS
 
 
@@ -46,24 +47,28 @@ class Handover:
         self._pending: list[_PendingTransfer] = []
         self._target = NO_REPLICA
 
-    def begin(self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId]) -> None:
-        """Starts a transfer. Raises whatever `Node.transfer_leadership` raises.
+    def begin(
+        self, core: Node, to: NodeId | None, deadline: float, future: asyncio.Future[NodeId], *, with_vote: bool = False
+    ) -> None:
+        """Starts a transfer. Raises whatever `Node.transfer_leadership` raises, or `Node.hand_over_vote` `with_vote`.
 
         If no target is ready yet, it retries for PATIENCE_TICKS and then fails `future` with SafetyRefused.
         """
         try:
-            self._start_transfer(core, to)
+            self._start_transfer(core, to, with_vote=with_vote)
         except SafetyRefused as refusal:
             if refusal.code not in NOT_YET:
                 raise
-            self._pending.append(_PendingTransfer(to=to, deadline=deadline, future=future))
+            self._pending.append(_PendingTransfer(to=to, deadline=deadline, future=future, with_vote=with_vote))
         else:
             self._waiting.append((deadline, future))
 
-    def _start_transfer(self, core: Node, to: NodeId | None) -> None:
+    def _start_transfer(self, core: Node, to: NodeId | None, *, with_vote: bool) -> None:
         status = core.status()
         if to is None or status.role is not Role.LEADER:
             core.transfer_leadership(None)
+        elif with_vote:
+            core.hand_over_vote(_require_replica_on(status, to))
         else:
             core.transfer_leadership(_require_replica_on(status, to))
         self._target = core.transfer_target
@@ -86,7 +91,7 @@ class Handover:
             if request.future.done():
                 continue
             try:
-                self._start_transfer(core, request.to)
+                self._start_transfer(core, request.to, with_vote=request.with_vote)
             except DwError as error:
                 if error.code in NOT_YET and request.ticks_left > 0 and now < request.deadline:
                     self._pending.append(request)

@@ -279,12 +279,22 @@ class Host(HostView):
         """Transfers leadership to the voter on `to`, or to the best one if None, and returns the new leader's node.
         Raises NotLeader, NotFound, Conflict, SafetyRefused, or DeadlineExceeded if no voter took over.
         """
+        return await self._transfer(group, to, deadline, with_vote=False)
+
+    async def hand_over_vote(self, group: GroupId, to: NodeId, *, deadline: float) -> None:
+        """Makes the learner on `to` the group's only voter and its leader. This node's replica becomes a learner.
+
+        Raises what `transfer` raises. After DeadlineExceeded, the handover may still complete.
+        """
+        await self._transfer(group, to, deadline, with_vote=True)
+
+    async def _transfer(self, group: GroupId, to: NodeId | None, deadline: float, *, with_vote: bool) -> NodeId:
         replica = self._require_replica(group)
         if to == self._node and replica.soft.role is Role.LEADER:
             return self._node
         self._engine.wake(group)
         future: asyncio.Future[NodeId] = asyncio.get_running_loop().create_future()
-        replica.handover.begin(replica.core, to, deadline, future)
+        replica.handover.begin(replica.core, to, deadline, future, with_vote=with_vote)
         self._engine.mark_ready(group)
         return await future
 

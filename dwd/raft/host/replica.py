@@ -143,7 +143,8 @@ class Replica:
         if self.quarantined is not None:
             self._request_snapshot()
         self._is_backlogged = self.quarantined is None and self._has_too_much_to_apply()
-        late = (self._context.pace.slow or self._context.standing_back()) and self.soft.role is not Role.LEADER
+        is_slow = self._context.pace.slow and not self.core.has_one_voter  # a slow only voter is better than none
+        late = (is_slow or self._context.standing_back()) and self.soft.role is not Role.LEADER
         self.core.tick(hindered=late or self.get_write_error() is not None, missed=missed)
         self.proposals.fail_overdue(now)
         self.handover.tick(now, self.core)
@@ -316,11 +317,14 @@ class Replica:
                 self.core.propose_configuration(proposal.id, proposal.wish, unix_ms=unix_ms)
 
     def update_leader_eligibility(self, now: float) -> None:
-        """Forbids leading during quarantine. Clock skew or shutdown also forbids it, unless this is the only voter."""
+        """Forbids leading during quarantine. Clock skew or shutdown also forbids it, if the group has several voters.
+
+        A stopping mirror declines too, so that it is not handed the vote.
+        """
         _, configuration = self.configurations[-1]
         leads = self.soft.role is Role.LEADER
         unfit = self._context.guard.forbids_leading(now, leads=leads) or (self._context.departing() and not leads)
-        barred = unfit and len(configuration.voters()) > 1
+        barred = (unfit and len(configuration.voters()) > 1) or (self._context.departing() and self.core.is_mirror)
         self.core.allow_leading(allowed=self.quarantined is None and not barred)
 
     def get_write_error(self) -> NoSpace | Busy | None:

@@ -33,6 +33,9 @@ Transfer = Callable[[GroupId, float], Awaitable[NodeId]]
 async def hand_over_all(engine: Engine, transfer: Transfer, clock: Clock, *, seconds: float) -> None:
     """Transfers all of this node's leaderships. Returns once each transfer succeeds or fails, or after `seconds`."""
     engine.quiet.resume()
+    for replica in engine.replicas.values():
+        if replica.core.is_mirror:  # it may be hibernating, and then answers a heartbeat before its next tick
+            replica.update_leader_eligibility(clock.monotonic())
     led = [
         group
         for group, replica in engine.replicas.items()
