@@ -266,7 +266,8 @@ class Raft(Section):
         le=30.0,
         description=(
             "Time that a stopping node may take to transfer its leaderships, so that clients need not wait for an "
-            "election. 0 disables the transfer."
+            "election. The voter of two nodes hands over its votes too, and waits up to ten times as long for a "
+            "running mirror to catch up. 0 disables both."
         ),
     )
     slow_sync_ms: int = Field(
