@@ -36,6 +36,10 @@ class LeadingHost(Protocol):
         """Transfers leadership to `to`, or to the best voter if None, and returns the new leader's node."""
         ...
 
+    async def hand_over_vote(self, group: GroupId, to: NodeId, *, deadline: float) -> None:
+        """Makes the learner on `to` the group's only voter and its leader."""
+        ...
+
 
 class Leaderships(Protocol):
     """Lists and transfers the Raft leaderships of any node, including this one. Methods raise RPC errors."""
@@ -46,6 +50,10 @@ class Leaderships(Protocol):
 
     async def hand_over(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
         """Transfers the group's leadership from `node` to `to`, and waits for it to complete."""
+        ...
+
+    async def hand_over_vote(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
+        """Does the same where `node` is the only voter, and `to` is its metadata mirror. The two swap roles."""
         ...
 
 

@@ -9,8 +9,8 @@ A failover has these steps:
 4. "stop client traffic" refuses new requests after the drain time, and waits for the requests in progress.
 5. "verify" runs the safety checks a last time. Only then may the nodes be shut down.
 
-The nodes remain Raft voters and keep their data throughout, so nothing is copied. Canceling the job returns them to
-service.
+The nodes keep their replicas and their data throughout, so nothing is copied. They also remain Raft voters, except
+that the only voter of two nodes hands its votes to the other in step 3. Canceling the job returns them to service.
 """
 
 from __future__ import annotations

@@ -1,13 +1,16 @@
 """The job "failover.leader", which transfers the leadership of one Raft group, or of all groups that a node leads.
 
 The node keeps serving clients. After it has handed over all its groups, it gets no new leadership for RELIEF_SECONDS.
-Otherwise the leader balancer would move the leaderships back at once.
+Otherwise the leader balancer would move the leaderships back at once. The only voter of two nodes hands over its votes
+with its leaderships, and they stay with the other node.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
 
 from dwd.base.errors import Conflict, DwError, InvalidArgument, NotFound, SafetyRefused, Unavailable
 from dwd.base.frozen import frozen
@@ -18,9 +21,11 @@ from dwd.cluster.decommission.core.facts import GroupFacts, group_label, group_n
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.context import CHECK, LocalContext
 from dwd.cluster.failover.core.successors import best_successors, list_leader_candidates, priority_of
+from dwd.cluster.failover.core.votes import explain_kept_votes, find_ready_mirror
 from dwd.cluster.failover.history import CANCELLED, DONE, PLAN_CHANGED
 from dwd.meta.core.absences import AbsenceKind, Notice, absence_command
 from dwd.meta.core.control.lookup import node_name, resolve_node
+from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.leaderships import Move
 from dwd.meta.jobs.kinds import JobPlan, RunningJob
 
@@ -76,34 +81,42 @@ class LeaderFailover:
         best = min(
             best_successors(group, takers), key=lambda node: (node not in willing, led[node], node), default=None
         )
+        mirror = find_ready_mirror(topology, group)
+        if mirror is not None:
+            best = mirror.node
         if best is None:
-            raise SafetyRefused("failover.last_voter", f"no other voter could lead {group.name}", hint=_SEE)
+            raise _make_no_successor_error(topology, [group], group.leader)
         target = resolve_node(topology, to).node if to else best
         old, new = node_name(topology, group.leader), node_name(topology, target)
         if target == group.leader:
             raise Conflict("failover.leads_already", f"{new} is already the leader of {group.name}", hint=_SEE)
-        if target not in list_leader_candidates(group, takers):
+        if target != best and target not in list_leader_candidates(group, takers):
             raise SafetyRefused(
                 "failover.no_heir", f"{new} is not a voter of {group.name}, or cannot lead right now", hint=_SEE
             )
         outranked = any(priority_of(group, node) > priority_of(group, target) for node in (best, group.leader))
+        warnings = ["a voter with a higher priority will take leadership back"] if outranked else []
+        if mirror is not None and any(other.leader == group.leader and other is not group for other in groups):
+            warnings.append(
+                f"the crash of either node will then stop some groups; `dwctl failover leader --all-of {old}` moves all"
+            )
         label = group_label(group.group)
         return JobPlan(
             steps=(CHECK, HAND_OVER),
-            lines=(f"{label}: transfer leadership from {old} to {new}",),
-            warnings=("a voter with a higher priority will take leadership back",) if outranked else (),
+            lines=(f"{label}: transfer {'the vote and ' if mirror else ''}leadership from {old} to {new}",),
+            warnings=tuple(warnings),
             details=to_json(
                 Details(subject=f"{label} on {old}", source=group.leader, group=group.group, target=target)
             ),
         )
 
     def _plan_node_handover(self, groups: Sequence[GroupFacts], wanted: str) -> JobPlan:
-        row, takers = resolve_node(self._survey.meta.view.topology(), wanted), self._parts.handing.get_eligible_nodes()
+        topology, takers = self._survey.meta.view.topology(), self._parts.handing.get_eligible_nodes()
+        row = resolve_node(topology, wanted)
         led = [group for group in groups if group.leader == row.node]
-        if heirless := [group.name for group in led if not list_leader_candidates(group, takers)]:
-            raise SafetyRefused(
-                "failover.last_voter", f"no other voter could lead {format_group_names(heirless)}", hint=_SEE
-            )
+        unmirrored = (group for group in led if find_ready_mirror(topology, group) is None)
+        if stuck := [group for group in unmirrored if not list_leader_candidates(group, takers)]:
+            raise _make_no_successor_error(topology, stuck, row.node)
         return JobPlan(
             steps=(CHECK, HAND_OVER),
             lines=(
@@ -127,9 +140,7 @@ class LeaderFailover:
             await parts.handing.transfer_away(job, {source})
         else:
             move = Move(group=GroupId(details.group), source=source, target=NodeId(details.target))
-            await parts.handing.try_transfers(
-                job, lambda groups: [move] if _find_leader(groups, move.group) == source else []
-            )
+            await parts.handing.try_transfers(job, partial(self._plan_move, move))
             if await self._find_leader(move.group) == source and not await parts.history.has_transfers(job):
                 raise DwError(
                     "failover.not_taken_over", f"no other voter took over {group_name(move.group)}", hint=_SEE
@@ -152,8 +163,20 @@ class LeaderFailover:
         await self._parts.withdraw_absences(job, AbsenceKind.RELIEF, lambda absence: absence.notice.job == job.id)
         await self._parts.history.record_outcome(job, CANCELLED)
 
+    def _plan_move(self, move: Move, groups: Sequence[GroupFacts]) -> list[Move]:
+        group = _find_group(groups, str(move.group))
+        mirror = find_ready_mirror(self._survey.meta.view.topology(), group)
+        with_vote = mirror is not None and mirror.node == move.target
+        return [replace(move, with_vote=with_vote)] if group.leader == move.source else []
+
     async def _find_leader(self, group: int) -> NodeId:
         return _find_leader(await self._survey.fleet.groups(), group)
+
+
+def _make_no_successor_error(topology: Topology, groups: Sequence[GroupFacts], leader: NodeId) -> SafetyRefused:
+    message = f"no other voter could lead {format_group_names([group.name for group in groups])}"
+    reasons = explain_kept_votes(topology, groups, {leader})
+    return SafetyRefused("failover.last_voter", "; ".join([message, *reasons]), hint=_SEE)
 
 
 def _find_leader(groups: Sequence[GroupFacts], group: int) -> NodeId:

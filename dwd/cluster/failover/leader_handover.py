@@ -21,6 +21,7 @@ from dwd.cluster.decommission.core.facts import GroupFacts
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.decommission.gather import Survey
 from dwd.cluster.failover.core.successors import eligible_nodes, plan_failback_moves, plan_failover_moves
+from dwd.cluster.failover.core.votes import plan_vote_moves
 from dwd.cluster.failover.history import History
 from dwd.meta.core.absences import find_nodes_barred_from_leading
 from dwd.meta.core.audit.commands import GetTrailHead
@@ -67,14 +68,18 @@ class LeaderHandover:
             left = [group.name for group in groups if group.leader in going]
             if not left:
                 return
-            moves = plan_failover_moves(groups, going, self.get_preferred_nodes()) or plan_failover_moves(
-                groups, going, self.get_eligible_nodes()
-            )
-            if not await self._run_transfers(job, moves):
+            if not await self._run_transfers(job, self.plan_moves_away(groups, going)):
                 await job.report(
                     blocker=f"another voter to take over {format_group_names(left)}: see `dwctl raft status`"
                 )
                 await job.wait(POLL_SECONDS)
+
+    def plan_moves_away(self, groups: Sequence[GroupFacts], going: Collection[NodeId]) -> tuple[Move, ...]:
+        """Plans the next transfers away from the nodes in `going`. An only voter hands over its vote too."""
+        moves = plan_failover_moves(groups, going, self.get_preferred_nodes()) or plan_failover_moves(
+            groups, going, self.get_eligible_nodes()
+        )
+        return (*moves, *plan_vote_moves(self._meta.view.topology(), groups, going))
 
     async def transfer_back(self, job: RunningJob, coming: Collection[NodeId]) -> None:
         """Tries to give the returning nodes their share of leaderships."""
@@ -126,7 +131,8 @@ class LeaderHandover:
     async def _transfer_leadership(self, move: Move) -> float:
         """Transfers one leadership, and returns how many seconds the group was interrupted."""
         began = self._clock.monotonic()
-        await self._leaderships.hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)
+        hand_over = self._leaderships.hand_over_vote if move.with_vote else self._leaderships.hand_over
+        await hand_over(move.source, move.group, move.target, seconds=HAND_OVER_SECONDS)
         deadline = self._clock.monotonic() + HAND_OVER_SECONDS
         if move.group == CONTROL_GROUP:
             await self._meta.read(ListJobs(limit=1), deadline=deadline)

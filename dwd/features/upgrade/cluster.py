@@ -8,7 +8,6 @@ from functools import partial
 from dwd.base.ids import NodeId
 from dwd.base.policy import Goal
 from dwd.cluster.failover.core.preflight import run_preflight_checks
-from dwd.cluster.failover.core.successors import plan_failover_moves
 from dwd.cluster.failover.leader_handover import LeaderHandover
 from dwd.cluster.survival.assessor import Assessor
 from dwd.features.slo.core.burns import Burn
@@ -66,10 +65,8 @@ class LiveCluster:
         return await self._survey.aside(partial(explain_missing_fragments, await self._assessor.picture(), going))
 
     async def hand_over(self, job: RunningJob, going: Collection[NodeId]) -> None:
-        """Tries to transfer Raft leaderships away from the nodes in `going`."""
-        await self._handing.try_transfers(
-            job, lambda groups: plan_failover_moves(groups, going, self._handing.get_eligible_nodes())
-        )
+        """Tries to transfer Raft leaderships, and the votes of an only voter, away from the nodes in `going`."""
+        await self._handing.try_transfers(job, partial(self._handing.plan_moves_away, going=going))
 
     async def served(self, seconds: int) -> tuple[Served, ...]:
         """Returns the request count, error count and latency per node and operation over the last `seconds`."""

@@ -56,6 +56,8 @@ class Move:
     group: GroupId
     source: NodeId
     target: NodeId
+    with_vote: bool = False
+    """Whether `target` is the metadata mirror, and becomes the only voter."""
 
 
 def plan_moves(

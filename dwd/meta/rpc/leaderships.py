@@ -39,6 +39,14 @@ class GrpcLeaderships:
         request = meta_pb2.HandOverRequest(group=group, to=to, milliseconds_left=int(seconds * 1000))
         await call(self._stub(node).HandOver, request, seconds=seconds, mutation=True)
 
+    async def hand_over_vote(self, node: NodeId, group: GroupId, to: NodeId, *, seconds: float) -> None:
+        """Makes the metadata mirror `to` the group's only voter, in place of `node`."""
+        if node == self._node:
+            await self._host.hand_over_vote(group, to, deadline=self._clock.monotonic() + seconds)
+            return
+        request = meta_pb2.HandOverRequest(group=group, to=to, milliseconds_left=int(seconds * 1000), with_vote=True)
+        await call(self._stub(node).HandOver, request, seconds=seconds, mutation=True)
+
     def _stub(self, node: NodeId) -> meta_pb2_grpc.MetaAsyncStub:
         return meta_pb2_grpc.MetaStub(self._channels.to(node))
 

@@ -112,7 +112,8 @@ class MetaService(meta_pb2_grpc.MetaServicer):
         """Transfers a group's leadership from this node to the requested node."""
         _require_node(context)
         deadline = self._clock.monotonic() + min(request.milliseconds_left / 1000, SECONDS_MAX)
-        await self._host.transfer(GroupId(request.group), NodeId(request.to), deadline=deadline)
+        transfer = self._host.hand_over_vote if request.with_vote else self._host.transfer
+        await transfer(GroupId(request.group), NodeId(request.to), deadline=deadline)
         return meta_pb2.HandOverReply()
 
 

@@ -118,22 +118,13 @@ def _decode_group(group: GroupId, views: Mapping[str, pb.GroupInfo]) -> GroupFac
     reporter, newest = max(
         views.items(), key=lambda item: (item[1].term, item[1].leader == item[0], item[1].last_index)
     )
-    members = tuple(
-        Member(
-            node=NodeId(parse_hex_id(info.node)),
-            replica=ReplicaId(parse_hex_id(info.replica)),
-            role=MemberRole[info.role.upper()],
-        )
-        for info in newest.members
-    )
-    outgoing = tuple(ReplicaId(parse_hex_id(info.replica)) for info in newest.members if info.outgoing)
     is_led = newest.leader == reporter
     working = [
         (info, own.tail_doubt)
         for info in newest.members
         if (own := views.get(info.node)) and (info.state in SOUND or not is_led) and _is_sound(own, info.replica)
     ]
-    configuration = Configuration(members=members, outgoing=outgoing)
+    configuration = decode_members(newest)
     lagging, far_behind = find_lagging(
         working, newest.commit_index, len(configuration.voters()), has_alarm=any(view.alarm for view in views.values())
     )
@@ -145,6 +136,20 @@ def _decode_group(group: GroupId, views: Mapping[str, pb.GroupInfo]) -> GroupFac
         lagging=lagging,
         far_behind=far_behind,
     )
+
+
+def decode_members(group: pb.GroupInfo) -> Configuration:
+    """Returns the members that one replica reports, without their priorities."""
+    members = tuple(
+        Member(
+            node=NodeId(parse_hex_id(info.node)),
+            replica=ReplicaId(parse_hex_id(info.replica)),
+            role=MemberRole[info.role.upper()],
+        )
+        for info in group.members
+    )
+    outgoing = tuple(ReplicaId(parse_hex_id(info.replica)) for info in group.members if info.outgoing)
+    return Configuration(members=members, outgoing=outgoing)
 
 
 def find_lagging(

@@ -1,6 +1,7 @@
 """Checks that the rest of the cluster can keep working while some nodes are switched off.
 
-Nodes that are already failed over count as off, because operators may shut them down at any time.
+Nodes that are already failed over count as off, because operators may shut them down at any time. The only
+voter of two nodes counts as having handed its votes to the other, if it can.
 
 A failover is always refused unless:
 * a node is left to serve clients;
@@ -25,6 +26,7 @@ from dwd.blocks.placement.one_node_writes import ENABLE_COMMAND, Permission
 from dwd.cluster.decommission.core.facts import group_name
 from dwd.cluster.decommission.core.quorum import format_group_names
 from dwd.cluster.failover.core.successors import eligible_nodes, list_leader_candidates
+from dwd.cluster.failover.core.votes import assume_votes_handed_over, explain_kept_votes, plan_vote_moves
 from dwd.cluster.survival.core.loss_analysis import Cost, LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
 from dwd.cluster.survival.core.what_if import WhatIf
@@ -53,6 +55,9 @@ def run_preflight_checks(
 ) -> Preflight:
     """Checks that the nodes in `going` can be shut down. `policies` maps each policy in use to one of its buckets."""
     off = {*going, *list_absences(picture.topology, AbsenceKind.FAILOVER)}
+    topology = picture.topology
+    successors = {node_name(topology, move.target) for move in plan_vote_moves(topology, picture.groups, going)}
+    picture = assume_votes_handed_over(picture, going)
     analysis = LossAnalysis(picture, without=off)
     cost = analysis.compute_current_margin()
     free_bytes = {
@@ -62,6 +67,7 @@ def run_preflight_checks(
     serving = len(LossAnalysis(picture, without=off.difference(going)).nodes)
     return Preflight(
         proofs=(
+            *(f"metadata: {name} becomes the only voter" for name in sorted(successors)),
             f"metadata: every group keeps its quorum, with {counted(cost.votes_spare or 0, 'vote')} to spare",
             "data: every stored block stays readable",
             *dict.fromkeys(f"writes: {text}" for text, possible in writes if possible),
@@ -87,6 +93,7 @@ def _list_blockers(analysis: LossAnalysis, cost: Cost, going: Collection[NodeId]
         yield f"{_format_groups(cost.stopped)} would have no quorum" + (
             f" (already failed over: {names})" if before else ""
         )
+        yield from explain_kept_votes(snapshot.topology, snapshot.groups, going)
     eligible = eligible_nodes(snapshot.topology).difference(going)
     led = (group for group in snapshot.groups if group.leader in going and group.group not in cost.stopped)
     if no_successor := [group.group for group in led if not list_leader_candidates(group, eligible)]:

@@ -19,6 +19,7 @@ from dwd.base.releases import SERIES, Release, Series
 from dwd.base.slo.objectives import Unit
 from dwd.base.units import DAY_SECONDS, GIB, counted, format_bytes, format_duration, format_time_left, join_first_few
 from dwd.cluster.decommission.core.facts import group_name
+from dwd.cluster.failover.core.votes import explain_kept_votes, find_ready_mirror
 from dwd.cluster.survival.core.goals import BucketGoal, GoalState, GoalStatus
 from dwd.cluster.survival.core.loss_analysis import LossAnalysis
 from dwd.cluster.survival.core.snapshot import SurvivalSnapshot
@@ -132,7 +133,8 @@ def check_nodes(daemons: Sequence[Daemon]) -> PreflightResult:
 def check_quorum(picture: SurvivalSnapshot) -> PreflightResult:
     """Checks that every Raft group keeps quorum with any one node down.
 
-    A failure can be waived only if the cluster is so small that the check would fail even with all voters healthy.
+    The only voter of two nodes counts as having handed over its votes. A failure can be waived only if the cluster is
+    so small that the check would fail even with all voters healthy.
     """
     analysis = LossAnalysis(picture)
     if stopped := analysis.compute_current_margin().stopped:
@@ -141,14 +143,16 @@ def check_quorum(picture: SurvivalSnapshot) -> PreflightResult:
     fatal = analysis.find_quorum_risks(Goal.NODE)
     if not fatal:
         return build_passed_result(Check.QUORUM, "every group keeps quorum with any one node down")
+    if fatal.keys() <= {group.group for group in picture.groups if find_ready_mirror(picture.topology, group)}:
+        return build_passed_result(Check.QUORUM, "the only voter hands its votes to the other node before it restarts")
     faults = [
         f"{group_name(group)} loses quorum without {analysis.format_domain(Goal.NODE, node)}"
         for group, node in fatal.items()
     ]
     if fatal.keys() <= LossAnalysis(picture, mended=True).find_quorum_risks(Goal.NODE).keys():
-        return build_failed_result(
-            Check.QUORUM, faults, "use at least three voters; with fewer, clients must wait during a restart"
-        )
+        kept = explain_kept_votes(picture.topology, picture.groups, {group.leader for group in picture.groups})
+        hint = "; ".join(kept) or "add a second node"
+        return build_failed_result(Check.QUORUM, faults, f"{hint}; otherwise clients must wait during a restart")
     return build_failed_result(Check.QUORUM, faults, "a voter is unhealthy: see `dwctl raft status`", waivable=False)
 
 

@@ -59,6 +59,8 @@ class GroupSnapshot:
     learners: frozenset[str] = frozenset()
     """The members that have no vote."""
     witnesses: frozenset[str] = frozenset()
+    successor: str = ""
+    """The mirror to which the group's only voter would hand its vote before it stops."""
 
 
 @frozen
@@ -116,6 +118,8 @@ def explain_quorum_loss(snapshot: ClusterSnapshot, going: Collection[str]) -> st
     stopped = []
     for group, state in snapshot.groups.items():
         voters = state.members - state.learners if state else frozenset[str]()
+        if state and state.successor and voters <= set(going):
+            voters = frozenset({state.successor})
         left = {name for name in voters if name not in going and group in snapshot.nodes[name].applied}
         if state and voters and (2 * len(left) <= len(voters) or left <= state.witnesses):
             stopped.append(group_name(group))

@@ -9,10 +9,13 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from dwd.base.errors import DwError
-from dwd.base.ids import GroupId, NodeId, group_kind, hex_id
+from dwd.base.ids import GroupId, NodeId, group_kind, hex_id, parse_hex_id
+from dwd.cluster.decommission.rpc.node_reports import decode_members
 from dwd.features.upgrade.core.snapshot import ClusterSnapshot, GroupSnapshot, NodeSnapshot
+from dwd.meta.core.control.lookup import node_name
 from dwd.meta.core.control.queries import Topology
 from dwd.meta.core.control.rows import DeviceState, NodeRow
+from dwd.meta.core.vote_successor import can_hand_over_votes, find_vote_successor
 from dwd.net.rpc.calls import call
 from dwd.net.rpc.channels import Channels
 from dwd.pb.admin.v1 import admin_pb2 as pb
@@ -52,6 +55,7 @@ def build_snapshot(
             members=frozenset(names[m.node] for m in info.members if m.node in names),
             learners=frozenset(names[m.node] for m in info.members if m.node in names and m.role == "learner"),
             witnesses=frozenset(names[m.node] for m in info.members if m.node in names and m.role == "witness"),
+            successor=_find_successor(topology, info),
         )
         for info in claims
     }
@@ -97,6 +101,15 @@ def _build_node_snapshot(row: NodeRow, reply: pb.NodeStatusReply | None, devices
             f"device {device} of {row.name} is {state}" for device, state in states.items() if state not in _SERVING
         ),
     )
+
+
+def _find_successor(topology: Topology, group: pb.GroupInfo) -> str:
+    """Returns the name of the mirror that is in sync and may take the only voter's vote, or an empty string."""
+    in_sync = {parse_hex_id(member.node) for member in group.members if member.in_sync}
+    if not in_sync or not can_hand_over_votes(topology, NodeId(parse_hex_id(group.leader))):
+        return ""
+    mirror = find_vote_successor(topology, GroupId(group.group), decode_members(group))
+    return node_name(topology, mirror.node) if mirror is not None and mirror.node in in_sync else ""
 
 
 def _is_from_leader(group: pb.GroupInfo) -> bool:

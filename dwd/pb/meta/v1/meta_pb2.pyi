@@ -1968,19 +1968,23 @@ class HandOverRequest(_message.Message):
     GROUP_FIELD_NUMBER: _builtins.int
     TO_FIELD_NUMBER: _builtins.int
     MILLISECONDS_LEFT_FIELD_NUMBER: _builtins.int
+    WITH_VOTE_FIELD_NUMBER: _builtins.int
     group: _builtins.int
     to: _builtins.int
     milliseconds_left: _builtins.int
+    with_vote: _builtins.bool
+    """`to` is the metadata mirror, and becomes the only voter. Releases before 1.5 refuse that."""
     def __init__(
         self,
         *,
         group: _builtins.int = ...,
         to: _builtins.int = ...,
         milliseconds_left: _builtins.int = ...,
+        with_vote: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "milliseconds_left", b"milliseconds_left", "to", b"to"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["group", b"group", "milliseconds_left", b"milliseconds_left", "to", b"to", "with_vote", b"with_vote"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
