@@ -19,6 +19,7 @@ from dwd.node.metadata_copy.manifest import GroupCopy, Manifest, Snapshot
 from dwd.node.metadata_copy.records import read_records
 from dwd.raft.core.configuration_codec import encode_configuration
 from dwd.raft.core.types import NO_REPLICA, Configuration, Entry, EntryKind, HardState, SnapshotMeta
+from dwd.raft.core.vote_handover import with_only_voter
 from dwd.raft.log.records import decode_write
 from dwd.raft.log.store import RaftLog
 from dwd.raft.ports import LogWrite, RecoveredLog, StateMachine
@@ -115,14 +116,14 @@ def has_just_been_restored(log: RecoveredLog) -> bool:
 def _build_member_removal(copy: GroupCopy, position: SnapshotMeta, term: Term) -> tuple[Entry, ...]:
     """Returns a log entry that removes the group's other members, or no entry if the group has none.
 
-    They are learners and witnesses, and may have log entries that the copy lacks. They rejoin as new replicas.
+    They are learners and witnesses, and may have log entries that the copy lacks. They rejoin as new replicas. A copy
+    that began during a handover of the vote may still list this replica as a learner.
     """
     members = position.configuration.members
     if len(members) <= 1:
         return ()
-    payload = encode_configuration(
-        Configuration(members=tuple(peer for peer in members if peer.replica == copy.replica))
-    )
+    own = Configuration(members=tuple(peer for peer in members if peer.replica == copy.replica))
+    payload = encode_configuration(with_only_voter(own, copy.replica))
     index, stamp = LogIndex(position.index + 1), Stamp(position.stamp + 1)
     return (Entry(index=index, term=term, kind=EntryKind.CONFIGURATION, stamp=stamp, payload=payload),)
 

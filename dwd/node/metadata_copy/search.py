@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from dwd.base.errors import DwError, SafetyRefused
-from dwd.base.ids import GroupId, NodeId, Stamp, stamp_ms
+from dwd.base.ids import CONTROL_GROUP, GroupId, NodeId, Stamp, stamp_ms
 from dwd.meta.copy_status import LOSS_SECONDS_MAX
 from dwd.meta.store.databases import list_stored_groups
 from dwd.net.pki import identity as identities
@@ -19,6 +19,7 @@ from dwd.node.metadata_copy.disk_calls import CALL_SECONDS, run_in_new_thread
 from dwd.node.metadata_copy.downtimes import is_from_downtime, record_downtime
 from dwd.node.metadata_copy.manifest import DIRECTORY, Manifest, read_manifest, sort_newest_first
 from dwd.raft.ports import RecoveredLog
+from dwd.raft.rpc.epoch_check import is_sole_voter
 from dwd.runtime.clock import SystemClock
 from dwd.runtime.config.paths import Paths
 from dwd.runtime.files import Files
@@ -109,7 +110,9 @@ def require_not_behind(
     paths = paths_of(settings)
     ends = {group: log.entries[-1] if log.entries else log.compacted for group, log in logs.items()}
     tolerated_ms = max((stamp_ms(end.stamp) for end in ends.values()), default=0) + int(LOSS_SECONDS_MAX * 1000)
-    usable = _find_restorable_manifests(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS)
+    manifests, _ = find_manifests(settings, files, START_SECONDS if skips_slow_disks else CALL_SECONDS)
+    _require_vote_kept(paths, {path: found for path, found in manifests.items() if found.node == node}, logs)
+    usable = _select_restorable(manifests, files, paths)
     own = {device: manifest for device, manifest in usable.items() if manifest.node == node and manifest.groups}
     for device, manifest in own.items():
         ahead = [copy for copy in manifest.groups if copy.group not in ends or copy.index > ends[copy.group].index]
@@ -118,6 +121,21 @@ def require_not_behind(
             raise build_outdated_error(paths, device)
     if not own and lacks_disks_at_ms > tolerated_ms and len(load_peers(files, paths).keys() - {node}) <= 1:
         record_downtime(files, paths, tolerated_ms, lacks_disks_at_ms)
+
+
+def _require_vote_kept(paths: Paths, own: Mapping[Path, Manifest], logs: Mapping[GroupId, RecoveredLog]) -> None:
+    """Raises SafetyRefused if data_dir has the only vote, although a device records that it was given up later."""
+    control = logs.get(CONTROL_GROUP)
+    if not own or control is None or not is_sole_voter(control):
+        return
+    device, end = sort_newest_first(own)[0], control.entries[-1] if control.entries else control.compacted
+    term, index = own[device].control_position
+    if own[device].superseded and term > end.term and index > end.index and own[device].unix_ms > stamp_ms(end.stamp):
+        raise SafetyRefused(
+            "node.metadata_lost",
+            f"the metadata in {paths.data} is an old copy: {device} records that other nodes have taken over since",
+            hint="move everything but `devices` out of data_dir, and start this node to fetch the metadata from them",
+        )
 
 
 def build_outdated_error(paths: Paths, device: Path) -> SafetyRefused:
@@ -129,18 +147,21 @@ def build_outdated_error(paths: Paths, device: Path) -> SafetyRefused:
 
 
 def _find_restorable_manifests(settings: Settings, files: Files, seconds: float) -> dict[Path, Manifest]:
+    return _select_restorable(find_manifests(settings, files, seconds)[0], files, paths_of(settings))
+
+
+def _select_restorable(manifests: Mapping[Path, Manifest], files: Files, paths: Paths) -> dict[Path, Manifest]:
     """Returns the manifests that can be restored, newest first.
 
     A manifest marked `superseded` is skipped, as are all older ones from the same node, but not those from other nodes.
     A manifest is also skipped if nodes have joined since it was written.
     """
-    manifests, _ = find_manifests(settings, files, seconds)
     usable, superseded = {}, set[NodeId]()
     for device in sort_newest_first(manifests):
         manifest = manifests[device]
         if manifest.superseded:
             superseded.add(manifest.node)
-        if manifest.node not in superseded and not lacks_newer_nodes(manifest, files, paths_of(settings)):
+        if manifest.node not in superseded and not lacks_newer_nodes(manifest, files, paths):
             usable[device] = manifest
     return usable
 
