@@ -99,6 +99,14 @@ class Nemesis:
         """Whether something that it asked a node for has not ended: what comes of that may still have to be mended."""
         return bool(self._jobs)
 
+    @property
+    def is_healing(self) -> bool:
+        return self._healing
+
+    def cut(self, links: set[tuple[NodeId, NodeId]]) -> None:
+        """Cuts these one-way links for a while."""
+        self._cut(links)
+
     def excuses(self, node: SimNode) -> bool:
         """Whether a node that gives up does what it should."""
         return node.disk.sync_fails or node.disk.dead or node.disk.full

@@ -109,6 +109,7 @@ class SimNode:
             return
 
         async def going() -> None:
+            await self._prepare_stop(host, client)
             client.close()
             await self._workers.close()
             await host.stop()
@@ -223,6 +224,9 @@ class SimNode:
 
     def _peers(self, endpoint: Endpoint) -> SimPeers:
         return SimPeers(self._world.network, endpoint)
+
+    async def _prepare_stop(self, host: Host, client: MetaClient) -> None:
+        """Does what the nodes of another kind of world do before they stop."""
 
     def _equip(self, runner: WorkerRunner, host: Host, databases: Databases, client: MetaClient) -> None:
         """Starts what the nodes of another kind of world run besides."""

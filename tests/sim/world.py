@@ -182,7 +182,7 @@ class World:
                     raise task.exception()  # type: ignore[misc]
         if not self.watch.violations:
             await self.nemesis.heal()
-            await settle.until_settled(self)
+            await self._settle()
         self.busy = False
         if not self.watch.violations:
             await settle.read_everywhere(self, self._crowd.clients[0])
@@ -193,6 +193,9 @@ class World:
         self.ended = self.loop.time()
         for task in tasks:
             task.cancel()
+
+    async def _settle(self) -> None:
+        await settle.until_settled(self)
 
     def _load(self) -> list[Coroutine[Any, Any, None]]:
         """What runs beside the cluster."""

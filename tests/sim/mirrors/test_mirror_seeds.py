@@ -14,3 +14,4 @@ def test_mirror_that_is_reported_in_sync_has_every_acknowledged_entry() -> None:
     assert not outcome.violations, "again: python -m tests.sim.mirrors.run --seed 1"
     assert outcome.counts["operations"] > 0
     assert outcome.counts["faults"] > 0
+    assert outcome.counts["handovers"] > 1

@@ -1,18 +1,23 @@
-"""A cluster of two nodes, in which each group has one voter and one mirror (`dwd.raft.core.mirror`)."""
+"""A cluster of two nodes, in which each group has one voter and one mirror (`dwd.raft.core.mirror`).
+
+The two swap roles whenever the voter is stopped cleanly (`dwd.raft.core.vote_handover`).
+"""
 
 from __future__ import annotations
 
 from dataclasses import asdict, replace
 from pathlib import Path
 
-from dwd.base.ids import GroupId
+from dwd.base.ids import CONTROL_GROUP, GroupId
 from dwd.raft.core.options import NodeOptions
 from dwd.raft.core.types import Configuration
 from dwd.raft.options import HostOptions
 from tests.sim.checkers.mirror_in_sync import MirrorInSync
+from tests.sim.checkers.one_voter import OneVoter
+from tests.sim.mirrors.handovers import HandingNode, Handovers
 from tests.sim.plan import SECONDS, Plan, plan_of
 from tests.sim.world import World
-from tests.support.fakes.virtual_time import VirtualLoop
+from tests.support.fakes.virtual_time import SeededRng, VirtualLoop
 
 NODES = 2
 FAULTS_PER_SECOND = 0.6
@@ -41,12 +46,27 @@ def mirror_plan(seed: int, *, seconds: float = SECONDS) -> Plan:
 
 
 class MirrorWorld(World):
+    node_kind = HandingNode
     voters = first_voters = 1
 
     def __init__(self, plan: Plan, loop: VirtualLoop, root: Path) -> None:
         super().__init__(plan, loop, root)
         self._mirrors = MirrorInSync(self.watch, self.durability, loop.time)
-        self.watch.use([*self.watch.checkers, self._mirrors])
+        self._handovers = Handovers(self, SeededRng(self.rng.bits(60)))
+        self.watch.use([*self.watch.checkers, self._mirrors, OneVoter(self.watch, self.durability), self._handovers])
+
+    def _load(self):
+        """Every third seed has no planned handovers, so that its voter runs for long."""
+        return [*super()._load(), *([self._handovers.run()] if self.plan.seed % 3 else [])]
+
+    async def _settle(self) -> None:
+        """Once all is well again, a clean stop must leave the other node serving."""
+        await super()._settle()
+        voter = self.leader(CONTROL_GROUP)
+        if not self.watch.violations and not await self._handovers.restart(voter):
+            self.watch.report("handover", f"node {voter.id} stopped without handing every vote to its healthy mirror")
+        if not self.watch.violations:
+            await super()._settle()
 
     def astray(self, group: GroupId, present: Configuration) -> str | None:
         """Says why the group does not have one voter and one mirror that stays in sync."""
